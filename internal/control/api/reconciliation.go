@@ -3,6 +3,7 @@ package api
 import (
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -43,6 +44,10 @@ func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reco
 		HeldDeletes: p.DeletesAwaitingApproval(),
 		HeldTenants: p.TenantsAwaitingApproval(),
 	}
+	if p.RegularOnly != nil {
+		r.Regular = "only in " + human.DescribeTenants(p.RegularOnly) + ": " + p.Regular
+	}
+
 	if last := p.Last; last != nil {
 		r.AgeSeconds = max(0, now.Sub(last.Began).Seconds())
 		r.DurationSeconds = last.Ended.Sub(last.Began).Seconds()

@@ -92,6 +92,19 @@ func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
 }
 
+// replacesBackgroundPass reports whether the next regular pass over some tenants should cover all. It
+// keeps the store's pace, because those tenants wait for it, and so pays its background share with a
+// longer pause.
+func (r *Reconciler) replacesBackgroundPass(ctx context.Context, passes *record.ReconciliationState) bool {
+	answer := r.cfg.Leader.CachedState()
+	if passes.RegularOnly == nil || passes.Requested != nil || !r.mayStartBackgroundReconcile(ctx, answer) {
+		return false
+	}
+
+	last := passes.Last
+	return last == nil || answer.Now.Sub(last.Began).Seconds()*r.cfg.Pacers.routine.account.Share() >= last.Work.Seconds()
+}
+
 func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
 	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
 		// Background passes were switched off while this one was running.
@@ -129,11 +142,7 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 
 	if passes.Current == nil {
 		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}
-		if passes.RegularOnly != nil {
-			answer := r.cfg.Leader.CachedState()
-			start.Whole = answer.Hurry < start.ID && r.mayStartBackgroundReconcile(ctx, answer)
-		}
-
+		start.Whole = r.replacesBackgroundPass(ctx, passes)
 		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: start}); err != nil {
 			return err
 		}
@@ -305,6 +314,9 @@ func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.ScanPosition = p.at
 	progress.Work = time.Duration(p.work.Load())
+	if p.guard.hasWithheld { // an approval would delete more than those tenants' documents
+		progress.HeldTenants = nil
+	}
 
 	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
 	e := record.Event{Generation: p.cfg.Generation, Pass: event, Drift: p.drift}

@@ -22,6 +22,9 @@ type tenantGuard struct {
 	had      map[string]int64 // the documents in the target; nil until they are counted
 	withheld map[string]bool  // by the tenants whose rows were counted
 	deleted  int64            // PassProgress.Deleted when had was counted
+	// lost is the documents without a row in the tenants that have lost over half. Unlike the table
+	// scan, it includes the rows that have vanished behind the cursor.
+	lost int64
 }
 
 // withScope returns the config for a pass over a scope.
@@ -74,13 +77,16 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 		}
 
 		own := scan{cfg: p.cfg.withScope(source.ScopeOf(name, false)), pacer: p.pacer}
-		enough := record.FewestLeftToTenant(g.had[name])
-		left, err := own.countOnPrimary(ctx, enough, func(d documentState) bool { return d.exists })
+		half := (g.had[name] + 1) / 2
+		left, err := own.countOnPrimary(ctx, half, func(d documentState) bool { return d.exists })
 		if err != nil {
 			return err
 		}
+		if left < half {
+			g.lost += g.had[name] - left
+		}
 
-		g.withheld[name] = left < enough
+		g.withheld[name] = left < record.FewestLeftToTenant(g.had[name])
 		if g.withheld[name] {
 			p.progress.HeldTenants = slicesx.SortedSet(p.progress.HeldTenants, []string{name})
 		}
@@ -123,5 +129,7 @@ func (p *reconciliation) orphansOfTenants() int64 {
 			scanned += documents
 		}
 	}
-	return max(0, scanned-p.progress.Checked-(p.progress.Deleted-p.tenants.deleted))
+
+	orphans := max(scanned-p.progress.Checked, p.tenants.lost)
+	return max(0, orphans-(p.progress.Deleted-p.tenants.deleted))
 }

@@ -34,7 +34,7 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...str
 	case gen.hasAlteredTables():
 		gen.RequestReconciliation("a table that the query reads was altered or replaced", source.Commit{})
 	case gen.Passes.isNarrowedBy(whyContinuous, only):
-		gen.RequestPass("all tables that the query reads are now captured", source.Commit{}, source.TenantScope{Only: gen.Passes.RegularOnly})
+		gen.RequestPass("changes that needed regular passes are now captured", source.Commit{}, source.TenantScope{Only: gen.Passes.RegularOnly})
 	}
 
 	gen.Followed = fingerprint

@@ -71,6 +71,8 @@ type ReconciliationRun struct {
 	// Rewrite is set if this reconciliation also writes the documents that differ on every load,
 	// such as those that contain now().
 	Rewrite bool `json:"rewrite,omitempty"`
+	// Widened is set if a regular pass covers all tenants only because of ReconciliationEvent.Whole.
+	Widened bool `json:"widened,omitempty"`
 	// Backfill is set only for a write-only target, such as an HTTP endpoint. Its documents cannot
 	// be compared with the query, so the backfill with this ID resends all rows instead.
 	Backfill uint64 `json:"backfill,omitempty"`
@@ -161,7 +163,7 @@ func (gen *Generation) request(r Request) {
 		return
 	}
 
-	if current := gen.Passes.Current; current != nil && current.IsRoutineDriftCheck() { // it could take hours
+	if gen.Passes.runsForDriftOnly() { // it could take hours
 		gen.Passes.AbortCurrentRun()
 	}
 	gen.Passes.Requested = mergeRequests(gen.Passes.Requested, r)
@@ -186,11 +188,16 @@ func mergeRequests(earlier *Request, later Request) *Request {
 // (drift).
 func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
 
+// runsForDriftOnly reports whether a background pass is running, or a regular one in its place.
+func (p *ReconciliationState) runsForDriftOnly() bool {
+	return p.Current != nil && (p.Current.IsRoutineDriftCheck() || p.Current.Widened)
+}
+
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
 func (p *ReconciliationState) AbortCurrentRun() {
 	switch aborted := p.Current.Request; {
-	case p.Current.IsRoutineDriftCheck():
+	case p.runsForDriftOnly():
 	case p.Requested == nil:
 		p.Requested = &aborted
 	default:
@@ -253,7 +260,7 @@ func (p *ReconciliationState) NeedsOnlySomeTenants() bool {
 	if p.needsWholePass() || p.Requested != nil && p.Requested.Only == nil {
 		return false
 	}
-	return p.Current == nil || p.Current.Only != nil || p.Current.IsRoutineDriftCheck()
+	return p.Current == nil || p.Current.Only != nil || p.runsForDriftOnly()
 }
 
 // CurrentOrNextRunID returns the ID of the running reconciliation, or of the next one if none is
@@ -356,11 +363,15 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 		pass.Why = "the delete guard is withholding deletes"
 	}
 
-	if p.needsWholePass() || e.Whole {
+	switch {
+	case p.needsWholePass():
 		pass.Only, pass.OnlyMissing = nil, false
-	} else if p.RegularOnly != nil {
+	case p.RegularOnly == nil:
+	case e.Whole && p.Requested == nil:
+		pass.Only = nil
+		pass.Widened = true
+	default:
 		pass.TenantScope = pass.Union(source.TenantScope{Only: p.RegularOnly})
-		pass.OnlyMissing = false
 	}
 
 	p.Guard = p.CurrentDeleteGuard(now, e.Documents)

@@ -29,6 +29,8 @@ type Tenants struct {
 	// Dropped has the tenants whose drop the binlog has shown, with the time at which it has. The
 	// catalog cannot confirm a drop once the grant is revoked.
 	Dropped map[string]time.Time `json:"dropped,omitempty"`
+	// Postponed has the last transaction whose pass waits for a failing tenant to recover.
+	Postponed *Request `json:"postponed,omitempty"`
 	// Awaited is the ID of the pass after which no tenant lacks documents, or has dropped ones.
 	Awaited int `json:"awaited,omitempty"`
 }
@@ -96,7 +98,10 @@ func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope
 	}
 
 	// A failing tenant gets its pass when it recovers. Until then, each would list the target in vain.
-	if scope.Only != nil && scope.Emptied == nil && slicesx.All(scope.Only, gen.Tenants.IsFailing) {
+	onlyFailing := scope.Only != nil && scope.Emptied == nil && slicesx.All(scope.Only, gen.Tenants.IsFailing)
+	if onlyFailing && gen.Passes.Requested == nil {
+		request := Request{Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
+		gen.Tenants.Postponed = mergeRequests(gen.Tenants.Postponed, request)
 		return
 	}
 	gen.RequestPass(why, commit, scope)
@@ -154,6 +159,21 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 	if len(e.Recovered)+len(e.Emptied) > 0 {
 		gen.awaitRequestedPass()
 	}
+	if len(e.Recovered) > 0 {
+		gen.awaitPostponedCommit()
+	}
+}
+
+// awaitPostponedCommit makes the requested pass wait for the last change of a failing tenant, which a
+// synchronous standby may still hide. A transaction that the request has already is a later one.
+func (gen *Generation) awaitPostponedCommit() {
+	postponed, requested := gen.Tenants.Postponed, gen.Passes.Requested
+	if postponed != nil && len(requested.CommitsToAwait()) == 0 {
+		requested.Pos = postponed.Pos
+		requested.Xid = postponed.Xid
+		requested.Committed = postponed.Committed
+	}
+	gen.Tenants.Postponed = nil
 }
 
 // RequestPassForSkipped requests a pass for the tenants whose rows a backfill has not sent.

@@ -3,6 +3,7 @@ package record_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -117,6 +118,9 @@ func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 	r := newTenantRecord()
 	r.Served.Trace = &source.Trace{Fingerprint: "1"}
 	r.Served.Followed = "1"
+	startWhole := func() {
+		r.Served.Passes.Apply(&record.ReconciliationEvent{ID: r.Served.Passes.CurrentOrNextRunID(), Whole: true}, noon)
+	}
 
 	for _, step := range []struct {
 		name string
@@ -127,15 +131,13 @@ func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 		{"a request", func() { r.send(&record.TenantEvent{Compare: []string{"c"}}) }, "[a b c]"},
 		{"b loses the cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a") }, "[a b]"},
 		{"the next pass", func() {}, "[a]"},
-		{"damage", r.Served.RequestMissingDocuments, "[]"},
-		{"a background pass", func() {
-			r.Served.Passes.Apply(&record.ReconciliationEvent{ID: r.Served.Passes.CurrentOrNextRunID(), Whole: true}, noon)
-		}, "[]"},
+		{"a background pass", startWhole, "[]"},
+		{"a request during one", func() { startWhole(); r.send(&record.TenantEvent{Compare: []string{"c"}}); startWhole() }, "[a c]"},
 		{"a loses the cascade", func() { r.Served.MarkDependenciesTracked("") }, "[a]"},
 	} {
 		step.do()
-		if got, want := r.startPass(), "only "+step.want+", emptied []"; got != want || r.Served.Passes.Current.OnlyMissing {
-			t.Errorf("%s: got a pass over %s, want one that compares %s", step.name, got, want)
+		if got, want := r.startPass(), "only "+step.want+", emptied []"; got != want {
+			t.Errorf("%s: got a pass over %s, want %s", step.name, got, want)
 		}
 		r.endPass(false)
 	}
@@ -181,13 +183,13 @@ func TestTenants_ChangesOfFailingOneWaitForItsRecovery(t *testing.T) {
 	r := newTenantRecord()
 	r.send(&record.TenantEvent{Failed: []string{"a"}})
 
-	r.Served.RequestPassForLog("a change", source.Commit{}, source.ScopeOf("a", false), noon)
+	r.Served.RequestPassForLog("a change", source.Commit{Xid: 7}, source.ScopeOf("a", false), noon)
 	if got := r.Served.Passes.Requested; got != nil {
 		t.Errorf("got the request %+v, want none", got)
 	}
 
 	r.send(&record.TenantEvent{Recovered: []string{"a"}})
-	if got, want := r.startPass(), "only [a], emptied []"; got != want {
-		t.Errorf("got a pass over %s, want %s", got, want)
+	if got := r.Served.Passes.Requested; !slices.Equal(got.Only, []string{"a"}) || got.Xid != 7 {
+		t.Errorf("got the request %+v, want one for the tenant that awaits the change", got)
 	}
 }

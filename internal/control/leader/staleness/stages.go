@@ -239,7 +239,7 @@ func (r *stageReader) inPass() []waiting {
 	if p.Last != nil && p.Last.Held == 0 {
 		compared = p.Last.Began
 	}
-	if p.Partial != nil && p.NeedsOnlySomeTenants() && !r.gen.HasUnhandledSchemaChange() {
+	if p.Partial != nil && !p.Partial.OnlyMissing && p.NeedsOnlySomeTenants() && !r.gen.HasUnhandledSchemaChange() {
 		compared = later(compared, p.Partial.Began)
 	}
 	return r.hold(api.StagePass, compared, r.passBound())
