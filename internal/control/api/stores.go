@@ -152,7 +152,8 @@ func (t *StoreTable) NameWithMaxLag() string {
 }
 
 // ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
-// Uncovered. The cause follows, after a colon.
+// Uncovered. The cause follows, after a colon. The reason of a pass stores it, so its wording is a
+// released format.
 const ReasonNotCaptured = "the table is not captured"
 
 // The values of StoreTable.Mode: how a change to the table reaches the documents.

@@ -190,3 +190,26 @@ func TestEvents_AreListedAndDatedWithoutLeader(t *testing.T) {
 		s.expectSoonAfter("the event", e.Time, secondLoss)
 	})
 }
+
+// A strict wait finds and repairs the damage between two of the recorder's looks at the status.
+// The test asks for no status either, so only the store's record can cause the event.
+func TestEvents_IncludeDamageThatWasRepairedWithinSeconds(t *testing.T) {
+	simulateSpotChecks(t, storeSetup{kind: index, keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		const damaged = "Store search is damaged"
+		sleep(time.Minute)
+
+		began := time.Now()
+		s.deleteDocuments(fifth("oldest", 0)...)
+		s.waits(api.WaitForStore{Strict: true})
+		s.equals(0, allItems)
+
+		sleep(time.Minute)
+		s.expectSoonAfter("the event", s.expectEvents(1, api.EventProblem, damaged)[0].Time, began)
+
+		// The record keeps the damage's time, which is no news to the next leader.
+		s.crashLeader()
+		sleep(2 * time.Minute)
+		s.expectEvents(1, api.EventProblem, damaged)
+		s.expectEvents(1, api.EventResolved, damaged)
+	})
+}

@@ -28,6 +28,7 @@ const MaxIdleReportAge = 20 * time.Second
 const ProcessTimeout = 10 * time.Second
 
 // FixReindexing is the remedy suggested for an error that the running reindex will resolve.
+// The leader recognizes it at the end of a reported fix, so its wording is a released format.
 const FixReindexing = "wait for the reindex; 'kafkasync store list' shows the progress"
 
 // Report is a process's status for one store, as sent to the leader. The leader ignores unknown
