@@ -18,8 +18,8 @@ const (
 	maxChargedLookup = time.Second
 )
 
-// lane is a kind of deferred row. Each lane of each table of each store has its own debt and its own
-// rows, so that it holds up no other.
+// lane is a kind of deferred row. Each lane of each table of each store has its own debt and its
+// own rows, so that it holds up no other.
 type lane uint64
 
 const (
@@ -53,6 +53,7 @@ func (d *deferredRows) pause(e *tableDependency, n lane, burst time.Duration) ti
 func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad, n lane) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	// New repeats must not take every turn of a slow store from the deferred rows.
 	queued := d.sets[setID{lookupID: e.id, lane: n}] != nil && !load.Throttled
 	return d.enabled.Load() && (n == largeLane || queued || load.Backlog > 0 || d.isOverdrawn(e, n, repeatBurst/2))
@@ -72,12 +73,15 @@ func (d *deferredRows) charge(l *lookup, load StoreLoad) {
 	if !l.edge.lookup.Scans {
 		took = min(took, maxChargedLookup)
 	}
+
 	if l.isLarge() {
 		l.lane = largeLane
 	}
 	l.edge.usage.debts[l.lane].Charge(took + loads)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	id := l.lane.turnsOf(l.edge)
 	d.turns[id] = turns{lastSeq: max(d.turns[id].lastSeq, l.lastSeq), messages: d.turns[id].messages + l.found}
 }
@@ -88,8 +92,8 @@ type turns struct {
 	messages int
 }
 
-// mustWait reports whether a set's next turn waits for its lane's debt, or for the store to catch up
-// with the previous repeats.
+// mustWait reports whether a set's next turn waits for its lane's debt, or for the store to catch
+// up with the previous repeats.
 func (d *deferredRows) mustWait(s *deferredSet, e *tableDependency, load StoreLoad) bool {
 	pause := d.pause(e, s.id.lane, repeatBurst)
 	s.longestPause = max(s.longestPause, pause)

@@ -103,12 +103,15 @@ func (d *deferredRows) add(j *job, laneOf func(row string) lane) (added, retry b
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.changed.Broadcast()
+
 	for _, values := range slices.Sorted(maps.Keys(j.rows)) {
 		id := d.setFor(j, values, laneOf(values))
-		if !d.addRow(id, deferredRow{values: values, changed: j.created, deferred: time.Now(), committed: j.committed}, j.column) {
+		row := deferredRow{values: values, changed: j.created, deferred: time.Now(), committed: j.committed}
+		if !d.addRow(id, row, j.column) {
 			return false, d.evictLargest(id, len(values)) != id
 		}
 	}
+
 	d.unsaved = append(d.unsaved, j)
 	return true, false
 }
@@ -122,11 +125,12 @@ func (d *deferredRows) evictLargest(growing setID, bytes int) setID {
 			largest, bytes = s, s.bytes
 		}
 	}
+
 	largest.evicted = true
 	return largest.id
 }
 
-// addRow adds a row to a set, or merges it with the same row there. It reports whether the row fits.
+// addRow adds a row to a set, or merges it with the same row there. It reports whether it fits.
 func (d *deferredRows) addRow(id setID, row deferredRow, column string) bool {
 	s := d.sets[id]
 	if s == nil {
@@ -216,10 +220,15 @@ func (d *deferredRows) dropIfEmpty(s *deferredSet) {
 func (d *deferredRows) putBack(s *deferredSet, pause time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
+	s.readyAt = time.Now().Add(pause)
+
+	// A row that has changed during the lookup is in the set twice.
 	clear(s.waiting)
-	s.readyAt, s.rows = time.Now().Add(pause), slices.DeleteFunc(s.rows, func(row *deferredRow) bool {
+	s.rows = slices.DeleteFunc(s.rows, func(row *deferredRow) bool {
 		if s.waiting[row.values] != nil {
-			d.bytes, s.bytes = d.bytes-len(row.values), s.bytes-len(row.values)
+			d.bytes -= len(row.values)
+			s.bytes -= len(row.values)
 			return true
 		}
 		s.waiting[row.values] = row
@@ -233,11 +242,14 @@ func (t *Tracker) HasDeferredRows(group string, until time.Time, release bool) (
 	d := t.deferred
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for id, s := range d.sets {
 		if id.Group != group || s.rows[0].deferred.After(until) {
 			continue
 		}
-		if has = true; release && until.After(s.released) {
+
+		has = true
+		if release && until.After(s.released) {
 			s.released = until
 			d.changed.Broadcast()
 		}

@@ -39,16 +39,11 @@ type savedSet struct {
 
 // restore replaces the rows with the saved ones. The new run rereads the changes of all others.
 func (d *deferredRows) restore(encoded string) error {
-	var saved []savedSet
-	if encoded != "" {
-		unzipped, err := gzip.NewReader(strings.NewReader(encoded))
-		if err == nil {
-			err = json.NewDecoder(unzipped).Decode(&saved)
-		}
-		if err != nil {
-			return fmt.Errorf("decoding the deferred rows: %w", err)
-		}
+	saved, err := decodeSets(encoded)
+	if err != nil {
+		return fmt.Errorf("decoding the deferred rows: %w", err)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -77,7 +72,8 @@ func (d *deferredRows) restoreSet(s *savedSet) {
 
 	deferred := time.Unix(0, 0) // before any wait, also one that spans the restart
 	for _, row := range s.Rows {
-		d.addRow(id, deferredRow{values: string(row), changed: s.Changed, deferred: deferred}, s.Column) // they fitted when they were saved
+		restored := deferredRow{values: string(row), changed: s.Changed, deferred: deferred}
+		d.addRow(id, restored, s.Column) // it fitted when it was saved
 	}
 
 	if run := d.sets[id]; run != nil && s.Run != nil {
@@ -104,7 +100,9 @@ func (d *deferredRows) keepSaved(ctx context.Context, storage DeferredStorage, q
 				return fmt.Errorf("saving the deferred rows: %w", err)
 			}
 		}
-		if q.finish(jobs...); dirty {
+		q.finish(jobs...)
+
+		if dirty {
 			wait.For(ctx, saveInterval)
 		}
 		select {
@@ -119,11 +117,21 @@ func (d *deferredRows) keepSaved(ctx context.Context, storage DeferredStorage, q
 func (d *deferredRows) snapshot() (sets []savedSet, jobs []*job, dirty bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if jobs, dirty, d.unsaved, d.dirty = d.unsaved, d.dirty, nil, false; !dirty {
+
+	jobs = d.unsaved
+	d.unsaved = nil
+	if !d.dirty {
 		return nil, jobs, false
 	}
+	d.dirty = false
+
 	for id, s := range d.sets {
-		saved := savedSet{lookupID: id.lookupID, Column: s.column, Changed: oldestChange(s.rows), First: id.lane == firstLane}
+		saved := savedSet{
+			lookupID: id.lookupID,
+			Column:   s.column,
+			Changed:  oldestChange(s.rows),
+			First:    id.lane == firstLane,
+		}
 		if id.isRun() {
 			saved.Run = new(s.run.cursor)
 		}
@@ -139,8 +147,22 @@ func encodeSets(sets []savedSet) (string, error) {
 	if len(sets) == 0 {
 		return "", nil
 	}
+
 	var encoded bytes.Buffer
 	zipped := gzip.NewWriter(&encoded)
 	err := errors.Join(json.NewEncoder(zipped).Encode(sets), zipped.Close())
 	return encoded.String(), err
+}
+
+func decodeSets(encoded string) (sets []savedSet, _ error) {
+	if encoded == "" {
+		return nil, nil
+	}
+
+	unzipped, err := gzip.NewReader(strings.NewReader(encoded))
+	if err != nil {
+		return nil, err
+	}
+	err = json.NewDecoder(unzipped).Decode(&sets)
+	return sets, err
 }

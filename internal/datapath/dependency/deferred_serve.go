@@ -22,7 +22,10 @@ const busyRepeats = 3
 // reconciliation fails. It leaves each run whose turn has come to start.
 func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedGenerations, start func(*deferredSet)) error {
 	for ctx.Err() == nil {
-		changed, sets, served := w.deferred.changed.Next(), w.deferred.oldestFirst(), false
+		changed := w.deferred.changed.Next()
+		sets := w.deferred.oldestFirst()
+
+		served := false
 		for i := 0; i < len(sets) && !served; i++ {
 			var err error
 			if served, err = w.serveSet(ctx, sets[i], tracked(), start); err != nil {
@@ -32,6 +35,7 @@ func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedG
 		if served {
 			continue
 		}
+
 		var poll <-chan time.Time
 		if len(sets) > 0 {
 			poll = time.After(pollInterval)
@@ -50,7 +54,8 @@ func (d *deferredRows) oldestFirst() []*deferredSet {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	sets := slices.SortedFunc(maps.Values(d.sets), func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) })
+	byOldestRow := func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) }
+	sets := slices.SortedFunc(maps.Values(d.sets), byOldestRow)
 	return slices.DeleteFunc(sets, func(s *deferredSet) bool { return s.run.active })
 }
 
@@ -120,7 +125,8 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 		if s.id.lane == firstLane {
 			w.deferred.recordFlow(s, l, l.found, released)
 		}
-		if found += l.found; l.owesDelay {
+		found += l.found
+		if l.owesDelay {
 			again = l.rows
 		}
 	}
@@ -137,11 +143,15 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load StoreLoad) (_ []*lookup, released bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, now := 0, time.Now()
+
+	n := 0
 	for n < min(len(s.rows), maxRows) && !s.rows[n].deferred.After(s.released) {
 		n++
 	}
-	switch released = n > 0; {
+	released = n > 0
+
+	now := time.Now()
+	switch {
 	case load.Paused, load.Throttled, now.Before(s.readyAt):
 		return nil, false
 	case s.id.lane == firstLane && !s.flow.mayPublish(load, released), !released && d.mustWait(s, e, load):
@@ -161,6 +171,7 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 	last := lookup{edge: e, lane: s.id.lane, changed: now, deadline: now.Add(maxWait), publishAll: true}
 	busy := last
 	busy.skipDelay = !released && !e.lookup.Scans && s.id.lane != firstLane && d.isOverdrawn(e, s.id.lane, repeatBurst/2)
+
 	for i, values := range s.take(n) {
 		l := &last
 		if busy.skipDelay && s.rows[i].repeats >= busyRepeats {
@@ -177,11 +188,13 @@ func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *tracke
 	rows := s.take(len(s.rows))
 	s.evicted = false
 	w.deferred.mu.Unlock()
+
 	if gen := tracked.byGroup[s.id.Group]; gen != nil {
 		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}, gen.scopeOf(s.id.Table)); err != nil {
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}
+
 	w.deferred.finish(s, len(rows), nil)
 	return nil
 }

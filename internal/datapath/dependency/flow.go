@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 )
 
-// maxLead is about how many messages of one flow a store may have left to apply. It applies all that
-// are published, so a throttle takes effect only after them. With fewer, a fast store would run dry
-// between two of its reports.
+// maxLead is about how many messages of one flow a store may have left to apply. It applies all
+// that are published, so a throttle takes effect only after them. With fewer, a fast store would
+// run dry between two of its reports.
 const maxLead = 30_000
 
 // sharedRate is Config.Rate, which all flows of a pipeline share.

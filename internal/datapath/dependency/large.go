@@ -13,8 +13,8 @@ const maxActiveRuns = 4
 // runState is the state of a run. A run is a deferredSet for one large lookup. It has a single row,
 // so that small rows do not wait for it, unless the lookup scans a table: see runFor.
 type runState struct {
-	// started is set once the run may have read rows. It could then miss a further change of its row,
-	// so that change goes to a second run, which waits for this one.
+	// started is set once the run may have read rows. It could then miss a further change of its
+	// row, so that change goes to a second run, which waits for this one.
 	started bool
 	active  bool // a runner has the set
 	cursor  cursor
@@ -145,8 +145,8 @@ func (d *deferredRows) activate(s *deferredSet, e *tableDependency, load StoreLo
 			return false
 		}
 
-		// The budget delays only the start. Spreading the run itself would leave all of its documents
-		// stale for longer, and save nothing.
+		// The budget delays only the start. Spreading the run itself would leave all of its
+		// documents stale for longer, and save nothing.
 		if !s.isReleased() && d.mustWait(s, e, load) {
 			d.expectStep(s, d.pause(e, s.id.lane, repeatBurst))
 			return false

@@ -46,10 +46,12 @@ func (g *trackedGenerations) inheritMemory(before *trackedGenerations) {
 	if before == nil {
 		return
 	}
+
 	g.memory = before.memory
 	for name, old := range before.tablesInUse() {
+		table := g.tableNamed(name)
 		// Of a new join column, only hashes may have been kept.
-		if table := g.tableNamed(name); old != nil && table != nil && slices.Equal(old.joinColumns(), table.joinColumns()) {
+		if old != nil && table != nil && slices.Equal(old.joinColumns(), table.joinColumns()) {
 			table.memory = old.memory
 		}
 	}
@@ -61,15 +63,18 @@ func (m *memory) newTableMemory(table *source.Table, joinColumns []string) table
 	if len(table.OldUnknown) == 0 {
 		return t
 	}
+
 	for _, name := range table.Identity {
 		t.key = append(t.key, slices.Index(table.Columns, name))
 	}
+
 	for _, name := range table.OldUnknown {
 		limit := sha256.Size
 		if slices.Contains(joinColumns, name) {
 			limit = maxJoinValueBytes
 		}
-		t.columns, t.limits = append(t.columns, slices.Index(table.Columns, name)), append(t.limits, limit)
+		t.columns = append(t.columns, slices.Index(table.Columns, name))
+		t.limits = append(t.limits, limit)
 	}
 	return t
 }
@@ -81,6 +86,7 @@ func (m *memory) exchange(tracked *trackedTable, c *source.Change) (old []source
 	if m.missed.Load() && m.missed.Swap(false) {
 		m.rows = recent[[]byte]{}
 	}
+
 	// Each Relation message makes a new Table, also if it looks the same. DDL may have rewritten A
 	// to B, and an update back to A must not be skipped.
 	t := tracked.memory
@@ -90,6 +96,7 @@ func (m *memory) exchange(tracked *trackedTable, c *source.Change) (old []source
 	if t.key == nil || c.Op == kafkasync.Truncated {
 		return nil
 	}
+
 	if c.Op != kafkasync.Created && m.setKey(t, c.Old, c.New) {
 		if encoded, found := m.rows.get(m.key); found {
 			m.before = decodeRow(m.before[:0], encoded)
@@ -103,6 +110,7 @@ func (m *memory) exchange(tracked *trackedTable, c *source.Change) (old []source
 			m.rows.remove(m.key)
 		}
 	}
+
 	if c.New != nil && m.setKey(t, c.New, c.Old) {
 		m.remember(t, c.New, old)
 	}
@@ -139,12 +147,14 @@ func (m *memory) remember(t *tableMemory, row, old []source.Value) {
 			v = source.Value{Kind: source.Undecoded, Bytes: []byte("\x00unchanged TOAST")}
 		case len(v.Bytes) > t.limits[i]:
 			m.hash = sha256.Sum256(v.Bytes)
-			if v = (source.Value{Kind: source.Undecoded, Bytes: m.hash[:]}); old != nil && areCertainlyEqual(v, old[column]) {
+			v = source.Value{Kind: source.Undecoded, Bytes: m.hash[:]}
+			if old != nil && areCertainlyEqual(v, old[column]) {
 				old[column] = row[column]
 			}
 		}
 		m.encoded = encodeRow(m.encoded, []source.Value{v})
 	}
+
 	if !bytes.Equal(m.rows.newer[string(m.key)], m.encoded) {
 		m.rows.put(m.key, bytes.Clone(m.encoded), len(m.encoded))
 	}

@@ -25,6 +25,7 @@ func (r *recent[V]) put(key []byte, value V, size int) {
 	if r.newer == nil || r.bytes >= maxRecentBytes {
 		r.rotate()
 	}
+
 	before := len(r.newer)
 	r.newer[string(key)] = value
 	r.bytes += size + (len(r.newer)-before)*(len(key)+entryOverhead)
@@ -35,4 +36,8 @@ func (r *recent[V]) remove(key []byte) {
 	delete(r.older, string(key))
 }
 
-func (r *recent[V]) rotate() { r.newer, r.older, r.bytes = map[string]V{}, r.newer, 0 }
+func (r *recent[V]) rotate() {
+	r.older = r.newer
+	r.newer = map[string]V{}
+	r.bytes = 0
+}

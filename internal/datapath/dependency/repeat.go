@@ -40,13 +40,16 @@ func (q *queue) isRepeat(l *jobGroup, d doubt) bool {
 			return false
 		}
 	}
+
 	q.expireSeen()
 	first, seen := q.seen.get(q.seenKey(l.edge, changedRow))
+
 	// An update whose old values are unknown, as after a start or a VACUUM, is recorded as a change
 	// only if it differs from the last one. Otherwise a real edit would count as its repeat.
 	if d.checksum != 0 {
 		last, touched := q.seen.get(q.seenKey(l.edge, touchedRow))
 		q.seen.put(q.seenKey(l.edge, touchedRow), d.checksum, 0)
+
 		switch {
 		case last == d.checksum, !touched && d.cascaded && l.commitRows <= pace.Small:
 			known, _ := q.seen.get(q.seenKey(l.edge, lanedRow))
@@ -56,6 +59,7 @@ func (q *queue) isRepeat(l *jobGroup, d doubt) bool {
 			return seen
 		}
 	}
+
 	q.seen.put(q.seenKey(l.edge, changedRow), cmp.Or(first, l.commits), 0)
 	return seen && first != l.commits
 }
@@ -64,6 +68,7 @@ func (q *queue) isRepeat(l *jobGroup, d doubt) bool {
 func (q *queue) addSkippedRow(e *tableDependency, inputs []source.Value, checksum uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.expireSeen()
 	q.packed = encodeRow(q.packed[:0], inputs)
 	q.seen.put(q.seenKey(e, touchedRow), checksum, 0)
@@ -75,6 +80,7 @@ func (q *queue) laneOfJob(j *job) (n lane) {
 	if len(j.rows) > pace.Small {
 		return largeLane
 	}
+
 	for row := range j.rows {
 		n = max(n, q.laneOfRow(j.group.edge, row))
 	}
@@ -85,6 +91,7 @@ func (q *queue) laneOfJob(j *job) (n lane) {
 func (q *queue) laneOfRow(e *tableDependency, row string) lane {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.packed = append(q.packed[:0], row...)
 	n, known := q.seen.get(q.seenKey(e, lanedRow))
 	if known {
@@ -97,6 +104,7 @@ func (q *queue) laneOfRow(e *tableDependency, row string) lane {
 func (q *queue) recordSize(l *lookup) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for _, row := range l.rows {
 		q.packed = append(q.packed[:0], row...)
 		if l.isLarge() {

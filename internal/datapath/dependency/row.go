@@ -23,6 +23,7 @@ type columnLayout struct {
 
 func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
 	l := columnLayout{table: table}
+
 	reads := e.reads.Columns
 	if e.reads.All {
 		reads = table.Columns
@@ -30,8 +31,10 @@ func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
 	for _, name := range slices.Concat(reads, e.joinColumns()) {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
+
 	l.joinColumns = l.reads[len(reads):]
 	l.lossy = slices.ContainsFunc(e.joinColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+
 	for _, f := range e.filters {
 		l.filters = append(l.filters, slices.Index(table.Columns, f.Column))
 	}
@@ -50,6 +53,7 @@ func (l *columnLayout) newAndOldValue(c *source.Change, remembered []source.Valu
 	if c.New != nil {
 		now = c.New[column]
 	}
+
 	switch {
 	case l.oldUnknown[column] && remembered != nil:
 		old = remembered[column]
@@ -59,6 +63,7 @@ func (l *columnLayout) newAndOldValue(c *source.Change, remembered []source.Valu
 	default:
 		old = c.Old[column]
 	}
+
 	if now.Kind == source.Absent { // unchanged TOAST
 		now = old
 	}
@@ -98,10 +103,13 @@ func (e *tableDependency) isFilteredOut(c *source.Change, remembered []source.Va
 	if c.Op == kafkasync.Truncated || c.Concealed {
 		return false
 	}
-	oldFails, newFails := c.Op == kafkasync.Created, c.Op == kafkasync.Deleted
+
+	oldFails := c.Op == kafkasync.Created
+	newFails := c.Op == kafkasync.Deleted
 	for i, column := range e.layout.filters {
 		now, old := e.layout.newAndOldValue(c, remembered, column)
-		oldFails, newFails = oldFails || e.filters[i].Rejects(old), newFails || e.filters[i].Rejects(now)
+		oldFails = oldFails || e.filters[i].Rejects(old)
+		newFails = newFails || e.filters[i].Rejects(now)
 	}
 	return oldFails && newFails
 }
@@ -117,7 +125,9 @@ func areCertainlyEqual(a, b source.Value) bool {
 // encodeRow appends values, each as its kind, its length and its bytes.
 func encodeRow(dst []byte, values []source.Value) []byte {
 	for _, v := range values {
-		dst = append(binary.BigEndian.AppendUint32(append(dst, byte(v.Kind)), uint32(len(v.Bytes))), v.Bytes...)
+		dst = append(dst, byte(v.Kind))
+		dst = binary.BigEndian.AppendUint32(dst, uint32(len(v.Bytes)))
+		dst = append(dst, v.Bytes...)
 	}
 	return dst
 }
@@ -127,7 +137,8 @@ func decodeRow(dst []source.Value, encoded []byte) []source.Value {
 	const header = 5
 	for len(encoded) >= header {
 		end := min(len(encoded), header+int(binary.BigEndian.Uint32(encoded[1:])))
-		dst, encoded = append(dst, source.Value{Kind: source.Kind(encoded[0]), Bytes: encoded[header:end:end]}), encoded[end:]
+		dst = append(dst, source.Value{Kind: source.Kind(encoded[0]), Bytes: encoded[header:end:end]})
+		encoded = encoded[end:]
 	}
 	return dst
 }

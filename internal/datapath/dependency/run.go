@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// listTimeout limits the statement that lists the keys of a run. That statement holds a snapshot,
-	// and is the work that a restart discards.
+	// listTimeout limits the statement that lists the keys of a run. That statement holds a
+	// snapshot, and is the work that a restart discards.
 	listTimeout = time.Minute
 	// maxInterruptions is how often that statement may break off before the run does without it.
 	maxInterruptions = 3
@@ -181,10 +181,13 @@ func (r *runner) list(ctx context.Context, e *tableDependency) error {
 	var diskErr error
 	received := 0
 	err := r.finder.List(ctx, e.root, e.lookup, decodeRows(r.rows), listTimeout, func(key []source.Value) error {
-		if received++; received == 1 {
+		received++
+		if received == 1 {
 			r.deferred.update(func() { r.deferred.expectStep(r.set, listTimeout) })
 		}
-		if encoded = sortKey(encoded[:0], key); bytes.Compare(encoded, r.cursor.Key) > 0 {
+
+		encoded = sortKey(encoded[:0], key)
+		if bytes.Compare(encoded, r.cursor.Key) > 0 {
 			diskErr = r.listed.Add(encoded)
 		}
 		return diskErr
@@ -212,12 +215,15 @@ func (r *runner) dropListed() {
 
 // readListed sets r.page to the next listed keys.
 func (r *runner) readListed() error {
-	p, last := &page{}, r.cursor.Key
+	p := &page{}
+	last := r.cursor.Key
 	for size := 0; len(p.keys) < maxSend && size < maxPageBytes; {
 		encoded, err := r.listed.Next()
-		if p.last = errors.Is(err, io.EOF); p.last {
+		if errors.Is(err, io.EOF) {
+			p.last = true
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 

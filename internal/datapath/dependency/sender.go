@@ -62,11 +62,14 @@ func (s *sender) publishQueuedMessages(ctx context.Context) {
 	for {
 		select {
 		case first := <-s.results:
-			jobs, messages := []*job{first.job}, first.messages
+			jobs := []*job{first.job}
+			messages := first.messages
 			for range len(s.results) {
 				next := <-s.results
-				jobs, messages = append(jobs, next.job), append(messages, next.messages...)
+				jobs = append(jobs, next.job)
+				messages = append(messages, next.messages...)
 			}
+
 			if s.send(ctx, messages) == nil {
 				s.queue.finish(jobs...)
 			} else { // the worker finds out which job causes the error, and reports the error

@@ -32,12 +32,15 @@ type Table struct {
 func ClassifyQueryTables(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
 	rootRule, _ := rules.Rule(rootTable)
 	all := make([]Table, len(trace.Tables))
+
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
 		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
-		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsIfRoot(d.Table, rootTable, trace)), func(column string) bool {
-			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
-		})
+
+		isUnread := func(column string) bool { return !d.Reads.All && !slices.Contains(d.Reads.Columns, column) }
+		ignored := rules.IgnoredColumns(d.Table, keyColumnsIfRoot(d.Table, rootTable, trace))
+		t.Ignored = slices.DeleteFunc(ignored, isUnread)
+
 		switch rule, _ := rules.Rule(d.Table); {
 		case d.Unlogged:
 			t.Reason = d.Untraced

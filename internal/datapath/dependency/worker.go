@@ -51,6 +51,7 @@ type worker struct {
 func (w *worker) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		j, next := w.queue.takeReadyJob()
+
 		var err error
 		switch {
 		case j == nil:
@@ -74,6 +75,7 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	if !until.IsZero() {
 		due = time.After(time.Until(until))
 	}
+
 	select {
 	case <-w.queue.wake:
 	case <-due:
@@ -107,12 +109,15 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j),
 			"finding the documents affected by a change to "+e.table+" took longer than "+maxWait.String())
 	}
+
 	switch err := w.runJob(ctx, j); {
 	case err == nil && len(w.messages) == 0:
 		w.queue.finish(j)
 	case err == nil:
 		w.sender.publishInBackground(ctx, j, w.messages)
-		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
+		// The sender owns their memory now.
+		w.buf = route.Buffer{}
+		w.messages = nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, errDeferred):
@@ -122,7 +127,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	case errors.Is(err, errBulkRuns):
 		w.queue.update(func() { j.state = queued })
 	case w.isTransient(ctx, e, err):
-		w.queue.update(func() { j.state, j.group.readyAt = queued, time.Now().Add(retryAfter) })
+		w.queue.retryLater(j)
 	default:
 		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), w.suspend(e))
 	}
@@ -132,7 +137,11 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 // deferJob moves a job's rows to the deferred rows.
 func (w *worker) deferJob(ctx context.Context, j *job) error {
 	e := j.group.edge
-	w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
+	w.queue.update(func() {
+		j.state = handedOver
+		e.repeatJobs.collectUntil = time.Now().Add(saveInterval / 2)
+	})
+
 	added, retry := w.deferred.add(j, func(row string) lane {
 		if !j.group.repeats {
 			return firstLane
@@ -142,6 +151,7 @@ func (w *worker) deferJob(ctx context.Context, j *job) error {
 	if added {
 		return nil
 	}
+
 	w.queue.postponeJobGroup(j.group, requestInterval)
 	if retry {
 		w.queue.update(func() { j.state = queued })
@@ -161,10 +171,13 @@ func (w *worker) deferLargeJob(ctx context.Context, j *job) error {
 	case batch > 1:
 		// A bulk change can have more rows than can be deferred, with only a few documents each.
 		j.batch = max(1, batch/8)
-		w.queue.update(func() { j.state, j.large = queued, true })
+		w.queue.update(func() {
+			j.state = queued
+			j.large = true
+		})
 		return nil
 	case !enabled: // the nodes may not have answered yet
-		w.queue.update(func() { j.state, j.group.readyAt = queued, time.Now().Add(retryAfter) })
+		w.queue.retryLater(j)
 		return nil
 	}
 	return w.deferJob(ctx, j)
@@ -191,20 +204,24 @@ var errDeferred = errors.New("the lookup must be deferred")
 // runJob runs a job's lookup, or returns errDeferred. It leaves a small result in w.messages.
 func (w *worker) runJob(ctx context.Context, j *job) error {
 	e := j.group.edge
+	load := w.records.StoreLoad(&e.gen.Generation)
+
 	// A scan or a bulk lookup is too costly to run in vain.
-	if load := w.records.StoreLoad(&e.gen.Generation); !w.mustDefer(j, load) && !e.lookup.Scans && !j.isBulk() {
+	if !w.mustDefer(j, load) && !e.lookup.Scans && !j.isBulk() {
 		err := source.IfVisible(w.finder, j.commits, func(f source.Finder) error { return w.lookUp(ctx, f, j, load) })
 		if !errors.Is(err, source.ErrNotVisible) {
 			return err
 		}
 	}
+
 	// Wait also if the rows are then deferred, so that their commits need not be saved.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
 	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
 		return fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
-	load := w.records.StoreLoad(&e.gen.Generation)
+
+	load = w.records.StoreLoad(&e.gen.Generation)
 	if load.Paused { // collect the next changes, so that few visibility checks remain
 		w.queue.update(func() { j.group.collectUntil = time.Now().Add(saveInterval) })
 	}
@@ -224,8 +241,14 @@ func (w *worker) mustDefer(j *job, load StoreLoad) bool {
 // lookUp runs a job's lookup, and charges it.
 func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load StoreLoad) error {
 	e := j.group.edge
-	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
-	l.batch = j.batch
+	l := &lookup{
+		edge:       e,
+		rows:       slices.Sorted(maps.Keys(j.rows)),
+		batch:      j.batch,
+		changed:    j.commits[0].At,
+		deadline:   j.deadline(),
+		publishAll: j.publishAlone,
+	}
 	if j.group.repeats {
 		l.lane = w.queue.laneOfJob(j)
 	}
@@ -235,7 +258,9 @@ func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load 
 		}
 		return w.queue.markLarge(j)
 	}
+
 	err := w.runLookupQuery(ctx, finder, l)
+
 	ran := err == nil || errors.Is(err, source.ErrLookupLarge)
 	if ran && j.group.repeats {
 		w.deferred.charge(l, load)
@@ -246,102 +271,4 @@ func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load 
 		w.queue.postponeJobGroup(&e.repeatJobs, e.scans.Pause(0))
 	}
 	return err
-}
-
-// lookup is one run of the query for the documents that some changed rows affect.
-type lookup struct {
-	edge       *tableDependency
-	lane       lane      // of a repeat, or of deferred rows
-	rows       []string  // encoded by encodeRow
-	batch      int       // see job.batch
-	changed    time.Time // for the messages
-	deadline   time.Time
-	publishAll bool         // otherwise a small result is left in worker.messages
-	skipDelay  bool         // see nextLookups
-	onLarge    func() error // called before a large result is published; may be nil
-
-	took      time.Duration // in the database
-	found     int
-	delayed   int   // the found documents that a delay message loads again
-	lastSeq   int64 // of the published messages
-	owesDelay bool  // delay messages were skipped
-}
-
-// isLarge reports whether the rows have many documents each. A lookup does not say which row has.
-func (l *lookup) isLarge() bool { return l.found > pace.Combined*len(l.rows) }
-
-// runLookupQuery runs a lookup, and publishes a message for each affected document.
-func (w *worker) runLookupQuery(ctx context.Context, finder source.Finder, l *lookup) error {
-	w.buf.Reset()
-	w.messages = w.messages[:0]
-	// The deadline applies only to the database calls. Publishing uses ctx, because canceling a
-	// publish to Kafka would make the whole pipeline restart.
-	limited, cancel := context.WithDeadline(ctx, l.deadline)
-	defer cancel()
-	limited, elapsed := source.WithStopwatch(limited)
-	e := l.edge
-	found := func(keys [][]source.Value) error {
-		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
-		l.found += len(keys)
-		if l.isLarge() { // the rows may change again before the lookup ends
-			w.queue.recordSize(l)
-		}
-		if l.found > pace.Combined && l.onLarge != nil {
-			if err := l.onLarge(); err != nil {
-				return err
-			}
-		}
-		e.usage.updates.Add(uint64(len(keys)))
-		return w.publishKeys(ctx, l, keys)
-	}
-
-	var err error
-	for rows := range slices.Chunk(l.rows, cmp.Or(l.batch, maxRows)) {
-		if err = finder.Find(limited, e.root, e.lookup, decodeRows(rows), found); err != nil {
-			break
-		}
-	}
-	if err == nil {
-		w.queue.recordSize(l)
-	}
-	l.took += elapsed()
-	e.usage.lookupTime.Add(int64(l.took))
-	return err
-}
-
-func (w *worker) publishKeys(ctx context.Context, l *lookup, keys [][]source.Value) error {
-	for part := range slices.Chunk(keys, maxSend) {
-		if err := w.appendMessages(l, part); err != nil {
-			return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
-		}
-		if w.messages[0].Delay > 0 && l.skipDelay {
-			for i := range w.messages {
-				w.messages[i].Delay, l.owesDelay = 0, true
-			}
-		} else if w.messages[0].Delay > 0 {
-			l.delayed += len(part)
-		}
-		if l.found <= pace.Combined && !l.publishAll {
-			continue
-		}
-		if err := w.sender.send(ctx, w.messages); err != nil {
-			return err
-		}
-		l.lastSeq = w.messages[len(w.messages)-1].Seq
-		w.buf.Reset()
-		w.messages = w.messages[:0]
-	}
-	return nil
-}
-
-func (w *worker) appendMessages(l *lookup, keys [][]source.Value) (err error) {
-	to, cause := l.edge.gen, &source.Change{Committed: l.changed}
-	to.building.Lock()
-	defer to.building.Unlock()
-	for _, key := range keys {
-		if w.messages, err = l.edge.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
-			return err
-		}
-	}
-	return nil
 }
