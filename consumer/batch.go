@@ -120,7 +120,8 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 			// A touch or backfill message has no commit, but the handler must still wait for the
 			// change that it replaces.
 			if newer.Pos == "" && older.Pos != "" && newer.Delayed == 0 && older.Delayed == 0 {
-				newer.Pos, newer.Xid = positionAfter(messages[:i], older.Pos), older.Xid
+				newer.Pos = positionAfter(messages[:i], older.Pos)
+				newer.Xid = older.Xid
 			}
 		}
 

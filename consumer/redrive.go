@@ -117,12 +117,14 @@ func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLe
 		Key:       slices.Clone(records.Key(i)),
 		Value:     slices.Clone(records.Value(i)),
 	}
+
 	for name, value := range records.Headers(i) {
 		text := string(value)
 		number := func() int64 {
 			n, _ := strconv.ParseInt(text, 10, 64) // 0 if invalid; the number is only displayed
 			return n
 		}
+
 		switch string(name) {
 		case deadConsumer:
 			l.Consumer = text

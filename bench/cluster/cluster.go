@@ -78,7 +78,9 @@ type deployment struct {
 }
 
 // deploy starts the servers, and returns the report of measure.
-func (o *Options) deploy(ctx context.Context, r *rig.Rig, measure func(*deployment, context.Context) (string, error)) (_ string, err error) {
+func (o *Options) deploy(
+	ctx context.Context, r *rig.Rig, measure func(*deployment, context.Context) (string, error),
+) (_ string, err error) {
 	d := &deployment{Options: o, rig: r}
 
 	r.Progressf("starting three brokers")

@@ -27,7 +27,9 @@ const (
 
 // updateVariant changes a random variant for the nth time. It returns how long the UPDATE took, and
 // how long await then took to see the new SKU in the product.
-func (t *trial) updateVariant(ctx context.Context, n int, await func(product int, sku string) error) (update, took time.Duration, err error) {
+func (t *trial) updateVariant(
+	ctx context.Context, n int, await func(product int, sku string) error,
+) (update, took time.Duration, err error) {
 	variant := 1 + rand.IntN(t.Products)
 	sku := fmt.Sprintf("changed-%d.", n)
 

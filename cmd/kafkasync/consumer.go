@@ -74,7 +74,9 @@ func (g *consumerGroupFlags) consumerConfig(cmd *cobra.Command, name string) (co
 
 // fetchLag returns the lag in the requested topics, by default in all topics for which the consumer
 // has committed offsets.
-func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, name string) (consumer.Config, []consumer.PartitionLag, error) {
+func (g *consumerGroupFlags) fetchLag(
+	ctx context.Context, cmd *cobra.Command, name string,
+) (consumer.Config, []consumer.PartitionLag, error) {
 	c, err := g.consumerConfig(cmd, name)
 	if err != nil {
 		return c, nil, err

@@ -129,7 +129,8 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 	stuck := after.Differs && bytes.Equal(after.Stored, found.Stored) && bytes.Equal(after.Query, found.Query)
 	found.Repaired = !stuck && after.Reason != record.ReasonRejected
 	if after.Reason == record.ReasonRejected {
-		found.Reason, found.Detail = after.Reason, after.Detail
+		found.Reason = after.Reason
+		found.Detail = after.Detail
 	}
 
 	return cmp.Or(err, gen.view().Refresh(ctx))
@@ -149,7 +150,8 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 	case err != nil:
 		return found, fmt.Errorf("running the store's query: %w", err)
 	case rejected[id] != nil:
-		found.Reason, found.Detail = record.ReasonRejected, rejected[id].Error()
+		found.Reason = record.ReasonRejected
+		found.Detail = rejected[id].Error()
 	case docs[0].Body != nil:
 		found.Query = docs[0].Body
 	default:
@@ -213,7 +215,8 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 	switch why := gen.cachedRaftState().Rejections()[id]; {
 	case found.Reason == record.ReasonRejected:
 	case why != "":
-		found.Reason, found.Detail = record.ReasonRejected, why
+		found.Reason = record.ReasonRejected
+		found.Detail = why
 	case found.Differs && edited:
 		found.Reason = record.ReasonEdited
 	case found.Differs:

@@ -22,7 +22,8 @@ const (
 	// requests. The interval grows by checkIntervalPerStore for each store in the process, up to
 	// maxCheckInterval. With 100 stores, for example, it is 20 s. The maximum leaves a spot check
 	// time to confirm damage within 30 s.
-	checkIntervalPerStore, maxCheckInterval = 200 * time.Millisecond, 25 * time.Second
+	checkIntervalPerStore = 200 * time.Millisecond
+	maxCheckInterval      = 25 * time.Second
 	// lossCounterInterval is how often the store increments the counter that it keeps both in the
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.

@@ -11,7 +11,8 @@ import (
 const (
 	// A store is quiet once neither it nor its count of documents has changed for quietAfter. The
 	// spot check then takes the place of the count, except every quietCountInterval.
-	quietAfter, quietCountInterval = 15 * time.Second, time.Minute
+	quietAfter         = 15 * time.Second
+	quietCountInterval = time.Minute
 	// maxSkippableAge is the age of a spot check up to which a count may take the next one's place.
 	// Two spot checks are then still less than 30 s apart.
 	maxSkippableAge = 12 * time.Second

@@ -18,7 +18,9 @@ const (
 	probeTimeout = 3 * time.Second
 	// After a handover, a process takes work again once its probes have passed for a holding time.
 	// That time doubles with each handover, and is reset after an hour without one.
-	minHold, maxHold, resetHoldAfter = 15 * time.Second, 16 * time.Minute, time.Hour
+	minHold        = 15 * time.Second
+	maxHold        = 16 * time.Minute
+	resetHoldAfter = time.Hour
 )
 
 // handover is the task that gives the process's partitions and its singleton tasks to the other

@@ -111,7 +111,9 @@ const (
 	// tables grow.
 	checkQueryInterval = 10 * time.Minute
 
-	reportTask, probeTask, queryTask = "report", "test target", "examine query"
+	reportTask = "report"
+	probeTask  = "test target"
+	queryTask  = "examine query"
 )
 
 // New returns a store; it starts nothing.

@@ -77,8 +77,10 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	if fault == nil {
 		return fmt.Errorf("%s: %w", doing, cause)
 	}
-	fault.Operation, fault.Cause = doing, fault.What
-	fault.What, fault.Err = doing+": "+fault.What, cause
+	fault.Operation = doing
+	fault.Cause = fault.What
+	fault.What = doing + ": " + fault.What
+	fault.Err = cause
 	return fault
 }
 

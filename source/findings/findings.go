@@ -76,7 +76,8 @@ func (l *List) HasProblem(ids ...string) bool {
 func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		what, why = fault.What, cmp.Or(fault.Risk, "the pipeline does not publish all changes until this is fixed")
+		what = fault.What
+		why = cmp.Or(fault.Risk, "the pipeline does not publish all changes until this is fixed")
 		if fault.Err != nil {
 			why = fault.Err.Error()
 		}

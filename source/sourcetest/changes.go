@@ -36,22 +36,28 @@ func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
 	f := w.openStream(t, w.startPosition)
 	used := make(map[string]int) // position to transaction
+
 	for n, tx := 0, 0; tx < len(txs); {
 		f.readBatch(t)
 		for i := range f.batch.Changes {
 			if tx == len(txs) {
 				return
 			}
+
 			position := f.batch.Changes[i].Place
 			if other, ok := used[position]; ok && other != tx {
 				t.Fatalf("transactions %d and %d both have the place %q", other, tx, position)
 			}
 			used[position] = tx
-			if n++; n == len(expectedChanges(txs[tx])) {
-				n, tx = 0, tx+1
+
+			n++
+			if n == len(expectedChanges(txs[tx])) {
+				n = 0
+				tx++
 			}
 		}
 	}
+
 	if len(used) != len(txs) {
 		t.Fatalf("got %d places of %d transactions, want one each", len(used), len(txs))
 	}
@@ -155,7 +161,8 @@ func testNextClearsReusedBatch(t *testing.T, w fixture) {
 	w.commitAndExpect(t, f, first)
 
 	// Stream.Next must clear a reused batch completely, including values that the caller has set.
-	f.batch.Pos, f.batch.Behind = "stale", 99
+	f.batch.Pos = "stale"
+	f.batch.Behind = 99
 	f.batch.Changes = append(f.batch.Changes, source.Change{Place: "stale"})
 	w.commitAndExpect(t, f, second)
 	if f.batch.Pos == "stale" || f.batch.Behind == 99 {

@@ -112,12 +112,14 @@ func keyText(table *source.Table, row []source.Value) (string, error) {
 	if len(row) != len(table.Columns) {
 		return "", fmt.Errorf("got %d values, want one for each of %q", len(row), table.Columns)
 	}
+
 	var parts []string
 	for _, column := range table.PrimaryKey {
 		at := slices.Index(table.Columns, column)
 		if at < 0 {
 			return "", fmt.Errorf("got columns %q, want %s among them", table.Columns, column)
 		}
+
 		// bigint and int must have different kinds: the encoder may write bigint as a string.
 		want := source.BigInt
 		if column == "line" {
@@ -126,6 +128,7 @@ func keyText(table *source.Table, row []source.Value) (string, error) {
 		if row[at].Kind != want {
 			return "", fmt.Errorf("%s: got kind %d, want %d", column, row[at].Kind, want)
 		}
+
 		parts = append(parts, string(row[at].Bytes))
 	}
 	return strings.Join(parts, ","), nil

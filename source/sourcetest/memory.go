@@ -65,12 +65,16 @@ func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	if hook == nil {
 		hook = func(HookPoint) error { return nil }
 	}
+
 	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), changed: make(chan struct{})}
 	for _, name := range []string{Items, Lines} {
 		m.tables[name] = &source.Table{
-			Name: name, Columns: columnsOf(name), PrimaryKey: keyColumnsOf(name),
+			Name:       name,
+			Columns:    columnsOf(name),
+			PrimaryKey: keyColumnsOf(name),
 			// As in Postgres, the log has the old values of only the key.
-			OldUnknown: []string{textColumnName(name)}, Identity: keyColumnsOf(name),
+			OldUnknown: []string{textColumnName(name)},
+			Identity:   keyColumnsOf(name),
 		}
 	}
 	return m
@@ -90,6 +94,7 @@ func (m *Memory) WithSchemaPrefix(schema string) *Memory {
 func (m *Memory) Commit(tx Tx) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	t := &transaction{committed: time.Now()}
 	for _, s := range tx {
 		table := m.tables[s.Row.Table]
@@ -101,6 +106,7 @@ func (m *Memory) Commit(tx Tx) {
 		}
 		t.rows = append(t.rows, s.rowChanges(table)...)
 	}
+
 	m.log = append(m.log, t)
 	m.wakeStreams()
 }
@@ -113,9 +119,12 @@ func (s Step) rowChanges(table *source.Table) []change {
 	case Update:
 		row.op = kafkasync.Updated
 	case Delete:
-		row.op, row.key, row.old = kafkasync.Deleted, nil, s.Row.Key
+		row.op = kafkasync.Deleted
+		row.key = nil
+		row.old = s.Row.Key
 	case Rekey:
-		row.op, row.old = kafkasync.Updated, s.From
+		row.op = kafkasync.Updated
+		row.old = s.From
 	case Truncate:
 		row.op = kafkasync.Truncated
 	case BulkInsert:
@@ -142,7 +151,8 @@ func (m *Memory) Disconnect() {
 func (m *Memory) LoseSlot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.stream, m.slotExists = nil, false
+	m.stream = nil
+	m.slotExists = false
 	m.wakeStreams()
 }
 
@@ -169,11 +179,13 @@ func (m *Memory) CountChangesBefore(p source.Position) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if number > len(m.log) {
 		return 0, fmt.Errorf("position %q lies beyond the end of the log, %d", p, len(m.log))
 	}
+
 	count := 0
 	for _, t := range m.log[:number] {
 		count += len(t.rows)
@@ -187,6 +199,7 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := m.hook(BeforeFirstStart); err != nil {
 		return "", err
 	}
+
 	if !memory.ServerSetupStarted() {
 		if m.hasSlot() {
 			return "", &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot exists already", Risk: "what it was read by"}
@@ -195,9 +208,12 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 			return "", err
 		}
 	}
-	if err := memory.SaveCapturedTables(ctx, []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}, nil); err != nil {
+
+	captured := []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}
+	if err := memory.SaveCapturedTables(ctx, captured, nil); err != nil {
 		return "", err
 	}
+
 	at := m.ensureSlot()
 	if err := m.hook(AfterFirstStart); err != nil {
 		return "", err
@@ -216,7 +232,8 @@ func (m *Memory) ensureSlot() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.slotExists {
-		m.slotExists, m.confirmed = true, len(m.log)
+		m.slotExists = true
+		m.confirmed = len(m.log)
 	}
 	return formatMemoryPosition(m.confirmed)
 }
@@ -226,10 +243,12 @@ func (m *Memory) Open(_ context.Context, from source.Position, _ source.Pipeline
 	if err := m.hook(BeforeOpen); err != nil {
 		return nil, err
 	}
+
 	s, err := m.attachStream(from)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := m.hook(AfterOpen); err != nil {
 		m.Disconnect()
 		return nil, err
@@ -242,6 +261,7 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -256,6 +276,7 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 			Risk:  "every change between",
 		}
 	}
+
 	m.confirmed = number
 	m.stream = &memoryStream{m: m, done: number}
 	return m.stream, nil

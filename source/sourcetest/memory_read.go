@@ -28,14 +28,17 @@ func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch)
 	if page.Where != "" {
 		return progress, fmt.Errorf("reading %s: a database in memory evaluates no condition", page.Table)
 	}
+
 	rows := r.m.currentRows(page.Table)
 	progress.Total = int64(len(rows))
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		if key > page.After && progress.Read < page.Limit {
 			row := rows[key]
-			row.op, row.old = kafkasync.Refreshed, nil
+			row.op = kafkasync.Refreshed
+			row.old = nil
 			b.Changes = append(b.Changes, row.toBackfillRow(b))
-			progress.Read, progress.Last = progress.Read+1, key
+			progress.Read++
+			progress.Last = key
 		}
 	}
 	return progress, nil
@@ -44,6 +47,7 @@ func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch)
 func (r memoryReader) BuildRowWithZeroKey(_ context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	name := strings.TrimPrefix(table, r.m.prefix)
+
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(keyColumnsOf(name)))}
@@ -64,12 +68,14 @@ func (c *change) toBackfillRow(b *source.Batch) source.Change {
 func (m *Memory) currentRows(table string) map[string]change {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	rows := map[string]change{}
 	for _, t := range m.log {
 		for _, c := range t.rows {
 			if c.table.Name != table {
 				continue
 			}
+
 			if c.op == kafkasync.Truncated {
 				clear(rows)
 			}

@@ -16,11 +16,16 @@ func (m *Memory) ValidateSeek(_ context.Context, from, to source.Position) (skip
 	if err != nil {
 		return false, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.slotExists || number < m.confirmed || number > len(m.log) {
-		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %d is not in the log, which holds %d to %d", number, m.confirmed, len(m.log))}
+		return false, &kafkasync.Fault{
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("position %d is not in the log, which holds %d to %d", number, m.confirmed, len(m.log)),
+		}
 	}
+
 	if from == "" {
 		return true, nil
 	}
@@ -48,6 +53,7 @@ func (m *Memory) DropServerObjects(ctx context.Context) (left []string, err erro
 func (m *Memory) RecoverFromLogLoss(context.Context, source.Position, source.Position, source.PipelineState) (source.Position, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.slotExists, m.confirmed = true, len(m.log)
+	m.slotExists = true
+	m.confirmed = len(m.log)
 	return formatMemoryPosition(m.confirmed), nil
 }

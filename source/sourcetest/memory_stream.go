@@ -24,6 +24,7 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.m.hook(BeforeNext); err != nil {
 		return err
 	}
+
 	for busy := b.Busy; ; {
 		moved, err := s.fillBatch(b)
 		if err != nil {
@@ -32,6 +33,7 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 		if len(b.Changes) >= s.m.limit || (len(b.Changes) > 0 || b.Pos != "") && busy == nil {
 			return s.m.hook(AfterNext)
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -50,6 +52,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 	if s.m.stream != s {
 		return nil, errors.New("reading the log: the stream is closed")
 	}
+
 	for s.done < len(s.m.log) {
 		t := s.m.log[s.done]
 		for s.row < len(t.rows) && len(b.Changes) < s.m.limit {
@@ -59,9 +62,12 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 		if s.row < len(t.rows) {
 			break
 		}
-		s.done, s.row = s.done+1, 0
+
+		s.done++
+		s.row = 0
 		b.Pos = formatMemoryPosition(s.done)
 	}
+
 	b.Behind = 0
 	for _, t := range s.m.log[s.done:] {
 		b.Behind += int64(len(t.rows))
@@ -76,6 +82,7 @@ func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) sou
 	if c.op == kafkasync.Truncated {
 		return out
 	}
+
 	if c.key != nil {
 		out.New = keyOnlyRow(b, c.table, c.key)
 		out.New[len(c.key)] = source.Value{Kind: source.Text, Bytes: b.CopyToArena([]byte(c.text))}
@@ -119,6 +126,7 @@ func (s *memoryStream) discardLogBefore(p source.Position) error {
 	if err != nil {
 		return fmt.Errorf("confirming: %w", err)
 	}
+
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	switch {
@@ -127,6 +135,7 @@ func (s *memoryStream) discardLogBefore(p source.Position) error {
 	case number > s.done:
 		return fmt.Errorf("confirming %q: only %d transactions were read", p, s.done)
 	}
+
 	s.m.confirmed = max(s.m.confirmed, number)
 	return nil
 }
@@ -136,6 +145,7 @@ func (s *memoryStream) Close() error {
 	if err := s.m.hook(BeforeClose); err != nil {
 		return err
 	}
+
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.m.stream == s {

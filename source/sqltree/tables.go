@@ -24,11 +24,14 @@ type tableNameCollector struct {
 // the tokens are a parenthesized join.
 func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 	p := &parser{rest: tokens}
-	inQuery, atTable := false, inFrom // FROM also occurs in EXTRACT(... FROM ...)
+	inQuery := false // FROM also occurs in EXTRACT(... FROM ...)
+	atTable := inFrom
+
 	for previous := new(Token); len(p.rest) > 0; {
 		t := p.next()
 		wasAtTable := atTable
 		atTable = false
+
 		switch {
 		case t.Kind == Group:
 			w.collect(t.Inner, wasAtTable && !IsQuery(t.Inner))

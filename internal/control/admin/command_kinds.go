@@ -64,6 +64,7 @@ func newCommandKind[O api.Command](
 			_, ok := cmd.(O)
 			return ok
 		},
+
 		forward: func(cmd api.Command) (f Forwarded, err error) {
 			command := cmd.(O)
 			f.Kind = name
@@ -73,6 +74,7 @@ func newCommandKind[O api.Command](
 			f.Command, err = json.Marshal(command)
 			return f, err
 		},
+
 		// Reject unknown fields, as the HTTP API does. A node with a newer release may forward a
 		// command with a field that this release does not know. Ignoring that field could make the
 		// command do the opposite of what was intended.
@@ -83,11 +85,13 @@ func newCommandKind[O api.Command](
 			if err := dec.Decode(&command); err != nil {
 				return nil, fmt.Errorf("reading a command of kind %s: %w", name, err)
 			}
+
 			if pipelineField != nil {
 				*pipelineField(&command) = f.Pipeline
 			}
 			return command, nil
 		},
+
 		execute: func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error) {
 			return do(op, ctx, cmd.(O))
 		},

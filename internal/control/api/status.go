@@ -294,7 +294,8 @@ func (s Status) MarshalJSON() ([]byte, error) {
 	removed := []Pipeline{}
 	s.Pipelines = []Pipeline{}
 	for _, p := range all {
-		p.Tables, p.Uncovered = EmptyIfNil(p.Tables), EmptyIfNil(p.Uncovered)
+		p.Tables = EmptyIfNil(p.Tables)
+		p.Uncovered = EmptyIfNil(p.Uncovered)
 		if p.Removed {
 			removed = append(removed, p)
 		} else {

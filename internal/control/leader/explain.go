@@ -129,12 +129,15 @@ func refineReason(found *record.Explanation, s *api.Store) {
 	case s.Filling != nil:
 		found.Reason = record.ReasonLoading
 	case passes.HeldDeletes > 0 && found.Query == nil:
-		found.Reason, found.Detail = record.ReasonPass, "the delete guard is withholding deletes"
+		found.Reason = record.ReasonPass
+		found.Detail = "the delete guard is withholding deletes"
 	case deferred >= 0:
-		found.Reason, found.Detail = record.ReasonDeferred, "rows of "+s.Tables[deferred].Name+" are waiting"
+		found.Reason = record.ReasonDeferred
+		found.Detail = "rows of " + s.Tables[deferred].Name + " are waiting"
 	case backlog:
 	case passes.Pending != "" || passes.Regular != "":
-		found.Reason, found.Detail = record.ReasonPass, cmp.Or(passes.Pending, passes.Regular)
+		found.Reason = record.ReasonPass
+		found.Detail = cmp.Or(passes.Pending, passes.Regular)
 	case s.MoreRefused:
 		found.Reason = record.ReasonRejected
 		found.Detail = fmt.Sprintf("this is presumed, because the store lists only %d of its rejected documents", record.MaxListedRejections)

@@ -23,7 +23,8 @@ func (s *Leader) holds(store string) (paused, throttled bool) {
 const (
 	// A store applies every published message, so a throttle can stop a backfill quickly only if
 	// the backfill is not far ahead. It may lead by the rows of maxLead, or by minLeadRows.
-	maxLead, minLeadRows = 3 * time.Second, 2000
+	maxLead     = 3 * time.Second
+	minLeadRows = 2000
 )
 
 // backfillLead estimates how many backfilled rows a store has yet to apply. storeState.mu guards it.

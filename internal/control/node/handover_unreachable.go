@@ -25,7 +25,8 @@ const (
 	// long. That holding time doubles, up to maxHold, if the node hands over within calmAfter of
 	// its end. So an unstable network, or a server that is slow for all, causes no loop.
 	reachCheckInterval = 30 * time.Second
-	maxHold, calmAfter = 8 * time.Minute, 2 * time.Minute
+	maxHold            = 8 * time.Minute
+	calmAfter          = 2 * time.Minute
 )
 
 // connectivityProbeState is what the leader remembers between its probes of Kafka and the

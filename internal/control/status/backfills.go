@@ -133,10 +133,12 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	case g.To == "":
 		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
 		if mode == backfill.Off {
-			fix, closing = "once the pipeline captures the table's changes again: "+backfillStartCommand(pipeline, g.Table), false
+			fix = "once the pipeline captures the table's changes again: " + backfillStartCommand(pipeline, g.Table)
+			closing = false
 		}
 	case !mode.ShouldStartBackfillFor(g):
-		fix, closing = backfillStartCommand(pipeline, g.Table), false
+		fix = backfillStartCommand(pipeline, g.Table)
+		closing = false
 	}
 
 	return api.Gap{
@@ -155,7 +157,8 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; reason != nil && g.Closing {
-			g.Fix, g.Closing = reason.Fix+": "+reason.What, false
+			g.Fix = reason.Fix + ": " + reason.What
+			g.Closing = false
 		}
 	}
 }

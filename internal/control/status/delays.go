@@ -47,7 +47,9 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 			m.Lost = m.Lost + d.Lost
 			m.Acknowledged = m.Acknowledged + d.Acknowledged
 			if m.Waiting < 0 {
-				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
+				m.Waiting = d.Waiting
+				m.NextDue = d.NextDue
+				m.LateSeconds = d.LateSeconds
 			}
 			// If several nodes report an error, show only the first node's error.
 			m.LastError = cmp.Or(m.LastError, d.LastError)

@@ -43,6 +43,7 @@ var (
 func splitProtoStatements(text string) (statements []string) {
 	var tokens []string
 	inValue := 0 // open braces of an option's value
+
 	for _, token := range protobufToken.FindAllString(text, -1) {
 		switch {
 		case strings.HasPrefix(token, "//"), strings.HasPrefix(token, "/*"):

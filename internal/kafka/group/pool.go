@@ -183,7 +183,9 @@ type throttledCommitReader struct {
 	member rdkafka.CommittedOffsetsReader
 }
 
-func (q throttledCommitReader) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
+func (q throttledCommitReader) Committed(
+	ctx context.Context, positions []rdkafka.Position, limit time.Duration,
+) ([]rdkafka.Position, error) {
 	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
 	defer q.gate.acquire(queueing)()

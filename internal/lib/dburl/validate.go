@@ -63,6 +63,8 @@ func (u URL) validatePostgres() error {
 func (u URL) validateMySQL() error {
 	mode := Unescape(u.Get("tls"))
 	invalidMode := u.validateMode()
+	isEmptyOrRepeated := func(p Param) bool { return p.Value == "" || len(without(u.Params, p.Name)) < len(u.Params)-1 }
+
 	switch {
 	case strings.Contains(u.Text(), "#"):
 		return errors.New("contains a #: if the # is part of the password, move the password to the password key")
@@ -76,7 +78,7 @@ func (u URL) validateMySQL() error {
 		return errors.New("has a / in the database name")
 	case invalidMode != nil:
 		return invalidMode
-	case slices.ContainsFunc(u.Params, func(p Param) bool { return p.Value == "" || len(without(u.Params, p.Name)) < len(u.Params)-1 }):
+	case slices.ContainsFunc(u.Params, isEmptyOrRepeated):
 		return errors.New("has a parameter that is repeated or has no value")
 	case u.Has("ssl-ca") && !strings.HasPrefix(mode, "verify-"):
 		return errors.New("has an ssl-ca parameter, which has an effect only with tls=verify-full or tls=verify-ca")

@@ -221,7 +221,9 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 // store writes. Such a field appears when the query uses SELECT * and the source table gains a
 // column. Watch then notices the changed columns, and requests a reconciliation that fills the new
 // column in the other rows.
-func (t *tableTarget) registerNewDocumentFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
+func (t *tableTarget) registerNewDocumentFields(
+	ctx context.Context, l *columnLayout, generation string, body []byte,
+) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {

@@ -65,7 +65,9 @@ func appendDocument(body []byte, d *target.Document) []byte {
 
 // vectorColumns returns the vector columns that the table and the chunk tables need. Their
 // dimensions are known only if sample, which may be nil, has vectors.
-func (t *tableTarget) vectorColumns(ctx context.Context, conn *session, sample []target.Vector) (own, chunked []source.ResultColumn, err error) {
+func (t *tableTarget) vectorColumns(
+	ctx context.Context, conn *session, sample []target.Vector,
+) (own, chunked []source.ResultColumn, err error) {
 	for _, name := range t.cfg.Vectors {
 		c := source.ResultColumn{Name: name, SQLType: "vector"}
 		if at := slices.IndexFunc(sample, func(v target.Vector) bool { return v.Field == name }); at >= 0 {

@@ -40,10 +40,12 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 		return
 	}
 
-	r.Broker, r.BrokerSince = id, since
+	r.Broker = id
+	r.BrokerSince = since
 	for _, gen := range r.ActiveGenerations() {
 		if gen.Stage != Planned {
-			gen.Stage, gen.Backfill = Created, 0
+			gen.Stage = Created
+			gen.Backfill = 0
 		}
 	}
 

@@ -336,8 +336,10 @@ func (p *ReconciliationRun) advance(to *PassProgress, now time.Time) {
 func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 	partial := pass.Only != nil || pass.OnlyMissing
 	pass.Ended = now
-	pass.Cursor, pass.Listed = "", ""
-	pass.Advanced, pass.Rate = time.Time{}, 0
+	pass.Cursor = ""
+	pass.Listed = ""
+	pass.Advanced = time.Time{}
+	pass.Rate = 0
 	pass.TenantScope = source.TenantScope{}
 	p.Current = nil
 
@@ -365,7 +367,8 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 
 	switch {
 	case p.needsWholePass():
-		pass.Only, pass.OnlyMissing = nil, false
+		pass.Only = nil
+		pass.OnlyMissing = false
 	case p.RegularOnly == nil:
 	case e.Whole && p.Requested == nil:
 		pass.Only = nil
@@ -375,7 +378,8 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	}
 
 	p.Guard = p.CurrentDeleteGuard(now, e.Documents)
-	p.Current, p.Requested = pass, nil
+	p.Current = pass
+	p.Requested = nil
 }
 
 // RequireWholePasses widens a request for the missing documents, for a store with a process from

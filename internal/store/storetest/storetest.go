@@ -29,7 +29,8 @@ const baseVersion = 3_590_516_201_743_730
 // tests are skipped. Without a Reader, the written documents are not checked.
 func Run(t *testing.T, open func(t *testing.T) target.Target) {
 	t.Helper()
-	for _, test := range []struct {
+
+	tests := []struct {
 		name string
 		run  func(*testing.T, generation)
 	}{
@@ -46,7 +47,9 @@ func Run(t *testing.T, open func(t *testing.T) target.Target) {
 		{"a former fill does not disturb a newer one", testOldWritesDoNotReachNewGeneration},
 		{"a fill keeps its first owner", testFirstStoreToClaimGenerationKeepsIt},
 		{"a new fill does not inherit the owner", testNewGenerationDoesNotInheritOwnerLabel},
-	} {
+	}
+
+	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			dest := open(t)
 			if closer, ok := dest.Writer.(io.Closer); ok {

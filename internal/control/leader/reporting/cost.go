@@ -10,7 +10,8 @@ import (
 
 const (
 	// A store's recent cost covers about costWindow, and is sampled every costSampleEvery.
-	costWindow, costSampleEvery = time.Minute, 10 * time.Second
+	costWindow      = time.Minute
+	costSampleEvery = 10 * time.Second
 	// minExplainedLag is the lag, in seconds, from which the status names a store's bottleneck.
 	minExplainedLag = 5
 )

@@ -13,7 +13,8 @@ import (
 func addGenerationProgressToStatus(one *api.Store, known *record.Record, live record.Reports) {
 	one.State = api.StoreStarting
 	if newest := known.NewestGeneration(); newest != nil {
-		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
+		one.Pipeline = newest.Definition.Pipeline
+		one.Table = newest.Definition.Table
 	}
 
 	for _, gen := range known.ActiveGenerations() {
@@ -31,7 +32,8 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 			}
 		}
 		if len(gen.Refused) > 0 || gen.MoreRefused {
-			one.Refused, one.MoreRefused = gen.Refused, gen.MoreRefused
+			one.Refused = gen.Refused
+			one.MoreRefused = gen.MoreRefused
 		}
 
 		if gen == known.Next {

@@ -206,10 +206,12 @@ func (s *Reporter) RetentionRisk(paused time.Time) string {
 	retention, whose := 7*24*time.Hour, "Kafka's default retention"
 	ms, err := strconv.ParseInt(s.stores.Config.Kafka.Topics.Config["retention.ms"], 10, 64)
 	if err == nil && ms > 0 && ms < retention.Milliseconds() {
-		retention, whose = time.Duration(ms)*time.Millisecond, "the configured retention.ms"
+		retention = time.Duration(ms) * time.Millisecond
+		whose = "the configured retention.ms"
 	}
 	if s.stores.Config.Embedded {
-		retention, whose = s.EmbeddedRetention, "the embedded broker's retention"
+		retention = s.EmbeddedRetention
+		whose = "the embedded broker's retention"
 	}
 
 	end := paused.Add(retention).UTC().Format("2006-01-02 15:04 UTC")
