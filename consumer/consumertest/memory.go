@@ -74,22 +74,12 @@ func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kaf
 					continue
 				}
 				next[p] = r.Offset + 1
-				message := kafkasync.Message{
-					Topic:     o.Topic,
-					Partition: p,
-					Offset:    r.Offset,
-					Key:       slices.Clone(r.Key),
-					Value:     slices.Clone(r.Value),
-				}
 
-				var err error
-				for _, h := range r.Headers {
-					err = cmp.Or(err, message.SetHeader(h.Key, h.Value))
-				}
-				if err == nil {
-					err = each(message)
-				}
+				message, err := decodeRecord(o.Topic, p, r)
 				if err != nil {
+					return err
+				}
+				if err := each(message); err != nil {
 					return err
 				}
 			}
@@ -101,6 +91,21 @@ func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kaf
 			return context.Cause(ctx)
 		}
 	}
+}
+
+func decodeRecord(topic string, partition int32, r *grouptest.Record) (message kafkasync.Message, err error) {
+	message = kafkasync.Message{
+		Topic:     topic,
+		Partition: partition,
+		Offset:    r.Offset,
+		Key:       slices.Clone(r.Key),
+		Value:     slices.Clone(r.Value),
+	}
+
+	for _, h := range r.Headers {
+		err = cmp.Or(err, message.SetHeader(h.Key, h.Value))
+	}
+	return message, err
 }
 
 // injectCommitError is the fault hook that the fake Kafka client calls with the name of each

@@ -133,15 +133,11 @@ func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.Par
 	for i, feed := range feeds {
 		found := map[string]bool{}
 		left := partitions[i].End - positions[i].Offset
-		for left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, recordsToSample, 64<<10) == nil {
-
-			for r := range records.Len() {
-				for name, value := range records.Headers(r) {
-					if string(name) == "pipeline" {
-						found[string(value)] = true
-					}
-				}
+		for left > 0 && ctx.Err() == nil {
+			if feed.ReadFetchedRecords(&records, recordsToSample, 64<<10) != nil {
+				break
 			}
+			addWriters(found, &records)
 
 			left -= int64(records.Len())
 			if _, reached := records.PartitionEndOffset(); reached {
@@ -156,4 +152,14 @@ func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.Par
 		writers[positions[i].Topic] = found
 	}
 	return writers
+}
+
+func addWriters(pipelines map[string]bool, records *rdkafka.Records) {
+	for i := range records.Len() {
+		for name, value := range records.Headers(i) {
+			if string(name) == "pipeline" {
+				pipelines[string(value)] = true
+			}
+		}
+	}
 }
