@@ -53,8 +53,9 @@ type ResultColumn struct {
 	Tenants   []string // all of them; must not be changed
 }
 
-// IsTenantType reports whether a Postgres type, as the server prints it, would be dropped with one of
-// the tenants. That leaves out public, which holds the types of extensions even if it is a tenant.
+// IsTenantType reports whether a Postgres type, as the server prints it, would be dropped with one
+// of the tenants. That leaves out public, which holds the types of extensions even if it is a
+// tenant.
 func (c *ResultColumn) IsTenantType(sqlType string) bool {
 	schema, rest, _ := parseNamePart(sqlType)
 	return strings.HasPrefix(rest, ".") && schema != "public" && slices.Contains(c.Tenants, schema)
@@ -202,8 +203,8 @@ type TableState struct {
 	SchemaID     string // differs in a recreated schema; "" if the log reports a drop
 	Structure    string // equal for tables with the same columns, key and privileges
 	Identity     string // changes with DDL that the log does not report
-	// Traits is all else that an analysis reads, such as indexes and foreign keys. Unlike Structure and
-	// Identity, it can change without a change to any document.
+	// Traits is all else that an analysis reads, such as indexes and foreign keys. Unlike Structure
+	// and Identity, it can change without a change to any document.
 	Traits string
 
 	IsView    bool

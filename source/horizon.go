@@ -3,8 +3,8 @@ package source
 import "context"
 
 // Horizon is an opaque token, without spaces, that tells recently written rows from older ones. It
-// belongs to a position: every row that was committed after that position is newer than the Horizon.
-// Some earlier rows are newer too. The zero Horizon means that none is known.
+// belongs to a position: every row that was committed after that position is newer than the
+// Horizon. Some earlier rows are newer too. The zero Horizon means that none is known.
 type Horizon string
 
 // HorizonTracker is a Source whose rows show when they were written. Its Readers implement

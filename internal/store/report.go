@@ -123,7 +123,8 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	s.addSpotCheckLocked(r)
 }
 
-// isReadyLocked reports whether the leader may start a generation with the config file's definition.
+// isReadyLocked reports whether the leader may start a generation with the config file's
+// definition.
 func (s *Store) isReadyLocked() bool {
 	may, _ := s.mayReindexWithNewQuery()
 	supported := s.cfg.Definition.Tenants == nil || s.leader.CachedState().KnowsTenants

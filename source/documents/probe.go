@@ -35,8 +35,8 @@ type numberedKey struct {
 }
 
 // probeRanges finds the rows of integer keys that lie close together, by reading their ranges. A
-// target mostly lists its IDs like that, in the order in which they were loaded. It leaves in l.keys
-// the keys that it has not found, so it cannot be the reason why a row seems to be gone.
+// target mostly lists its IDs like that, in the order in which they were loaded. It leaves in
+// l.keys the keys that it has not found, so it cannot be the reason why a row seems to be gone.
 func (l *load[C]) probeRanges(ctx context.Context) error {
 	if len(l.keys) < minRangeKeys || len(l.guard) > 0 {
 		return nil

@@ -23,8 +23,8 @@ const (
 
 var errNoRoom = errors.New("the disk has too little free space")
 
-// SortedSet collects byte strings, and then returns each once, in ascending order. It writes them to
-// a file in sorted chunks, and merges those while it is read. The file takes at most half of the
+// SortedSet collects byte strings, and then returns each once, in ascending order. It writes them
+// to a file in sorted chunks, and merges those while it is read. The file takes at most half of the
 // free space. A set that fits into one chunk needs no file.
 type SortedSet struct {
 	dir  string
@@ -60,8 +60,8 @@ func (s *SortedSet) Add(entry []byte) error {
 	return nil
 }
 
-// takeChunk sorts and encodes the entries in memory. Each is the length of the prefix that it shares
-// with the entry before it, the length of the rest, and the rest.
+// takeChunk sorts and encodes the entries in memory. Each is the length of the prefix that it
+// shares with the entry before it, the length of the rest, and the rest.
 func (s *SortedSet) takeChunk() (encoded []byte) {
 	slices.SortFunc(s.unsorted, bytes.Compare)
 

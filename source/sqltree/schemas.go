@@ -31,7 +31,8 @@ func nameUses(tokens []Token) (all []NameUse) {
 	return all
 }
 
-// SearchPathReads returns the Postgres functions among the tokens that return the session's schemas.
+// SearchPathReads returns the Postgres functions among the tokens that return the session's
+// schemas.
 func SearchPathReads(tokens []Token) (found []NameUse) {
 	isSearchPath := func(t Token) bool { return strings.EqualFold(t.Text, "'search_path'") }
 
@@ -53,8 +54,8 @@ func SearchPathReads(tokens []Token) (found []NameUse) {
 	return found
 }
 
-// SchemasOfFunctionsAndTypes returns the schemas with which the tokens qualify a function, a type or
-// a collation.
+// SchemasOfFunctionsAndTypes returns the schemas with which the tokens qualify a function, a type
+// or a collation.
 func SchemasOfFunctionsAndTypes(tokens []Token) (schemas []string) {
 	for _, u := range nameUses(tokens) {
 		if path := u.Name.Path; len(path) > 1 && (u.After.IsParenGroup() || u.Before.Is("::", "as", "collate")) {

@@ -147,8 +147,8 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	return ""
 }
 
-// readsSearchPath reports whether a query, or a view or function that it uses, asks Postgres for the
-// session's schemas.
+// readsSearchPath reports whether a query, or a view or function that it uses, asks Postgres for
+// the session's schemas.
 func (b *binder) readsSearchPath(sql string) bool {
 	return !b.MySQL && slices.ContainsFunc(append([]string{sql}, b.definitions...), func(text string) bool {
 		tokens, _ := sqltree.Lex(text, b.Syntax) // such SQL is opaque

@@ -90,7 +90,8 @@ func (s *Store) Freshness() Freshness {
 	return InSync
 }
 
-// IsFarBehind reports whether the store is healthy only because postponed work has raised its bound.
+// IsFarBehind reports whether the store is healthy only because postponed work has raised its
+// bound.
 func (s *Store) IsFarBehind() bool {
 	return s.Freshness() == WithinBound && s.StaleSeconds > UsualStaleBoundSeconds
 }

@@ -262,8 +262,8 @@ type ConsumerTopic struct {
 	Behind int64  `json:"behind"`
 }
 
-// ExpiredConsumer is a consumer group whose offsets Kafka has expired or deleted, and about which no
-// operator has acted yet.
+// ExpiredConsumer is a consumer group whose offsets Kafka has expired or deleted, and about which
+// no operator has acted yet.
 type ExpiredConsumer struct {
 	Group    string    `json:"group"`
 	Since    time.Time `json:"since"`    // when the leader noticed it

@@ -1,5 +1,5 @@
-// Package database chooses the source adapter for a pipeline of the config file. The data path and the
-// stores see only the interfaces of package source.
+// Package database chooses the source adapter for a pipeline of the config file. The data path and
+// the stores see only the interfaces of package source.
 package database
 
 import (

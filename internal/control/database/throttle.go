@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replicaGrace is how long a replica that is down, stopped, promoted or unrelated throttles. Waiting
-// longer helps no replica to catch up, and would suspend reindexes and passes for good.
+// replicaGrace is how long a replica that is down, stopped, promoted or unrelated throttles.
+// Waiting longer helps no replica to catch up, and would suspend reindexes and passes for good.
 const replicaGrace = 5 * time.Minute
 
 // ThrottleCheck returns why bulk work must wait now, or "". It may take as long as the allowed lag.

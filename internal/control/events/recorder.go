@@ -109,8 +109,8 @@ func (r *Recorder) Events() []api.Event {
 	return known.events()
 }
 
-// AddProblems sets status.Problems, and the start of each condition. On the leader, it also notes the
-// problems that are new.
+// AddProblems sets status.Problems, and the start of each condition. On the leader, it also notes
+// the problems that are new.
 func (r *Recorder) AddProblems(status *api.Status) {
 	now := currentTime()
 	state := r.raft.Status()

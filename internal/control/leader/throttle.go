@@ -27,7 +27,8 @@ const (
 	minLeadRows = 2000
 )
 
-// backfillLead estimates how many backfilled rows a store has yet to apply. storeState.mu guards it.
+// backfillLead estimates how many backfilled rows a store has yet to apply. storeState.mu guards
+// it.
 type backfillLead struct {
 	rows    int64
 	applied float64 // about the rows of the last maxLead before movedAt

@@ -248,8 +248,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	r.markUnusedTopics(status.Delays, state)
 }
 
-// Members returns the nodes as of the last ClusterStatus, which the journal of events asks for every
-// few seconds. A scrape thus does not wait for a node that hangs.
+// Members returns the nodes as of the last ClusterStatus, which the journal of events asks for
+// every few seconds. A scrape thus does not wait for a node that hangs.
 func (r *Collector) Members() []api.Node {
 	if nodes := r.members.Load(); nodes != nil {
 		return *nodes

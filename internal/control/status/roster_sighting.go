@@ -53,8 +53,8 @@ const (
 	maxGroupName = 255
 )
 
-// generatedName matches the names that no consumer will use again, and kafkasync's own groups, which
-// notice expired offsets themselves.
+// generatedName matches the names that no consumer will use again, and kafkasync's own groups,
+// which notice expired offsets themselves.
 var generatedName = regexp.MustCompile(
 	`^(console|perf)-consumer-\d+$` + // Kafka's tools
 		`|(?i:[0-9a-f]{10})` + // a UUID, a hash or a Unix time
@@ -78,8 +78,8 @@ func wantsEveryMessage(t kafka.GroupTopic) bool {
 	return ok && startTime == 0
 }
 
-// isRebuilt reports whether backfills that began after a time have resent each of the group's topics,
-// and none for the group is unfinished.
+// isRebuilt reports whether backfills that began after a time have resent each of the group's
+// topics, and none for the group is unfinished.
 func (s *sighting) isRebuilt(backfills [][]backfill.Backfill, after time.Time) bool {
 	unfinished := false
 	for _, b := range slices.Concat(backfills...) {

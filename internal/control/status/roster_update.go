@@ -63,9 +63,9 @@ func (r *Roster) update(ctx context.Context, poll *groupPoll) error {
 	return lookupErr
 }
 
-// confirmMissing returns the remembered groups that have no offsets for the topics, and whether each
-// has offsets for other topics. The poll is no proof: it omits the groups of a failing broker, and
-// those that an ACL hides.
+// confirmMissing returns the remembered groups that have no offsets for the topics, and whether
+// each has offsets for other topics. The poll is no proof: it omits the groups of a failing broker,
+// and those that an ACL hides.
 func (r *Roster) confirmMissing(ctx context.Context, published map[string]bool) (missing map[string]bool, firstErr error) {
 	// Leave time to store the result.
 	ctx, cancel := context.WithTimeout(ctx, consumersTimeout/2)

@@ -25,9 +25,9 @@ func (s *Supervisor) withPauseHandling(pausedSince func(pipeline string) time.Ti
 }
 
 // monitorWALUntilResumed holds the lease of a paused pipeline, and periodically checks that the
-// database still has the WAL or binlog that the next run will need. It returns a fatal error if that
-// log is gone. Otherwise it returns context.Cause(ctx) when ctx is canceled, for example by the
-// resume command.
+// database still has the WAL or binlog that the next run will need. It returns a fatal error if
+// that log is gone. Otherwise it returns context.Cause(ctx) when ctx is canceled, for example by
+// the resume command.
 func (s *Supervisor) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
 	s.status.RecordPaused(lease, time.Now(), pausedFault(s.name, since, ""))
 	log := s.log.With("pipeline", s.name)

@@ -53,7 +53,8 @@ type recentTurn struct {
 }
 
 // planRecentStages starts the first stage for the gaps that no such stage has served. It also
-// interrupts a repair that is sending the whole table or awaiting its cooldown, which can take hours.
+// interrupts a repair that is sending the whole table or awaiting its cooldown, which can take
+// hours.
 func (s *schedule) planRecentStages() {
 	if len(s.readyGaps) == 0 || s.Horizons == nil {
 		return
@@ -152,7 +153,8 @@ func (w *worker) mayNeedNoFirstStage(b *activeBackfill) bool {
 	return !joined && !w.Router.IsUnpublishedTable(b.Table) && len(w.Router.TablesRepublishedByChangeTo(b.Table)) == 0
 }
 
-// runRecentTurn runs one turn of a repair's first stage, and abandons the stage if it keeps failing.
+// runRecentTurn runs one turn of a repair's first stage, and abandons the stage if it keeps
+// failing.
 func (w *worker) runRecentTurn(ctx context.Context, b *activeBackfill) {
 	err := w.sendRecentRows(ctx, b)
 	b.lastServed = time.Now()

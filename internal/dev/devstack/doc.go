@@ -28,7 +28,8 @@
 //  6. A test runs SQL (mysql_admin.go), adds a replica (mysql_replica.go), or stops, kills and
 //     restarts the process. The directory stays.
 //  7. Close kills the server, and closes the guard's pipe. The guard then removes the directory. If
-//     the test's process dies first, the kernel closes the pipe, and the guard kills the server too.
+//     the test's process dies first, the kernel closes the pipe, and the guard kills the server
+//     too.
 //
 // Installing and running are one package, because the two need each other: Kafka's install runs a
 // broker once, to record the classes that it loads.

@@ -118,8 +118,8 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 }
 
 // restoreLostOffsets restores, from this process's memory, the committed offsets that Kafka no
-// longer has. Kafka deletes a group's offsets along with the topic, and expires them while no member
-// reaches it. The partitions would look as if they had never been read.
+// longer has. Kafka deletes a group's offsets along with the topic, and expires them while no
+// member reaches it. The partitions would look as if they had never been read.
 //
 // The metadata of each restored offset contains the topic's ID at that time. AssignmentConfig.Begin
 // compares that ID and the offset with the partition, and so detects that messages were lost.

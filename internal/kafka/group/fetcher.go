@@ -28,8 +28,8 @@ type fetcherSet struct {
 }
 
 // acquire finds or creates a fetcher for a consumer, and adds the consumer to it. It skips fetchers
-// that are full or read one of the consumer's topics, because a client reads a partition at only one
-// offset. A new fetcher takes this consumer's settings.
+// that are full or read one of the consumer's topics, because a client reads a partition at only
+// one offset. A new fetcher takes this consumer's settings.
 func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// ScanShare is the share of each scan of a whole table that nobody has asked for, and that no config
-// key governs.
+// ScanShare is the share of each scan of a whole table that nobody has asked for, and that no
+// config key governs.
 const ScanShare = 0.05
 
 // Budget limits work to a share of the elapsed time. With a share of 0.1, a query of 1 s may start

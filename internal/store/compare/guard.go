@@ -94,8 +94,8 @@ func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
 }
 
 // allowsDeletes applies the delete guard to a target with so many documents, and so many orphans.
-// Once the table scan is complete, the orphans count as well as this batch. If the table was emptied
-// by mistake, even the first batch is therefore refused.
+// Once the table scan is complete, the orphans count as well as this batch. If the table was
+// emptied by mistake, even the first batch is therefore refused.
 func (p *reconciliation) allowsDeletes(deletes, documents, orphans int64) bool {
 	switch {
 	case !p.at.Walked:

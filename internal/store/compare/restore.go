@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-// restoreMissing is the pass that repairs damage. It reads only the table's keys, and loads only the
-// documents that the target lacks.
+// restoreMissing is the pass that repairs damage. It reads only the table's keys, and loads only
+// the documents that the target lacks.
 func (p *reconciliation) restoreMissing(ctx context.Context) error {
 	if !p.at.Walked {
 		if err := p.refreshTarget(ctx); err != nil {

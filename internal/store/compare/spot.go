@@ -188,8 +188,9 @@ func (c *SpotChecker) hasCaughtUp(ctx context.Context) bool {
 // restore rewrites the missing documents, reports them if they are damage, and returns those that
 // the target has dropped.
 //
-// A rewrite destroys the evidence. If the process died before the leader had the finding, the sample
-// would be whole and the rest of the target empty. So half of the documents stay missing until then.
+// A rewrite destroys the evidence. If the process died before the leader had the finding, the
+// sample would be whole and the rest of the target empty. So half of the documents stay missing
+// until then.
 func (c *SpotChecker) restore(ctx context.Context, missing []string, sampled, enough int) (dropped []string, _ error) {
 	var restored []string
 	reported := false

@@ -152,8 +152,8 @@ func (v *verification) shouldWaitForReplica() bool {
 	return v.request.Automatic && !v.isAbortedOrReassigned()
 }
 
-// collectMismatches collects the documents of a page that seem to differ. It saves the position only
-// once everything before that position is confirmed.
+// collectMismatches collects the documents of a page that seem to differ. It saves the position
+// only once everything before that position is confirmed.
 func (v *verification) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
 	if v.isAbortedOrReassigned() {
 		return errScanSuperseded

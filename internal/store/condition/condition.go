@@ -2,8 +2,8 @@
 // no trouble hides another. The store's processes report theirs, package diagnosis adds those that
 // only the leader sees, and the status, the events and all commands read the result.
 //
-// kinds.go lists the kinds, text.go keeps row data apart from kafkasync's own words, errors.go turns
-// an error into conditions, and released.go derives the fields of earlier releases.
+// kinds.go lists the kinds, text.go keeps row data apart from kafkasync's own words, errors.go
+// turns an error into conditions, and released.go derives the fields of earlier releases.
 package condition
 
 import (
@@ -72,8 +72,8 @@ func (s Set) With(more ...Condition) Set {
 	return s
 }
 
-// Sort puts first what searches see: a pause, the conditions of the live generation and of the whole
-// store, and then those of the next generation. Mere warnings come last, in the same order.
+// Sort puts first what searches see: a pause, the conditions of the live generation and of the
+// whole store, and then those of the next generation. Mere warnings come last, in the same order.
 func (s Set) Sort() {
 	lateIf := func(late bool) int {
 		if late {

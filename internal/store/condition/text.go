@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Text describes some trouble. Only RowData may quote a row, such as its id or a value. Nobody knows
-// what a server puts into an error, so all of a server's words count as row data.
+// Text describes some trouble. Only RowData may quote a row, such as its id or a value. Nobody
+// knows what a server puts into an error, so all of a server's words count as row data.
 type Text struct {
 	Operation string `json:"operation,omitempty"` // what was being done, if What does not say so
 	// What is the headline: one sentence in kafkasync's words. "it" at its start is the store.

@@ -74,8 +74,8 @@ func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColu
 	}
 }
 
-// mapTenantField makes the tenant a keyword, unless the settings file maps it. As text, a filter for
-// the tenant acme would also match acme-labs.
+// mapTenantField makes the tenant a keyword, unless the settings file maps it. As text, a filter
+// for the tenant acme would also match acme-labs.
 func (x *Index) mapTenantField(mappings map[string]any) {
 	properties := ensureChildObject(mappings, "properties")
 	if field := x.client.cfg.TenantField; field != "" && properties[field] == nil {

@@ -383,7 +383,8 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 }
 
 // RequireWholePasses widens a request for the missing documents, for a store with a process from
-// before v0.9.0. That process does not know Partial, so it would propose a used ID for its next pass.
+// before v0.9.0. That process does not know Partial, so it would propose a used ID for its next
+// pass.
 func (r *Record) RequireWholePasses() {
 	if r.Served != nil && r.Served.Passes.Requested != nil {
 		r.Served.Passes.Requested.OnlyMissing = false

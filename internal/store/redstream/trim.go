@@ -98,9 +98,9 @@ func (s *streams) streamFullError(ctx context.Context, shard int) error {
 	}
 }
 
-// Trim implements target.Queue. It deletes the stream entries that all consumers have processed, and
-// returns warnings for the status, such as about a lagging consumer. A consumer without an offset
-// has processed nothing, so all entries are kept for that consumer.
+// Trim implements target.Queue. It deletes the stream entries that all consumers have processed,
+// and returns warnings for the status, such as about a lagging consumer. A consumer without an
+// offset has processed nothing, so all entries are kept for that consumer.
 func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error) {
 	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheckLua+"return 0", generation); err != nil {
 		return nil, err

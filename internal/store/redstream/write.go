@@ -108,8 +108,8 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	return 0, fmt.Errorf("checking %s: %w", where, target.ErrDataLost)
 }
 
-// Create implements target.DataLossDetector. It records the start of an initial load or reindex, and
-// creates missing streams. Existing entries stay, but appends for any earlier load are rejected
+// Create implements target.DataLossDetector. It records the start of an initial load or reindex,
+// and creates missing streams. Existing entries stay, but appends for any earlier load are rejected
 // from now on.
 func (s *streams) Create(ctx context.Context, generation string, owner target.Owner) error {
 	_, err := s.runScript(ctx, "creating the streams in", createScript, generation, redis.FormatOwnerField(generation, owner))

@@ -160,7 +160,8 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	}
 }
 
-// conditionsOf returns the function that lists the conditions of a store's place in the config file.
+// conditionsOf returns the function that lists the conditions of a store's place in the config
+// file.
 func (r *storeRunner) conditionsOf(one *Store) func() condition.Set {
 	return func() condition.Set {
 		all := condition.Warnings(condition.Overlap, "", one.overlapWarnings()...)

@@ -33,7 +33,8 @@ func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) 
 }
 
 // FlushDeadline returns when the queued gaps (missed changes) or an unsaved list of tables are due
-// to be stored, or else when an awaited copy is overdue. It returns the zero time if there are none.
+// to be stored, or else when an awaited copy is overdue. It returns the zero time if there are
+// none.
 func (c *Tracker) FlushDeadline() time.Time {
 	switch {
 	case len(c.pendingGaps) > 0:
@@ -47,9 +48,9 @@ func (c *Tracker) FlushDeadline() time.Time {
 }
 
 // Flush writes the queued gaps (missed changes) to Raft, and reports whether the checkpoint may
-// advance: the queue is now empty, and no table waits for its copy. Until the stream ends, it writes
-// at most once per gapFlushInterval. If a gap belongs to a new table, the same write adds that table
-// to the list of captured tables. It also writes a list whose saving was put off.
+// advance: the queue is now empty, and no table waits for its copy. Until the stream ends, it
+// writes at most once per gapFlushInterval. If a gap belongs to a new table, the same write adds
+// that table to the list of captured tables. It also writes a list whose saving was put off.
 func (c *Tracker) Flush(ctx context.Context, streamEnded bool) (bool, error) {
 	if err := c.MarkTablesAsDropped(ctx, c.Vacancies.overdue(streamEnded)); err != nil {
 		return false, err

@@ -13,14 +13,14 @@
 //  1. NewLayout (layout.go) reads each column's type from a table map (field.go). A TableInfo adds
 //     what the table map may lack, such as names and charsets (table.go, collation.go).
 //  2. It chooses a decoder for each wanted column (value.go), and can tell its type (type.go).
-//  3. DecodeRows parses the event (event.go), and skips the updates that change only ignored columns
-//     (ignore.go).
+//  3. DecodeRows parses the event (event.go), and skips the updates that change only ignored
+//     columns (ignore.go).
 //  4. The decoders produce the values: number.go, time.go, text.go with charset*.go, json*.go, and
 //     plugin.go for MariaDB's UUID and INET types.
 //  5. hidden_change.go notices an update whose change the decoded values do not show.
 //
 // # Reading order
 //
-// Read the files in the order above, and then result.go and result_cell.go, which decode the rows of
-// a SELECT.
+// Read the files in the order above, and then result.go and result_cell.go, which decode the rows
+// of a SELECT.
 package rows

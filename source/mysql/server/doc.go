@@ -16,7 +16,8 @@
 // Read the files in the order above, and then:
 //
 //   - position.go: how far the binlog goes, and how much of it is committed
-//   - facts.go, retention.go, provider.go: the server's settings, and the advice for managed servers
+//   - facts.go, retention.go, provider.go: the server's settings, and the advice for managed
+//     servers
 //   - prefetch.go, prepared.go: many statements in one round trip, and rows in the binary protocol
 //   - abandoned.go: statements that outlive their connections
 package server

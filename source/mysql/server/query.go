@@ -77,8 +77,8 @@ func QueryValue[T any](ctx context.Context, c *Session, operation, sql string, p
 // variable is a row of SHOW VARIABLES or SHOW STATUS.
 type variable struct{ Name, Value string }
 
-// QueryGlobals returns those of some global VARIABLES or STATUS values that the server has, by their
-// names in lower case.
+// QueryGlobals returns those of some global VARIABLES or STATUS values that the server has, by
+// their names in lower case.
 func (c *Session) QueryGlobals(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
 	rows, err := Query[variable](ctx, c, operation,
 		"SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")

@@ -101,8 +101,8 @@ func (o *rowOrder) sensitiveParts(plan planNode) (parts []string) {
 	return parts
 }
 
-// aggregatesIgnoreOrder reports whether the node's aggregates return the same for any order of rows.
-// That excludes sum and avg, because floats are rounded at each step.
+// aggregatesIgnoreOrder reports whether the node's aggregates return the same for any order of
+// rows. That excludes sum and avg, because floats are rounded at each step.
 func (o *rowOrder) aggregatesIgnoreOrder(n planNode) bool {
 	calls, ok := n.calls()
 
@@ -130,8 +130,9 @@ func (o *rowOrder) isFullySorted(n planNode) bool {
 	return n.is("Sort", "Incremental Sort") && keysErr == nil && outputErr == nil && o.leavesNoTies(n, sqltree.SplitAtCommas(keys), output)
 }
 
-// leavesNoTies reports whether two of a node's input rows that have the same sort keys also have the
-// same values. That holds if each column in values is a sort key, or its table's primary key is.
+// leavesNoTies reports whether two of a node's input rows that have the same sort keys also have
+// the same values. That holds if each column in values is a sort key, or its table's primary key
+// is.
 func (o *rowOrder) leavesNoTies(n planNode, sortKeys [][]sqltree.Token, values []sqltree.Token) bool {
 	sorted := map[[2]string]bool{}
 	for _, key := range sortKeys {

@@ -44,8 +44,8 @@ func changedRowsSQL(l *source.Lookup, arraySQL func(input int) string, maxRows i
 }
 
 // lookupSettingsSQL sets the timeout of the next statement, and makes the planner count only rows.
-// It then prefers a plain index scan, even for a third of a table. A bitmap scan would read all index
-// entries before the first row, and whole pages beyond work_mem.
+// It then prefers a plain index scan, even for a third of a table. A bitmap scan would read all
+// index entries before the first row, and whole pages beyond work_mem.
 const lookupSettingsSQL = `SELECT set_config('statement_timeout', $1, true),
 	set_config('seq_page_cost', '0', true), set_config('random_page_cost', '0', true)`
 

@@ -52,7 +52,8 @@ func (s *Waiter) ask(name string, state *shared, request *int64) int64 {
 	return *request
 }
 
-// AskToDrain asks a store's processes to apply all remaining messages, and returns the request's ID.
+// AskToDrain asks a store's processes to apply all remaining messages, and returns the request's
+// ID.
 func (s *Waiter) AskToDrain(name string) int64 {
 	state := s.shared.Of(name)
 	return s.ask(name, state, &state.drain)

@@ -1,6 +1,6 @@
 // Package catchup implements 'store wait'. waiter.go has the phases of a wait, and each other file
-// one thing to wait for. The leader contacts no target, so it sends requests to the store's processes
-// in its answers to their reports (requests.go).
+// one thing to wait for. The leader contacts no target, so it sends requests to the store's
+// processes in its answers to their reports (requests.go).
 package catchup
 
 import (

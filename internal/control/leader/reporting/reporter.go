@@ -153,8 +153,8 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 	return f
 }
 
-// addLag adds the lag of the store's pipeline and consumer group. A process counts only the messages
-// that it has fetched, and reports nothing while it cannot reach a node.
+// addLag adds the lag of the store's pipeline and consumer group. A process counts only the
+// messages that it has fetched, and reports nothing while it cannot reach a node.
 func (s *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 	one := f.Store
 

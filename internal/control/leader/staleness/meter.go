@@ -1,6 +1,6 @@
 // Package staleness measures, for each store, the age of the oldest commit that its documents may
-// lack. stages.go asks each stage for its oldest work, and waiting.go keeps the age of a commit while
-// it moves between stages.
+// lack. stages.go asks each stage for its oldest work, and waiting.go keeps the age of a commit
+// while it moves between stages.
 package staleness
 
 import (

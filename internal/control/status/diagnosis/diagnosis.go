@@ -1,5 +1,5 @@
-// Package diagnosis lists the conditions of a store. It joins those that the store's processes report
-// with those that only the leader can see. It has no state, and contacts nothing.
+// Package diagnosis lists the conditions of a store. It joins those that the store's processes
+// report with those that only the leader can see. It has no state, and contacts nothing.
 package diagnosis
 
 import (

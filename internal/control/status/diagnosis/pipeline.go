@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// stalledPipeline is the leader's to report: to a process, such a pipeline looks like an idle table.
+// stalledPipeline is the leader's to report: to a process, such a pipeline looks like an idle
+// table.
 func stalledPipeline(f *Facts) condition.Set {
 	p := f.Pipeline
 	if p == nil || !p.IsStalled() {
@@ -39,8 +40,8 @@ func untracked(f *Facts) condition.Set {
 	})
 }
 
-// missedDeletes warns the consumers of a queue, such as a Redis stream. After changes were lost, all
-// existing rows are sent again, but the rows that were deleted meanwhile are unknown.
+// missedDeletes warns the consumers of a queue, such as a Redis stream. After changes were lost,
+// all existing rows are sent again, but the rows that were deleted meanwhile are unknown.
 func missedDeletes(f *Facts) condition.Set {
 	const shownFor = 24 * time.Hour // like the repairs
 

@@ -68,8 +68,8 @@ func sharedStageCause(pipeline string, stage api.StaleStage) string {
 	return "pipeline " + pipeline + " is slow in the stage " + string(stage)
 }
 
-// farBehindText returns the verdict on a healthy cluster whose stores are not all within a minute of
-// their databases, or "". It is about the stalest of them.
+// farBehindText returns the verdict on a healthy cluster whose stores are not all within a minute
+// of their databases, or "". It is about the stalest of them.
 func farBehindText(stores []api.Store) string {
 	behind := slices.DeleteFunc(slices.Clone(stores), func(s api.Store) bool { return !s.IsFarBehind() })
 	if len(behind) == 0 {

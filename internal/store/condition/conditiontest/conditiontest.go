@@ -14,8 +14,8 @@ import (
 // Unknown is a kind that this release does not know.
 const Unknown condition.Kind = "of-a-later-release"
 
-// Kinds returns all kinds, by the names of their constants. It reads them from their source file, so
-// that a new one is tested at once. root is the path to the module's root.
+// Kinds returns all kinds, by the names of their constants. It reads them from their source file,
+// so that a new one is tested at once. root is the path to the module's root.
 func Kinds(t *testing.T, root string) map[string]condition.Kind {
 	t.Helper()
 
