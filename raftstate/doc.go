@@ -37,7 +37,7 @@
 //  2. This node became the leader, and HoldLease acquired the pipeline's lease under a new epoch
 //     (lease_hold.go). The pipeline runs for as long as it holds that lease.
 //  3. The pipeline calls Lease.Commit, which builds a command of the position, the epoch and a
-//     commit number (lease.go). propose encodes the command and hands it to Raft (machine.go).
+//     commit number (lease.go). propose encodes the command and hands it to Raft (propose.go).
 //  4. Raft appends the command to its log (disk.go), and sends it to the followers. All traffic
 //     between nodes shares one port (mux.go, mux_stream.go).
 //  5. Once a quorum has the command, each node applies it to its own copy of the state (machine.go,
@@ -52,7 +52,7 @@
 //   - A write to the disk fails or hangs. The node stops, so that the others can go on (disk.go).
 //   - A node returns with an empty data directory. Its member ID includes the directory's own ID,
 //     so it cannot vote as its former self (identity.go), and has to join again (join.go).
-//   - A member's address moves (node_info.go), or its host name now resolves to another machine
+//   - A member's address moves (addresses.go), or its host name now resolves to another machine
 //     (mux_renew.go).
 //
 // # Reading order

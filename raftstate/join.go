@@ -144,7 +144,9 @@ func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
 // askToJoin asks the leader to admit this node with its current incarnation (data directory ID) and
 // address, and stores the cluster's ID.
 func (s *discovery) askToJoin(ctx context.Context, leader string) error {
-	body := codec.PutString(codec.PutString(codec.PutString(nil, s.node.cfg.ID), s.storage.incarnation), s.address)
+	body := codec.PutString(nil, s.node.cfg.ID)
+	body = codec.PutString(body, s.storage.incarnation)
+	body = codec.PutString(body, s.address)
 	data, err := s.node.caller.call(ctx, leader, askJoin, body)
 	if err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)

@@ -143,7 +143,9 @@ type raftHandshake struct {
 }
 
 func (h raftHandshake) encode() []byte {
-	return codec.PutString(codec.PutString(codec.PutString(nil, h.cluster), h.incarnation), h.from)
+	b := codec.PutString(nil, h.cluster)
+	b = codec.PutString(b, h.incarnation)
+	return codec.PutString(b, h.from)
 }
 
 func decodeRaftHandshake(data []byte) (raftHandshake, error) {

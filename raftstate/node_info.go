@@ -1,9 +1,6 @@
 package raftstate
 
 import (
-	"slices"
-	"sync"
-
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
@@ -29,12 +26,23 @@ type nodeInfo struct {
 func (info nodeInfo) memberID() raft.ServerID { return serverID(info.id, info.incarnation) }
 
 func (info nodeInfo) encode() []byte {
-	b := codec.PutString(codec.PutString(codec.PutString(nil, info.id), info.incarnation), info.cluster)
-	b = codec.PutString(codec.PutBool(codec.PutBool(b, info.empty), info.leads), info.leader)
-	b = codec.PutUint(codec.PutUint(b, info.lastIndex), info.applied)
-	b = codec.PutList(b, info.configuredPeers, func(b []byte, p Peer) []byte { return codec.PutString(codec.PutString(b, p.ID), p.Address) })
+	b := codec.PutString(nil, info.id)
+	b = codec.PutString(b, info.incarnation)
+	b = codec.PutString(b, info.cluster)
+	b = codec.PutBool(b, info.empty)
+	b = codec.PutBool(b, info.leads)
+	b = codec.PutString(b, info.leader)
+	b = codec.PutUint(b, info.lastIndex)
+	b = codec.PutUint(b, info.applied)
+
+	b = codec.PutList(b, info.configuredPeers, func(b []byte, p Peer) []byte {
+		b = codec.PutString(b, p.ID)
+		return codec.PutString(b, p.Address)
+	})
 	return codec.PutList(b, info.members, func(b []byte, m raft.Server) []byte {
-		return codec.PutBool(codec.PutString(codec.PutString(b, string(m.ID)), string(m.Address)), m.Suffrage == raft.Voter)
+		b = codec.PutString(b, string(m.ID))
+		b = codec.PutString(b, string(m.Address))
+		return codec.PutBool(b, m.Suffrage == raft.Voter)
 	})
 }
 
@@ -98,62 +106,4 @@ func (n *Node) localClusterID() string {
 		return ""
 	}
 	return n.storage.clusterID()
-}
-
-// addressOverrides holds the current addresses of members whose address in the Raft configuration
-// is stale. Only a leader can update the configuration. When most nodes have moved, they need these
-// addresses to elect a leader in the first place.
-//
-// The elected leader updates only its own address in the configuration. Another member's address is
-// updated once that member becomes the leader or loses contact with the leader. Changing it during
-// replication would be a data race (raft 1.7.3: updateLastAppended reads the peer without its
-// lock).
-type addressOverrides struct {
-	mu sync.Mutex
-	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
-}
-
-// updateFromPoll rebuilds the overrides from a poll of the nodes: each member's configured address
-// maps to the address at which the member responded.
-func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResult) {
-	to := map[raft.ServerAddress]raft.ServerAddress{}
-	for _, m := range members {
-		for _, r := range found.replies {
-			// A member that still responds at its configured address has not moved.
-			if r.memberID() == m.ID && to[m.Address] != m.Address {
-				to[m.Address] = serverAddress(r.asked.Address, r.incarnation)
-			}
-		}
-	}
-
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.to = to
-}
-
-// forget deletes the override for a member that is back at its configured address.
-func (v *addressOverrides) forget(member raft.ServerAddress) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	delete(v.to, member)
-}
-
-// currentAddress maps a member's address in the Raft configuration to its current address.
-func (v *addressOverrides) currentAddress(member raft.ServerAddress) raft.ServerAddress {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if to, ok := v.to[member]; ok {
-		return to
-	}
-	return member
-}
-
-// membersWithCurrentAddresses returns the members of the Raft configuration with their present
-// addresses.
-func (v *addressOverrides) membersWithCurrentAddresses(r *raft.Raft) []raft.Server {
-	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
-	for i, m := range members {
-		members[i].Address = v.currentAddress(m.Address)
-	}
-	return members
 }

@@ -79,7 +79,9 @@ func encodeAnswer(body []byte, err error) []byte {
 			cause = fault.Err.Error()
 		}
 		b := codec.PutString([]byte{byte(statusFault), byte(fault.Class)}, fault.What)
-		return codec.PutString(codec.PutString(codec.PutString(b, fault.Risk), fault.Fix), cause)
+		b = codec.PutString(b, fault.Risk)
+		b = codec.PutString(b, fault.Fix)
+		return codec.PutString(b, cause)
 	case errors.Is(err, ErrLeadershipLost):
 		return codec.PutString([]byte{byte(statusNotLeader)}, err.Error())
 	case errors.Is(err, ErrNotMember):

@@ -51,7 +51,9 @@ type SaveBackfill struct {
 func (SaveBackfill) commandKind() kind { return kindBackfill }
 
 func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
-	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.ID)
+	b = codec.PutUint(b, c.Revision)
 	return appendEncodedGaps(codec.PutString(b, c.Data), c.Closed)
 }
 
@@ -94,7 +96,9 @@ func (r *PipelineState) CreatedBackfill() Backfill { return r.backfills[len(r.ba
 
 func appendBackfills(b []byte, backfills []Backfill) []byte {
 	return codec.PutList(b, backfills, func(b []byte, f Backfill) []byte {
-		return codec.PutString(codec.PutUint(codec.PutUint(b, f.ID), f.Revision), f.Data)
+		b = codec.PutUint(b, f.ID)
+		b = codec.PutUint(b, f.Revision)
+		return codec.PutString(b, f.Data)
 	})
 }
 

@@ -141,36 +141,53 @@ func (UnregisterDelayedTopic) commandKind() kind   { return kindUnregisterTopic 
 func (c SetClusterID) appendEncodedFields(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
 
 func (c GrantLease) appendEncodedFields(b []byte) []byte {
-	return codec.PutInt(codec.PutString(codec.PutString(b, c.Pipeline), c.Holder), c.Micros)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutString(b, c.Holder)
+	return codec.PutInt(b, c.Micros)
 }
 
 func (c Commit) appendEncodedFields(b []byte) []byte {
-	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.N)
-	return codec.PutString(codec.PutString(b, string(c.Position)), string(c.Intact))
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.Epoch)
+	b = codec.PutUint(b, c.N)
+	b = codec.PutString(b, string(c.Position))
+	return codec.PutString(b, string(c.Intact))
 }
 
 func (c ReserveSequenceNumbers) appendEncodedFields(b []byte) []byte {
-	return codec.PutInt(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Ceiling)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.Epoch)
+	return codec.PutInt(b, c.Ceiling)
 }
 
 func (c MarkDatabaseSetupStarted) appendEncodedFields(b []byte) []byte {
-	return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch)
+	b = codec.PutString(b, c.Pipeline)
+	return codec.PutUint(b, c.Epoch)
 }
 
 func (c SetCapturedTables) appendEncodedFields(b []byte) []byte {
-	return appendEncodedGaps(appendCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.Epoch)
+	b = appendCapturedTables(b, c.Covered)
+	return appendEncodedGaps(b, c.Gaps)
 }
 
 func (c SkipChanges) appendEncodedFields(b []byte) []byte {
-	return codec.PutString(codec.PutString(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), string(c.Position)), c.Cause)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.Epoch)
+	b = codec.PutString(b, string(c.Position))
+	return codec.PutString(b, c.Cause)
 }
 
 func (c DropPipeline) appendEncodedFields(b []byte) []byte {
-	return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch)
+	b = codec.PutString(b, c.Pipeline)
+	return codec.PutUint(b, c.Epoch)
 }
 
 func (c RegisterDelayedTopic) appendEncodedFields(b []byte) []byte {
-	return appendDelayedTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
+	b = codec.PutString(b, c.Pipeline)
+	b = codec.PutUint(b, c.Epoch)
+	return appendDelayedTopic(b, c.Pair)
 }
 
 func (c SetDelayRules) appendEncodedFields(b []byte) []byte {
@@ -178,7 +195,9 @@ func (c SetDelayRules) appendEncodedFields(b []byte) []byte {
 }
 
 func (c UnregisterDelayedTopic) appendEncodedFields(b []byte) []byte {
-	return codec.PutUint(codec.PutInt(codec.PutString(b, c.Topic), int64(c.Delay)), c.Revision)
+	b = codec.PutString(b, c.Topic)
+	b = codec.PutInt(b, int64(c.Delay))
+	return codec.PutUint(b, c.Revision)
 }
 
 // Encode returns the bytes of a command. The first is its kind, the second its version.

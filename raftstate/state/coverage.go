@@ -179,8 +179,10 @@ func (r *PipelineState) gapsWithUnknownEnd() []source.Gap {
 
 func appendCapturedTables(b []byte, covered []source.Coverage) []byte {
 	return codec.PutList(b, covered, func(b []byte, c source.Coverage) []byte {
-		b = codec.PutString(codec.PutString(b, c.Table), c.ID)
-		return codec.PutString(codec.PutString(b, string(c.Since)), string(c.Until))
+		b = codec.PutString(b, c.Table)
+		b = codec.PutString(b, c.ID)
+		b = codec.PutString(b, string(c.Since))
+		return codec.PutString(b, string(c.Until))
 	})
 }
 
@@ -192,8 +194,10 @@ func (r *commandReader) readCapturedTables() []source.Coverage {
 
 func appendEncodedGaps(b []byte, gaps []source.Gap) []byte {
 	return codec.PutList(b, gaps, func(b []byte, g source.Gap) []byte {
-		b = codec.PutString(codec.PutString(b, g.Table), string(g.From))
-		return codec.PutString(codec.PutString(b, string(g.To)), g.Cause)
+		b = codec.PutString(b, g.Table)
+		b = codec.PutString(b, string(g.From))
+		b = codec.PutString(b, string(g.To))
+		return codec.PutString(b, g.Cause)
 	})
 }
 
@@ -207,7 +211,9 @@ func appendSkippedWALRange(b []byte, l *skippedWALRange) []byte {
 	if l == nil {
 		return codec.PutBool(b, false)
 	}
-	return codec.PutString(codec.PutString(codec.PutBool(b, true), string(l.from)), l.cause)
+	b = codec.PutBool(b, true)
+	b = codec.PutString(b, string(l.from))
+	return codec.PutString(b, l.cause)
 }
 
 func (r *commandReader) readSkippedWALRange() *skippedWALRange {

@@ -133,7 +133,9 @@ func compareByTopicThenDelay(a, b kafkasync.Pair) int {
 }
 
 func appendDelayedTopic(b []byte, p kafkasync.Pair) []byte {
-	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
+	b = codec.PutString(b, p.Topic)
+	b = codec.PutInt(b, int64(p.Delay))
+	b = codec.PutString(b, p.ID)
 	return codec.PutList(b, p.Ends, codec.PutInt)
 }
 
@@ -155,7 +157,8 @@ func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 
 func appendDelayRules(b []byte, delayRules []DelayRule) []byte {
 	return codec.PutList(b, delayRules, func(b []byte, n DelayRule) []byte {
-		return codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
+		b = codec.PutString(b, n.Topics)
+		return codec.PutInt(b, int64(n.Delay))
 	})
 }
 

@@ -1,0 +1,50 @@
+package raftstate
+
+import (
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// historyInterval is the interval between the positions that a positionHistory keeps.
+const historyInterval = 5 * time.Minute
+
+// positionHistory remembers the pipeline's position from a few minutes ago. That position
+// distinguishes two kinds of database server that are behind the checkpoint. A server that has lost
+// only its newest WAL or binlog still has the position in its history. A stale copy of the server
+// does not.
+type positionHistory struct {
+	earlier source.Position // between one and two historyIntervals old
+	next    source.Position // replaces earlier after another historyInterval
+	since   time.Time       // when next was the pipeline's position
+}
+
+// recordPosition records the pipeline's new position, and returns its position of 5 to 10 minutes
+// ago, or the oldest one known if the history is shorter.
+func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minutesAgo source.Position) {
+	if t.next == "" || now.Sub(t.since) >= historyInterval {
+		t.earlier = t.next
+		t.next = p
+		t.since = now
+	}
+	if t.earlier == "" {
+		t.earlier = p
+	}
+	return t.earlier
+}
+
+// joinStateAndOldPosition joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a
+// space. They share the field state.Commit.Intact, because older releases could not decode an
+// additional field.
+//
+// With a MySQL source, older releases ignore what follows the space. With a Postgres source they
+// ignore the whole value, which only makes them overestimate missed changes.
+func joinStateAndOldPosition(sourceState, minutesAgo source.Position) source.Position {
+	return sourceState + " " + minutesAgo
+}
+
+func splitStateAndOldPosition(stored source.Position) (sourceState, minutesAgo source.Position) {
+	first, second, _ := strings.Cut(string(stored), " ")
+	return source.Position(first), source.Position(second)
+}
