@@ -99,7 +99,6 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 	rows.Reset()
 	messages := b.pending
 	for i := range messages {
-
 		newer := &messages[i]
 		if newer.Op == kafkasync.Truncated {
 			rows.IgnoreEarlierMessages()

@@ -1,70 +1,14 @@
 package delayer
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
-
-// commitMeta is the metadata committed with each offset. The partition's next owner uses it to
-// check that the offset is still valid, and every node uses it to report the backlog.
-type commitMeta struct {
-	id              string // topic ID, which changes when the topic is recreated
-	end             int64  // last known end offset
-	resumeTimestamp int64  // timestamp to resume from after a log truncation, in Unix milliseconds
-	next            int64  // when the next message is due, in Unix milliseconds; 0 if none is known
-
-	// truncated is true if the broker lost the end of its log while this member was reading it. The
-	// next owner of the partition could not detect that itself, because by then the log may have
-	// grown past the committed offset again, with different records.
-	//
-	// In the commit metadata, this flag is stored by making the end offset negative. Older releases
-	// tolerate that: they use the end offset only to count lost messages, and then count none.
-	truncated bool
-
-	// delayRemoved is true if the topic no longer had this delay at the time of the commit, and no
-	// message was left to resend. If the delay is configured again later, the records written in
-	// the meantime can be skipped.
-	//
-	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
-	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
-	// offset.
-	delayRemoved bool
-}
-
-func (n commitMeta) String() string {
-	if n.truncated {
-		n.end = ^n.end
-	}
-	if n.delayRemoved {
-		return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next, 1)
-	}
-	return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next)
-}
-
-// parseCommitMeta parses the output of commitMeta.String. It returns false for any other text.
-func parseCommitMeta(text string) (n commitMeta, ok bool) {
-	n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next)
-	if !ok {
-		var released int64
-		n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next, &released)
-		n.delayRemoved = released != 0
-	}
-
-	if n.end < 0 {
-		n.truncated = true
-		n.end = ^n.end
-	}
-	return n, ok
-}
 
 // startPoint says where to start reading a partition. If that is not the committed offset, it also
 // gives the reason.
@@ -226,69 +170,4 @@ func newPartition(f *group.Partition, s startPoint) *partition {
 	p.position = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
 	p.advanceCommitOffset()
 	return p
-}
-
-// offsetResetReport collects the partitions that do not resume at their committed offsets, in order
-// to log one line per topic and cause instead of one per partition.
-type offsetResetReport map[reportKey]*reportTotals
-
-type reportKey struct {
-	topic string
-	cause resetCause
-}
-
-type reportTotals struct {
-	partitions int
-	lost       int64
-	reread     int64 // records read again, which may already have been resent
-}
-
-func (r offsetResetReport) add(f *group.Partition, s startPoint) {
-	if s.cause == resumed {
-		return
-	}
-
-	key := reportKey{f.Topic, s.cause}
-	if r[key] == nil {
-		r[key] = &reportTotals{}
-	}
-	r[key].partitions++
-	r[key].lost += s.lost
-	r[key].reread += f.End - s.offset
-}
-
-// log writes one warning per topic and cause. It also adds the number of lost messages to the
-// delayer's status counters.
-func (r offsetResetReport) log(ctx context.Context, m *groupMember) {
-	order := slices.SortedFunc(maps.Keys(r), func(a, b reportKey) int {
-		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
-	})
-
-	for _, key := range order {
-		s := r[key]
-		if s.lost > 0 {
-			m.status.countLostMessages(key.topic, s.lost)
-		}
-
-		attrs := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.reread}
-		if key.cause != recreated || s.lost > 0 { // unknown without the old topic's metadata
-			attrs = append(attrs, "delay_messages_lost_at_most", s.lost)
-		}
-
-		switch key.cause {
-		case deleted:
-			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: "+
-				"the topic's retention is shorter than the delay plus kafkasync's downtime", attrs...)
-		case recreated:
-			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", attrs...)
-		case logTruncated:
-			m.log.WarnContext(ctx, "the committed offset for delay messages is beyond the end of the topic, "+
-				"after an unclean leader election or a broker restore. Reading resumes by record timestamp, "+
-				"so some delay messages may be sent twice", attrs...)
-		case expired:
-			m.log.WarnContext(ctx, "the consumer group for delay messages has lost its offsets (they expire after offsets.retention.minutes). "+
-				"Messages published since the delay was configured are read again, so some delay messages are sent twice", attrs...)
-		case resumed:
-		}
-	}
 }

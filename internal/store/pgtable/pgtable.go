@@ -9,7 +9,7 @@
 //	                   still be written (floor), and a hash that reveals a TRUNCATE (identity)
 //	NAME_versions      for each key: the version, the document's hash, and a digest of the written
 //	                   row, which reveals manual edits. Deleted keys stay for an hour
-//	NAME_write_HASH()  writes a batch: see write.go
+//	NAME_write_HASH()  writes a batch: see write_sql.go
 package pgtable
 
 import (

@@ -324,7 +324,8 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 }
 
 func (p *ReconciliationRun) advance(to *PassProgress, now time.Time) {
-	checked, took := to.Checked-p.Checked, now.Sub(cmp.Or(p.Advanced, p.Began))
+	checked := to.Checked - p.Checked
+	took := now.Sub(cmp.Or(p.Advanced, p.Began))
 	if checked > 0 && took > 0 {
 		p.Advanced = now
 		p.Rate = float64(checked) / took.Seconds()
@@ -356,7 +357,12 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 }
 
 func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
-	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
+	pass := &ReconciliationRun{
+		ID:      e.ID,
+		Request: Request{Why: p.Regular},
+		Began:   now,
+		Rewrite: now.Sub(p.Rewritten) >= RewriteEvery,
+	}
 	pass.Only = p.RegularOnly
 	if p.Requested != nil {
 		pass.Request = *p.Requested

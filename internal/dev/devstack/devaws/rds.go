@@ -230,7 +230,8 @@ func (p *mysqlPacketConn) read() []byte {
 
 func (p *mysqlPacketConn) write(payload []byte) {
 	if p.err == nil {
-		_, p.err = p.conn.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))|uint32(p.sequence)<<24), payload...))
+		header := binary.LittleEndian.AppendUint32(nil, uint32(len(payload))|uint32(p.sequence)<<24)
+		_, p.err = p.conn.Write(append(header, payload...))
 		p.sequence++
 	}
 }

@@ -83,11 +83,13 @@ func (x *Member) ExpectedPartitionCount() int { return x.size }
 func (x *Member) Close() {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
+
 	for _, p := range sortedPartitions(x.Feeds) {
 		if !x.Feeds[p].closed {
 			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
 	}
+
 	x.sessionTimer.Stop()
 	x.leave()
 }
@@ -350,7 +352,8 @@ func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) erro
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 
-	if !x.joined || slices.ContainsFunc(positions, func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
+	isForeign := func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }
+	if !x.joined || slices.ContainsFunc(positions, isForeign) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {

@@ -1,0 +1,55 @@
+package delayer
+
+import "github.com/kafkasync/kafkasync/internal/kafka/group"
+
+// commitMeta is the metadata committed with each offset. The partition's next owner uses it to
+// check that the offset is still valid, and every node uses it to report the backlog.
+type commitMeta struct {
+	id              string // topic ID, which changes when the topic is recreated
+	end             int64  // last known end offset
+	resumeTimestamp int64  // timestamp to resume from after a log truncation, in Unix milliseconds
+	next            int64  // when the next message is due, in Unix milliseconds; 0 if none is known
+
+	// truncated is true if the broker lost the end of its log while this member was reading it. The
+	// next owner of the partition could not detect that itself, because by then the log may have
+	// grown past the committed offset again, with different records.
+	//
+	// In the commit metadata, this flag is stored by making the end offset negative. Older releases
+	// tolerate that: they use the end offset only to count lost messages, and then count none.
+	truncated bool
+
+	// delayRemoved is true if the topic no longer had this delay at the time of the commit, and no
+	// message was left to resend. If the delay is configured again later, the records written in
+	// the meantime can be skipped.
+	//
+	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
+	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
+	// offset.
+	delayRemoved bool
+}
+
+func (n commitMeta) String() string {
+	if n.truncated {
+		n.end = ^n.end
+	}
+	if n.delayRemoved {
+		return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next, 1)
+	}
+	return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next)
+}
+
+// parseCommitMeta parses the output of commitMeta.String. It returns false for any other text.
+func parseCommitMeta(text string) (n commitMeta, ok bool) {
+	n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next)
+	if !ok {
+		var released int64
+		n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next, &released)
+		n.delayRemoved = released != 0
+	}
+
+	if n.end < 0 {
+		n.truncated = true
+		n.end = ^n.end
+	}
+	return n, ok
+}

@@ -1,0 +1,106 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// pruneBackfills removes the backfills that are no longer needed:
+//   - unfinished backfills of tables that are no longer captured;
+//   - unfinished automatic backfills that have nothing left to repair, counting only the missed
+//     changes for which Config.Mode starts a backfill;
+//   - periodic backfills of tables that no longer have a refresh interval;
+//   - finished backfills, except the newest;
+//   - the summaries that obsoleteSummaries returns.
+//
+// 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
+// enough for the command to see its result.
+func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
+	const (
+		kept    = 20
+		watched = time.Minute
+	)
+
+	gaps := gapsByTable{}
+	for _, g := range view.Gaps {
+		gaps[g.Table] = append(gaps[g.Table], g)
+	}
+
+	writes := s.obsoleteSummaries(view)
+	finished := 0
+	touched := map[string]bool{}
+	for i := range slices.Backward(view.Backfills) { // the newest first
+		bf := &view.Backfills[i]
+		if bf.IsCompletionSummary() {
+			continue
+		}
+		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(gaps[g.Table], g) }) {
+			// Keep a canceled backfill while its missed changes are unrepaired. If it were removed,
+			// a new backfill would start for them automatically.
+			continue
+		}
+
+		_, known := s.covered[bf.Table]
+		known = known || bf.Tenants != nil
+		idle := bf.Why == GapRepair && !slices.ContainsFunc(gaps[bf.Table], s.Mode.ShouldStartBackfillFor)
+		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.refreshEvery[bf.Table] == 0
+
+		if bf.hasEnded() && bf.Why != Refresh {
+			if bf.Why == Touch { // keep one per table, since there may be several a second
+				gone = gone || touched[bf.Table]
+				touched[bf.Table] = true
+			}
+			if !gone {
+				finished++
+			}
+			gone = gone || finished > kept && (bf.Why != Requested || time.Since(bf.Ended) > watched)
+		}
+
+		switch {
+		case gone && s.lastFullBackfill[bf.Table] == bf:
+			writes = append(writes, &write{backfill: bf.completionSummary(bf.Ended)})
+		case gone:
+			writes = append(writes, deletionOf(*bf))
+		}
+	}
+
+	saveAll(ctx, s.Repository, writes)
+	for _, w := range writes {
+		if w.err != nil && !errors.Is(w.err, ErrChanged) {
+			s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", w.backfill.Table, "err", w.err)
+			continue
+		}
+		delete(s.backfills, scheduleKey(&w.backfill))
+	}
+}
+
+// obsoleteSummaries returns the deletions of the summaries of completed backfills, except the last
+// summary of each table.
+//
+// A table that is no longer captured keeps its summary too, in case the table is created again.
+// Only the newest maxUncovered of these summaries are kept. Otherwise they would pile up for
+// scratch tables that get a new name each time.
+func (s *schedule) obsoleteSummaries(view *View) (deletions []*write) {
+	const maxUncovered = 1000
+	uncovered := 0
+
+	for i := range slices.Backward(view.Backfills) {
+		bf := &view.Backfills[i]
+		if !bf.IsCompletionSummary() {
+			continue
+		}
+
+		_, known := s.covered[bf.Table]
+		if !known {
+			uncovered++
+		}
+		if s.lastFullBackfill[bf.Table] != bf || !known && uncovered > maxUncovered {
+			deletions = append(deletions, deletionOf(*bf))
+		}
+	}
+	return deletions
+}
