@@ -37,8 +37,8 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Class Class `json:"-"`
 
 	What string `json:"what"` // "the replication slot kafkasync_shop does not exist"
-	// Operation and Cause are parts of What: what was being done, such as "opening the log", and why
-	// that has failed, without a library's error. Each is "" if What has no such separate part.
+	// Operation and Cause are parts of What: what was being done, such as "opening the log", and
+	// why that has failed, without a library's error. Each is "" if What has no such separate part.
 	Operation string `json:"operation,omitempty"`
 	Cause     string `json:"cause,omitempty"`
 	// Verbatim is set if Cause is a library's or a server's error, which may not be a sentence.

@@ -65,8 +65,9 @@ type Config struct {
 	// Concurrency is the most handler calls at once, and so bounds the connections that the handler
 	// and Primary use. With 0, each partition may have one call.
 	Concurrency int
-	// Overtake handles small transactions ahead of a backlog, and again in order. It is for handlers
-	// that reload rows or compare versions, such as Sync, and cannot be combined with LoadOffset.
+	// Overtake handles small transactions ahead of a backlog, and again in order. It is for
+	// handlers that reload rows or compare versions, such as Sync, and cannot be combined with
+	// LoadOffset.
 	//
 	// An early call has one slot beyond Concurrency. It commits nothing, and is neither retried nor
 	// dead-lettered. It may run beside its partition's batch, unless that batch has the same row or
@@ -75,8 +76,8 @@ type Config struct {
 	// Primary runs a query on the primary database, with any driver. The query returns one row with
 	// one boolean. If Primary is set, a batch waits until its transactions are visible there, which
 	// with a synchronous standby can be long after their messages have arrived. A transaction that
-	// the server does not know counts as lost in a failover after 15 s, so all Topics must come from
-	// this database. MariaDB, and MySQL without GTIDs, cannot tell, and are not asked.
+	// the server does not know counts as lost in a failover after 15 s, so all Topics must come
+	// from this database. MariaDB, and MySQL without GTIDs, cannot tell, and are not asked.
 	Primary func(ctx context.Context, query string) (bool, error)
 
 	BatchSize int           // the maximum number of messages in a batch; default 1000

@@ -94,7 +94,8 @@ type status struct {
 	errAt      time.Time                           // when totals.Err was set
 	partitions map[rdkafka.PartitionKey]*partition // replaced, never modified
 	ended      error                               // why Run has failed
-	// unread says why partitions of unreadTopic are not read. Unlike totals.Err, it outlasts commits.
+	// unread says why partitions of unreadTopic are not read. Unlike totals.Err, it outlasts
+	// commits.
 	unread      error
 	unreadTopic string
 }

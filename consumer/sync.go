@@ -50,8 +50,8 @@ type Sync[K comparable, Row any] struct {
 
 	// Isolate keeps one bad row from failing its batch or ending the process. If Load fails, or if
 	// Load, Upsert or Delete panics, Sync repeats the call with each half of the rows. A row that
-	// fails alone is reported with Failed. An outage fails no row: Load's error counts against a row
-	// only while Load still returns another one. A panic in Truncate or Stale fails the batch.
+	// fails alone is reported with Failed. An outage fails no row: Load's error counts against a
+	// row only while Load still returns another one. A panic in Truncate or Stale fails the batch.
 	Isolate bool
 }
 

@@ -24,8 +24,8 @@ type stateMachine struct {
 	lister state.Lister
 	err    error         // why the machine has stopped applying entries
 	broken chan struct{} // closed when err is set
-	// delayedTopicsChanged is used under mu. Otherwise a watcher could read the old topics, then wait
-	// for the next change, and so miss one.
+	// delayedTopicsChanged is used under mu. Otherwise a watcher could read the old topics, then
+	// wait for the next change, and so miss one.
 	delayedTopicsChanged wait.Signal
 
 	// observe is called under mu with the outcome of every entry; nil except in tests.

@@ -28,8 +28,8 @@ const (
 type Verdict struct {
 	Continuity Continuity
 	Err        error // why the server is only Related, or Unproven
-	// Moved is set if the server is not the one that was read. Stores load rows from the primary, so
-	// they may hold values of lost commits even if none of those was published.
+	// Moved is set if the server is not the one that was read. Stores load rows from the primary,
+	// so they may hold values of lost commits even if none of those was published.
 	Moved bool
 }
 

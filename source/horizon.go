@@ -19,8 +19,9 @@ type HorizonTracker interface {
 // RecentReader is a Reader that can find recently written rows.
 type RecentReader interface {
 	// NextRecent is like Next, but reads a bounded part of the table in storage order, and returns
-	// only the rows that are newer than the Horizon. The table has ended unless Progress.More is set.
-	// It ends at once if reading the whole table would be as quick, or if the Horizon is unusable.
+	// only the rows that are newer than the Horizon. The table has ended unless Progress.More is
+	// set. It ends at once if reading the whole table would be as quick, or if the Horizon is
+	// unusable.
 	NextRecent(ctx context.Context, page RecentPage, b *Batch) (Progress, error)
 }
 

@@ -8,8 +8,8 @@ var ErrNotVisible = errors.New("the transactions may not be visible yet")
 // Guard is an optional interface of T, which is Documents or Finder.
 type Guard[T any] interface {
 	// Guarded returns a copy whose statements check the commits in their own round trip. Unless the
-	// commits are visible, they return ErrNotVisible and no rows. ok is false if the database cannot
-	// do that.
+	// commits are visible, they return ErrNotVisible and no rows. ok is false if the database
+	// cannot do that.
 	Guarded(commits []Commit) (_ T, ok bool)
 }
 

@@ -22,9 +22,9 @@ const (
 // Replanner is a Statement for which the server may have a second plan, the index plan. The
 // ordinary plan is made for one key, and may scan a small table again for each of a thousand.
 type Replanner interface {
-	// WithIndexPlan returns the statement with a plan that uses an index wherever it can. It returns
-	// nil if that is the ordinary plan, or if it could change a document by reading the rows in
-	// another order.
+	// WithIndexPlan returns the statement with a plan that uses an index wherever it can. It
+	// returns nil if that is the ordinary plan, or if it could change a document by reading the
+	// rows in another order.
 	WithIndexPlan(ctx context.Context) (Replanner, error)
 	// WithTimeout returns the statement with a lower timeout than Timeout.
 	WithTimeout(timeout time.Duration) Replanner

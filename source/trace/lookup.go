@@ -239,8 +239,8 @@ func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []i
 	others := 0
 	if len(p.items) == 3 && sameTable(p.items[1], lb.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query
-		// reads, and as lb.key, which the analysis adds to supply the document key. One equality per
-		// key column links the two. Do not count those equalities as extra conditions.
+		// reads, and as lb.key, which the analysis adds to supply the document key. One equality
+		// per key column links the two. Do not count those equalities as extra conditions.
 		root = p.items[1]
 		others = len(lb.keys)
 	}

@@ -22,8 +22,8 @@ func namesIn(tokens []sqltree.Token) (names [][]string) {
 // mentions holds the names in a query, whether or not they were resolved.
 type mentions struct {
 	names [][]string // the parts of each name in the query and its views
-	// aliases holds everything that a lowercase alias stands for, in any scope: a table's FROM item,
-	// or nil for anything else.
+	// aliases holds everything that a lowercase alias stands for, in any scope: a table's FROM
+	// item, or nil for anything else.
 	aliases map[string][]*fromItem
 }
 

@@ -35,9 +35,9 @@ type Store struct {
 	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
 	// BehindSeconds is the age of the oldest unapplied message; -1 if unknown.
 	BehindSeconds float64 `json:"behind_seconds"`
-	// StaleSeconds is the age of the oldest commit that the documents may lack, wherever that commit
-	// waits; -1 if unknown. StaleStage says where, and is "" if nothing waits. A healthy store stays
-	// within StaleBoundSeconds, which work that is postponed on purpose raises.
+	// StaleSeconds is the age of the oldest commit that the documents may lack, wherever that
+	// commit waits; -1 if unknown. StaleStage says where, and is "" if nothing waits. A healthy
+	// store stays within StaleBoundSeconds, which work that is postponed on purpose raises.
 	StaleSeconds      float64    `json:"stale_seconds"`
 	StaleBoundSeconds float64    `json:"stale_bound_seconds"`
 	StaleStage        StaleStage `json:"stale_stage"`

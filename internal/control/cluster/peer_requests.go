@@ -21,8 +21,8 @@ import (
 // rejects requests from other clusters. Each kind ends with a version, and a node responds to an
 // unknown kind with an error.
 const (
-	// AskStatus asks the leader for the status of the whole cluster. If the body is true, the summary
-	// suffices. Earlier releases ignore the body.
+	// AskStatus asks the leader for the status of the whole cluster. If the body is true, the
+	// summary suffices. Earlier releases ignore the body.
 	AskStatus = "status/1"
 	// AskCommand asks the leader to execute a forwarded command. It returns an admin.Outcome.
 	AskCommand = "order/1"

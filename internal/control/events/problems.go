@@ -25,7 +25,8 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 		for _, id := range p.IDs {
 			f := newProblem(id, &p)
 
-			// The conditions that stop a store have the events, and share one ID with its own start.
+			// The conditions that stop a store have the events, and share one ID with its own
+			// start.
 			if p.Listed != "" && p.Listed != id {
 				f.listed = p.Listed
 				add(fact{key: p.Listed, event: f.event, silent: true})

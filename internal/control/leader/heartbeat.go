@@ -170,8 +170,8 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 	}
 
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
-		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status shows
-		// the cause.
+		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status
+		// shows the cause.
 		ctx, cancel := context.WithTimeout(ctx, record.ProcessTimeout/4)
 		defer cancel()
 		answer.Seq, _ = out.ReserveAfterChanges(ctx)

@@ -169,8 +169,8 @@ func (n *Node) withDelayRulesSavedToRaft(run runFunc) runFunc {
 // withRunSetup wraps run with the steps that prepare the router and the shared-topic check.
 func withRunSetup(run runFunc, router *route.Router, writers *sharedTopicCheck) runFunc {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		// Forget which table used which topic, because tables may have been renamed or dropped since
-		// the last run.
+		// Forget which table used which topic, because tables may have been renamed or dropped
+		// since the last run.
 		router.ResetTopicReservations(func() []string { return cluster.TableNames(lease.CapturedTables()) })
 		writers.isNewPipeline = lease.Position() == ""
 		return run(ctx, lease)

@@ -85,7 +85,8 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	for _, d := range m.delays() {
-		// The label is in milliseconds, like the message header "delay" and the consumer group's name.
+		// The label is in milliseconds, like the message header "delay" and the consumer group's
+		// name.
 		collectDelay(out.with("topic", d.Topic).with("delay", strconv.FormatInt(d.Delay.Milliseconds(), 10)), &d)
 	}
 }

@@ -70,8 +70,8 @@ type pageLayout struct {
 	// Live makes the page reload itself if JavaScript is off. It is unset on the page with a search
 	// box, where a reload would discard the input.
 	Live bool
-	// Login is the link that asks for a token, and then returns to the page. It is "" if the request
-	// has a token, or if the node has none.
+	// Login is the link that asks for a token, and then returns to the page. It is "" if the
+	// request has a token, or if the node has none.
 	Login       string
 	Authorized  bool // the request may see row data
 	TakesOrders bool // this node has http.token

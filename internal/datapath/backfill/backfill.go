@@ -104,8 +104,8 @@ type Config struct {
 	// child tables (Postgres table inheritance). Those rows are needed if the group feeds a search
 	// index or cache whose SQL query returns them.
 	Children func(consumer string) bool
-	// SweepIsGuarded reports whether all consumers of a table have a delete guard of their own for a
-	// sweep, which then is never postponed.
+	// SweepIsGuarded reports whether all consumers of a table have a delete guard of their own for
+	// a sweep, which then is never postponed.
 	SweepIsGuarded func(table string) bool
 
 	// Held reports whether a backfill must wait before its next page, as for a throttle.
@@ -200,8 +200,8 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			s.poll(ctx)
 		}
 
-		// The reader may have looked up a table before the DDL that has caused its new gap. It would
-		// then close that gap with rows under their old key.
+		// The reader may have looked up a table before the DDL that has caused its new gap. It
+		// would then close that gap with rows under their old key.
 		if s.gapsBecameReady {
 			s.gapsBecameReady = false
 			c.disconnect()

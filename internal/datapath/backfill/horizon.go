@@ -9,8 +9,8 @@ import (
 
 // HorizonStore keeps horizons in the cluster. It is implemented by *raftstate.Node.
 type HorizonStore interface {
-	// Horizons returns those of all pipelines, because a renamed pipeline has gaps that begin at the
-	// checkpoint of its former name.
+	// Horizons returns those of all pipelines, because a renamed pipeline has gaps that begin at
+	// the checkpoint of its former name.
 	Horizons() []source.Horizon
 	// SaveHorizons replaces the horizons of a pipeline.
 	SaveHorizons(ctx context.Context, pipeline string, horizons []source.Horizon) error

@@ -50,8 +50,8 @@ type Backfill struct {
 	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
 
-	// Tenants is set if Table stands for that table of all tenants. The backfill is then For a store,
-	// and Skipped lists the tenants that it could not read.
+	// Tenants is set if Table stands for that table of all tenants. The backfill is then For a
+	// store, and Skipped lists the tenants that it could not read.
 	Tenants *source.Tenants `json:"tenants,omitempty"`
 	Skipped []string        `json:"skipped,omitempty"`
 

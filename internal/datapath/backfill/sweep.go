@@ -96,7 +96,8 @@ func markAsSweep(bf *Backfill, messages []kafkasync.Message) {
 	}
 
 	// The sweep gets no delay message. It carries the id of an ordinary row, and only the newest
-	// pending delay message of each id is published, so a later change to that row could replace it.
+	// pending delay message of each id is published, so a later change to that row could replace
+	// it.
 	for i := range messages {
 		messages[i].Delay = 0
 	}

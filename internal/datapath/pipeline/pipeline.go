@@ -63,7 +63,8 @@ type Config struct {
 	// these topics for lost messages, and marks their tables for a backfill after a loss. If
 	// Carried is nil, no topic is checked.
 	Carried func(tables []string) map[string][]string
-	// OnlyForStores reports whether a table has a topic only because a store needs one. It may be nil.
+	// OnlyForStores reports whether a table has a topic only because a store needs one. It may be
+	// nil.
 	OnlyForStores func(table string) bool
 
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows

@@ -44,7 +44,8 @@ func NewConfig(ca string, cert Certificate, secure bool) (*tls.Config, error) {
 		return nil, fmt.Errorf("reading the target's cert and key: %w", err)
 	}
 
-	// The files are read again for each connection, because they are renewed while the process runs.
+	// The files are read again for each connection, because they are renewed while the process
+	// runs.
 	files := renewed.New(first, read, func(error) {}) // the server's refusal reports an expired one
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(files.Reload()), nil }
 	return cfg, nil

@@ -61,8 +61,9 @@ func New(cfg Config) *Handler { return &Handler{cfg: cfg} }
 // Progress returns the lag of the given partitions, and forgets that of all others.
 func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progress) {
 	h.inFlight.Range(func(partition, message any) bool {
-		// A process may lose a partition while a batch fails, and get it back between two calls, after
-		// another process has finished the batch. No new message need come to replace the entry.
+		// A process may lose a partition while a batch fails, and get it back between two calls,
+		// after another process has finished the batch. No new message need come to replace the
+		// entry.
 		m := message.(unfinished)
 		isPending := func(one consumer.PartitionStatus) bool { return one.Partition == partition && one.Done <= m.offset }
 

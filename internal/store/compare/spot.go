@@ -157,8 +157,8 @@ func (c *SpotChecker) examine(ctx context.Context) (concluded bool, err error) {
 	sampled := len(missing)
 	enough := c.enoughMissing(len(missing))
 
-	// A document is rightly missing while its change is on the way. One catch-up would not tell that
-	// from a row that was deleted and inserted again meanwhile.
+	// A document is rightly missing while its change is on the way. One catch-up would not tell
+	// that from a row that was deleted and inserted again meanwhile.
 	for round := 0; round <= rechecks && len(missing) >= enough; round++ {
 		if round > 0 && !c.hasCaughtUp(ctx) {
 			return false, nil
@@ -292,7 +292,8 @@ func (c *SpotChecker) rewrite(ctx context.Context, ids []string) (restored, drop
 		dropped, err = c.keepMissing(ctx, accepted)
 	}
 	if err != nil {
-		// Some of the sample may be whole again, and would then hide the damage from the next check.
+		// Some of the sample may be whole again, and would then hide the damage from the next
+		// check.
 		return ids, nil, nil //nolint:nilerr // the pass meets the error again, and reports it
 	}
 

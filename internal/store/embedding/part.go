@@ -88,8 +88,8 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 	}
 
 	if p.size > DefaultConcurrency*maxPartBytes {
-		// The target's client copies the document several times. A collection that sees these copies
-		// lets the heap grow to twice their size, so collect while they do not exist.
+		// The target's client copies the document several times. A collection that sees these
+		// copies lets the heap grow to twice their size, so collect while they do not exist.
 		runtime.GC()
 		defer runtime.GC()
 	}

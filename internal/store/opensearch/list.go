@@ -45,7 +45,8 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 		at.from = to + 1
 		at.width = min(2*at.width, at.last+1)
 	} else {
-		// Other shards may have further documents with the last number, so the next page begins there.
+		// Other shards may have further documents with the last number, so the next page begins
+		// there.
 		end := hits[len(hits)-1].Sort[0]
 		hits = slices.DeleteFunc(hits, func(h hit) bool { return h.Sort[0] == end })
 		if len(hits) == 0 {

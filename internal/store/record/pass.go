@@ -78,8 +78,8 @@ type ReconciliationRun struct {
 	Backfill uint64 `json:"backfill,omitempty"`
 	PassProgress
 
-	// Advanced is when Checked last grew, and Rate the documents per second up to then. A throttle or
-	// a 'store wait' changes the pace, so an estimate cannot use the average.
+	// Advanced is when Checked last grew, and Rate the documents per second up to then. A throttle
+	// or a 'store wait' changes the pace, so an estimate cannot use the average.
 	Advanced time.Time `json:"advanced,omitzero"`
 	Rate     float64   `json:"rate,omitempty"`
 }
@@ -123,8 +123,8 @@ type ReconciliationEvent struct {
 	// the next one, so the start time is needed to tell their events apart. Earlier releases leave
 	// the field zero.
 	Began time.Time `json:"began,omitzero"`
-	// Whole is set at the start if a background pass is due. Regular passes over some tenants leave no
-	// time for one, so the next of them takes its place.
+	// Whole is set at the start if a background pass is due. Regular passes over some tenants leave
+	// no time for one, so the next of them takes its place.
 	Whole bool `json:"whole,omitempty"`
 	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`

@@ -124,8 +124,8 @@ type Progress struct {
 	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
 
-	// Done holds, for each partition that the process reads, the offset below which all messages are
-	// applied. It is nil only from a process of an earlier release.
+	// Done holds, for each partition that the process reads, the offset below which all messages
+	// are applied. It is nil only from a process of an earlier release.
 	Done map[int32]int64 `json:"done"`
 
 	Alias *AliasConflict `json:"alias,omitempty"`
@@ -207,8 +207,8 @@ type Answer struct {
 	// Position is the pipeline's checkpoint, which also identifies the primary database server that
 	// the pipeline reads. After a failover, it tells the store which server to load documents from.
 	Position source.Position `json:"position"`
-	// Server tells that server from its disk clones: see source.ServerIdentifier. It is "" while the
-	// pipeline is not streaming.
+	// Server tells that server from its disk clones: see source.ServerIdentifier. It is "" while
+	// the pipeline is not streaming.
 	Server string `json:"server,omitempty"`
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.

@@ -12,9 +12,9 @@ import (
 // VectorReader is a Reader whose Writer stores Document.Vectors and Document.VectorState.
 type VectorReader interface {
 	// Vectors returns the stored vectors of the listed documents in the given fields, by document
-	// ID. It sees every acknowledged write, even before an index refresh. It omits invalid and edited
-	// vectors, and returns those of chunks one by one, in order. Unless hasChunks is set, it may omit
-	// those of chunks.
+	// ID. It sees every acknowledged write, even before an index refresh. It omits invalid and
+	// edited vectors, and returns those of chunks one by one, in order. Unless hasChunks is set, it
+	// may omit those of chunks.
 	Vectors(ctx context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]Vector, error)
 	// ListDocsAwaitingEmbedding returns up to limit IDs of documents whose vectors are missing or
 	// outdated (VectorsPending), and their total number. It may miss writes since the last index

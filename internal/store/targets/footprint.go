@@ -22,8 +22,8 @@ type Footprint struct {
 	shared []string // other stores may use them too, but only as shared names
 	secret bool     // the names must not be shown
 
-	// The target also generates names, which consist of prefix and a rest. rest matches those; it is
-	// nil if they are document IDs. prefix is "" if the target generates no names.
+	// The target also generates names, which consist of prefix and a rest. rest matches those; it
+	// is nil if they are document IDs. prefix is "" if the target generates no names.
 	prefix string
 	rest   *regexp.Regexp
 }

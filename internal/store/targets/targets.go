@@ -25,8 +25,8 @@ type Kind struct {
 
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
-	// Vectors is set if the target can store vector embeddings: its Reader is a target.VectorReader.
-	// The `embed` setting requires that.
+	// Vectors is set if the target can store vector embeddings: its Reader is a
+	// target.VectorReader. The `embed` setting requires that.
 	Vectors bool
 	// Chunks is set if the target can also store a vector for each chunk of a text.
 	Chunks bool

@@ -133,11 +133,11 @@ func (l *writeLimiter) pause() (resumeAt time.Time, overload error) {
 }
 
 const (
-	// MaxStrikes is how often a document fails alone before it is rejected. A failure counts only if
-	// the target has stored another document since the one before. In an outage, it stores none.
+	// MaxStrikes is how often a document fails alone before it is rejected. A failure counts only
+	// if the target has stored another document since the one before. In an outage, it stores none.
 	MaxStrikes = 4
-	// FailingFor is how long it must also have failed. The cause may pass, as a row lock does, so the
-	// document is retried at the same interval.
+	// FailingFor is how long it must also have failed. The cause may pass, as a row lock does, so
+	// the document is retried at the same interval.
 	FailingFor = 30 * time.Second
 	// failingReason begins the reason of such a rejection.
 	failingReason = "every write of the document fails: "

@@ -93,7 +93,8 @@ const (
 	// the primary. A scan that has fallen back to the primary retries the replica at the same
 	// interval.
 	ReplicaRecheckInterval = 30 * time.Second
-	// MaxUrgentReplicaLag is how long urgent work waits for the replica before it reads the primary.
+	// MaxUrgentReplicaLag is how long urgent work waits for the replica before it reads the
+	// primary.
 	MaxUrgentReplicaLag = 5 * time.Second
 	// ReplicaRetry is the pause before a read replica that has failed is tried again.
 	ReplicaRetry = 5 * time.Second

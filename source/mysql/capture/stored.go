@@ -16,7 +16,8 @@ type storedList struct {
 	byName map[string]source.Coverage // an index, which saving the list resets to nil
 
 	// unsaved is the list if it is newer than that in Raft, and otherwise nil. The checkpoint after
-	// DDL waits for it, as for a queued gap. What only a listing has found, the next one finds again.
+	// DDL waits for it, as for a queued gap. What only a listing has found, the next one finds
+	// again.
 	unsaved []source.Coverage
 	savedAt time.Time
 }

@@ -70,7 +70,8 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 // not enough, because a proxy or a managed service may still refuse.
 func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Table) {
 	if c.HasProblem("M03", "M09") {
-		// There is nothing to read, but the administrator can grant the privileges at the same time.
+		// There is nothing to read, but the administrator can grant the privileges at the same
+		// time.
 		if _, err := c.conn.BinlogEnd(ctx); server.IsMissingPrivilege(err) {
 			c.reportMissingStatusPrivilege()
 		}

@@ -12,7 +12,8 @@ import (
 
 // Events returns the cluster's last events, the oldest first.
 func (c *Client) Events(ctx context.Context) ([]api.Event, error) {
-	// This selects a node that knows the leader, if there is one. The others lack the latest events.
+	// This selects a node that knows the leader, if there is one. The others lack the latest
+	// events.
 	if err := c.selectReadyNode(ctx); err != nil {
 		return nil, err
 	}

@@ -184,8 +184,8 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 			gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
 		}
 
-		// The running pass only speeds up, unless the next one would repeat its work. The passes of a
-		// write-only target are backfills, which cannot be aborted.
+		// The running pass only speeds up, unless the next one would repeat its work. The passes of
+		// a write-only target are backfills, which cannot be aborted.
 		r := w.stores.Live(w.name).InCharge(&record.Record{Served: gen})
 		if p.NextRunRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.AbortCurrentRun()
@@ -239,8 +239,8 @@ func (w *call) awaitSpotCheck(ctx context.Context) error {
 			return r != nil, nil
 		}
 
-		// A concurrent wait may have replaced the request. A higher ID than the latest is from a former
-		// leader, whose clock was ahead.
+		// A concurrent wait may have replaced the request. A higher ID than the latest is from a
+		// former leader, whose clock was ahead.
 		w.state.mu.Lock()
 		defer w.state.mu.Unlock()
 		return token <= r.SpotCheck.Request && r.SpotCheck.Request <= w.state.spotCheck, nil

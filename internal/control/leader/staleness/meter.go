@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	// idleMeasureEvery is how often the staleness is measured while no work waits. A status measures
-	// it too, so the pause can only make the staleness too high.
+	// idleMeasureEvery is how often the staleness is measured while no work waits. A status
+	// measures it too, so the pause can only make the staleness too high.
 	idleMeasureEvery = 5 * time.Second
 	// saveStalenessEvery is how much a new leader may overestimate the staleness at first.
 	saveStalenessEvery = 30 * time.Second
-	// evidenceTimeout is how long a staleness stays unknown while it rests only on a saved value, or
-	// on the start of the load. After that the store counts as being that stale.
+	// evidenceTimeout is how long a staleness stays unknown while it rests only on a saved value,
+	// or on the start of the load. After that the store counts as being that stale.
 	evidenceTimeout = 30 * time.Second
 )
 

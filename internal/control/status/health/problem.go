@@ -25,8 +25,8 @@ type Problem struct {
 	// affected component. Since is when the first of them began; zero if unknown. See AddSince.
 	IDs   []string
 	Since time.Time
-	// Listed is the ID under which api.Status.Problems lists the problem, if that is not in IDs. All
-	// conditions that stop a store share one.
+	// Listed is the ID under which api.Status.Problems lists the problem, if that is not in IDs.
+	// All conditions that stop a store share one.
 	Listed string
 
 	Redacted bool // row data was removed from Detail
