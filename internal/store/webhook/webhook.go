@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -41,6 +42,8 @@ const (
 	// timeout limits the duration of a request, including reading the response. Waiting for a free
 	// connection slot does not count.
 	timeout = 30 * time.Second
+	// maxSweepTimeout limits the timeout of delete_older, which adapts to the receiver.
+	maxSweepTimeout = time.Hour
 	// maxResponseBytes is how much of a response is read. It suffices even if the receiver rejects
 	// every document of a request, and gives a long reason for each.
 	maxResponseBytes = 4 << 20
@@ -54,6 +57,8 @@ type receiver struct {
 	host   string // for errors, because the rest of the URL may be secret
 	client *http.Client
 	slots  chan struct{} // semaphore for requests in flight
+
+	lastSweep atomic.Int64 // the duration of the last delete_older, even if it has failed
 }
 
 // New returns the target without connecting. name is the store's name, which every request carries.
@@ -79,8 +84,14 @@ func New(cfg Config, name string) (target.Target, error) {
 
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
-	return target.Target{Writer: &receiver{cfg, token, name, u.Host, client, make(chan struct{}, connections)}}, nil
+	return target.Target{Writer: &receiver{
+		cfg:    cfg,
+		token:  token,
+		store:  name,
+		host:   u.Host,
+		client: &http.Client{Transport: redial.NewTransport(transport), CheckRedirect: noRedirect},
+		slots:  make(chan struct{}, connections),
+	}}, nil
 }
 
 // Close closes the connections.
@@ -93,7 +104,7 @@ func (r *receiver) Close() error {
 var errTooLarge = errors.New("413 Request Entity Too Large")
 
 // post sends a request, and returns the reasons for the documents that the receiver rejects.
-func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]string, err error) {
+func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (rejected map[string]string, err error) {
 	doing := "sending a request to " + r.host
 	select {
 	case r.slots <- struct{}{}:
@@ -115,7 +126,10 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		request.Header.Set("Authorization", "Bearer "+r.token())
 	}
 
-	response, err := r.client.Do(request)
+	client := *r.client
+	client.Timeout = limit
+
+	response, err := client.Do(request)
 	if err != nil {
 		cause := stripURLFromError(err)
 		fault := &kafkasync.Fault{

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -96,8 +97,20 @@ func (r *receiver) write(ctx context.Context, generation string, entries []entry
 
 // DeleteBelowVersion implements target.Writer.
 func (r *receiver) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
+	began := time.Now()
 	_, err := r.send(ctx, request{Generation: generation, DeleteOlder: &version})
+
+	r.lastSweep.Store(int64(time.Since(began)))
 	return err
+}
+
+// timeoutOf returns how long a request may take. For delete_older, the receiver may have to scan all
+// documents. That timeout still starts low, so that a silent connection is given up soon.
+func (r *receiver) timeoutOf(req *request) time.Duration {
+	if req.DeleteOlder == nil {
+		return timeout
+	}
+	return min(max(timeout, 2*time.Duration(r.lastSweep.Load())), maxSweepTimeout)
 }
 
 // TryWrite implements target.Writer. It sends doc as a dry run, which the receiver may reject but
@@ -134,7 +147,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 		return nil, fmt.Errorf("encoding a request for %s: %w", r.host, err)
 	}
 
-	reasons, err := r.post(ctx, body.Bytes())
+	reasons, err := r.post(ctx, body.Bytes(), r.timeoutOf(&req))
 	sent := slices.Concat(req.Write, req.Try)
 	for id := range reasons {
 		// A rejected ID that was not sent means that the receiver formats IDs differently. Fail, or
