@@ -210,7 +210,17 @@ type TableState struct {
 	IsView    bool
 	FoldsCase bool  // the server finds the table by its name in any letter case
 	Rows      int64 // an estimate
+
+	// These fields split Structure and Identity by column. Frame has all that belongs to no present
+	// column. Versions has a word for each column, unless the log reports DDL. Columns is set only
+	// in the list of one schema.
+	Frame    string
+	Versions string
+	Columns  []ColumnState
 }
+
+// ColumnState is a column's part of TableState.Structure.
+type ColumnState struct{ Name, Definition string }
 
 // Absence is why the catalog lacks a table.
 type Absence uint8

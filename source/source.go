@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -87,9 +88,22 @@ func (c *Change) LocalTime() time.Time { return c.Committed.Add(-c.ClockOffset) 
 type Alteration struct {
 	Table   string
 	Dropped bool
+	// Added lists the new columns if the DDL has changed nothing else, and is otherwise empty.
+	Added []string
 	// DroppedSchema replaces the other fields but Commit if a whole schema was dropped.
 	DroppedSchema string
 	Commit        Commit
+}
+
+// Merge adds later DDL on the same table.
+func (a *Alteration) Merge(next *Alteration) {
+	a.Dropped = a.Dropped || next.Dropped
+
+	if len(a.Added) > 0 && len(next.Added) > 0 {
+		a.Added = slices.Concat(a.Added, next.Added)
+	} else {
+		a.Added = nil
+	}
 }
 
 // Source is a database whose WAL or binlog can be read.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
@@ -54,6 +55,10 @@ type Trace struct {
 	// stored Identity is in this list, it still counts as current, because an empty partition
 	// changes no document.
 	Earlier []string `json:"earlier,omitempty"`
+	// UsedIdentity is Identity without the columns that the query cannot use (see Dependency.Used).
+	// DDL that leaves it equal has changed no document. It is "" where Identity is, and if an
+	// earlier release stored this Trace.
+	UsedIdentity string `json:"used_identity,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
 	Tables []Dependency `json:"tables"` // sorted by name; includes the root table
@@ -104,6 +109,12 @@ func (t *Trace) GroupOf(tenant string) *TenantGroup {
 // MaxScannedRows is the size above which a table must not be scanned to load one document.
 const MaxScannedRows = 10_000
 
+// MayUse is Dependency.MayUse for a table. It is true for a table that the trace lacks.
+func (t *Trace) MayUse(table, column string) bool {
+	at := slices.IndexFunc(t.Tables, func(d Dependency) bool { return d.Table == table })
+	return at < 0 || t.Tables[at].MayUse(column)
+}
+
 // KeyForm says how a message key is written inside a JSON array. The key itself does not tell.
 type KeyForm string
 
@@ -122,6 +133,10 @@ type Dependency struct {
 	// generated column that the query uses. Names are not resolved, so a column is omitted only if
 	// each use has the alias of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
+	// Used lists the only columns whose definitions can affect a document. It is empty if any
+	// column can, even a future one, as with SELECT *, and if an earlier release stored this
+	// Dependency.
+	Used []string `json:"used,omitempty"`
 	// Lookups are the queries that find the documents affected by a changed row of this table, one
 	// for each analyzable occurrence of the table in the query. An occurrence whose rows are
 	// themselves the documents needs none, as with "FROM orders" for documents of orders.
@@ -154,6 +169,19 @@ func (d *Dependency) WatchedColumns(reads Reads) Reads {
 		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
 	}
 	return reads
+}
+
+// MayUse reports whether a column of this name, present or future, can affect a document. It errs
+// on the safe side, because MySQL ignores case in names, by rules of its own outside ASCII.
+func (d *Dependency) MayUse(column string) bool {
+	isASCII := func(name string) bool {
+		return !strings.ContainsFunc(name, func(c rune) bool { return c > unicode.MaxASCII })
+	}
+	mayEqual := func(used string) bool {
+		return strings.EqualFold(used, column) || !isASCII(used) && !isASCII(column)
+	}
+
+	return len(d.Used) == 0 || slices.ContainsFunc(d.Used, mayEqual)
 }
 
 // Reads is the set of a table's columns that a query references. A generated column that is missing

@@ -158,6 +158,10 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 // sendTrace reports a trace that is news to the leader. A leader of an earlier release would take each
 // repetition for a migration, which costs a 'store wait' a whole pass.
 func (a *analyzer) sendTrace(ctx context.Context, answer *record.Answer, known *record.Generation, trace *source.Trace) error {
+	if !answer.KeepsTrace {
+		trace = record.ReleasedTrace(trace)
+	}
+
 	same := record.SameQueryDependencies
 	isRepetition := !answer.KeepsTrace && a.kept != nil && same(a.sent, trace) && same(a.kept, known.Trace)
 	if isRepetition || same(known.Trace, trace) {

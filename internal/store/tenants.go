@@ -19,12 +19,23 @@ func awaitsCensus(known *record.Generation) bool {
 
 // takeCensus tells the leader which tenants have come, gone, changed, failed or recovered.
 func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known *record.Tenants) error {
-	census, err := reader.Census(ctx, tenant.Known{Identities: known.Known, Failing: known.Failing, Dropped: known.Dropped})
+	census, err := reader.Census(ctx, tenant.Known{
+		Identities: known.Known,
+		Used:       known.Used,
+		Failing:    known.Failing,
+		Dropped:    known.Dropped,
+	})
 	if err != nil {
 		return err
 	}
 
-	e := record.TenantEvent{Listed: census.Changed, Gone: census.Gone, Recovered: census.Recovered, Emptied: census.Dropped}
+	e := record.TenantEvent{
+		Listed:    census.Changed,
+		Used:      census.Used,
+		Gone:      census.Gone,
+		Recovered: census.Recovered,
+		Emptied:   census.Dropped,
+	}
 	for name, identity := range census.Changed {
 		if tenant.IsRecreated(known.Known[name], identity) {
 			e.Emptied = append(e.Emptied, name)
@@ -40,11 +51,11 @@ func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known 
 		before := known.Faults[name]
 		isNews = isNews || before == nil && len(known.Faults) < record.MaxTenantFaults || before != nil && before.What != fault.What
 	}
-	if !isNews {
+	if !isNews && len(e.Used) == 0 {
 		return nil
 	}
 
-	if len(known.Known) > 0 {
+	if isNews && len(known.Known) > 0 {
 		a.gen.log.InfoContext(ctx, "the store's tenants have changed", "fill", a.gen.name,
 			"new_or_altered", human.ListUpTo(slices.Sorted(maps.Keys(e.Listed)), 5), "gone", human.ListUpTo(e.Gone, 5),
 			"failing", human.ListUpTo(e.Failed, 5), "recovered", human.ListUpTo(e.Recovered, 5))

@@ -43,13 +43,18 @@ func (h *statementHandler) addAlteredTables(b *source.Batch, s *ddl.Statement) {
 	}
 
 	for _, table := range h.normalizeNames(s.AffectedTables()) {
-		dropped := slices.Contains(h.normalizeNames(s.Dropped), table)
+		next := source.Alteration{
+			Table:   table,
+			Dropped: slices.Contains(h.normalizeNames(s.Dropped), table),
+			Added:   s.Added,
+		}
 
 		noted := slicesx.Find(b.Altered, func(a source.Alteration) bool { return a.Table == table })
 		if noted != nil {
-			noted.Dropped = noted.Dropped || dropped
+			noted.Merge(&next)
 		} else if h.selector.Captures(table) {
-			b.Altered = append(b.Altered, source.Alteration{Table: table, Dropped: dropped, Commit: commit()})
+			next.Commit = commit()
+			b.Altered = append(b.Altered, next)
 		}
 	}
 }

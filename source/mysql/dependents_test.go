@@ -39,6 +39,7 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 		for _, step := range []struct{ sql, want string }{
 			{"CREATE INDEX i ON t (name(9)); ANALYZE TABLE t; OPTIMIZE TABLE t; CREATE TABLE IF NOT EXISTS t (id int)", ""},
 			{"ALTER TABLE t DROP name, ADD name varchar(20)", "t"},
+			{"ALTER TABLE t ADD note text, ADD n int", "t note n"},
 			{"CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new ADD UNIQUE (name)", ""},
 			{"RENAME TABLE t TO _t_old, _t_new TO t", "t"},
 		} {
@@ -48,6 +49,7 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 					if got = append(got, strings.TrimPrefix(a.Table, db.prefix())); a.Commit.Pos == "" {
 						t.Errorf("%s: got no commit", step.sql)
 					}
+					got = append(got, a.Added...)
 				}
 			})
 			if strings.Join(got, " ") != step.want {

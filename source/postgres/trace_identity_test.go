@@ -62,3 +62,48 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		last = now
 	}
 }
+
+func TestTrace_UsedIdentityIgnoresOnlyUnusedColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	r := newDualFormatReader(t,
+		`CREATE TABLE "Brands" (id int PRIMARY KEY, name text, loud text GENERATED ALWAYS AS (upper(name)) STORED)`,
+		`CREATE TABLE local_brands () INHERITS ("Brands")`,
+		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
+		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
+		`CREATE TABLE stock (thing int PRIMARY KEY)`)
+	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+
+	identity := func() string {
+		trace, err := s.AnalyzeDependencies(t.Context(), source.Query{
+			Table: "public.things",
+			SQL:   `SELECT t.id, b.loud, s.* FROM things t JOIN "Brands" b ON b.id = t.brand JOIN stock s ON s.thing = t.id`,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return trace.UsedIdentity
+	}
+
+	for _, step := range []struct {
+		sql     string
+		changes bool
+	}{
+		{`ALTER TABLE things ADD note varchar(9) DEFAULT 'none'`, false},
+		{`ALTER TABLE "Brands" ADD brand int`, false},
+		{`ALTER TABLE things ALTER note TYPE text, ALTER note SET NOT NULL; ALTER TABLE things RENAME note TO remark`, false},
+		{`ALTER TABLE things ALTER remark TYPE text USING upper(remark)`, true},
+		{`ALTER TABLE things ADD brief int; ALTER TABLE things DROP brief`, true},
+		{`ALTER TABLE things RENAME brand TO former; ALTER TABLE things ADD brand int`, true},
+		{`ALTER TABLE "Brands" RENAME loud TO aside; ALTER TABLE "Brands" RENAME aside TO loud`, true},
+		{`ALTER TABLE "Brands" RENAME name TO aside; ALTER TABLE "Brands" RENAME aside TO name`, true},
+		{`ALTER TABLE stock ADD amount int`, true},
+		{`ALTER TABLE things DETACH PARTITION things_0`, true},
+	} {
+		before := identity()
+		r.run(t, step.sql)
+
+		if got := identity() != before; got != step.changes {
+			t.Errorf("%s: got a new identity: %t, want %t", step.sql, got, step.changes)
+		}
+	}
+}

@@ -20,6 +20,9 @@ const maxExplained = 5
 // Census is the difference between the tenants in the database and those that a store knows.
 type Census struct {
 	Changed map[string]string // the identity of each tenant that is new, or has had DDL
+	// Used has the identities without the columns that the query cannot use, as far as they are
+	// known: of the tenants in Changed, and of those for which the store has none or another.
+	Used map[string]string
 	// Gone are the tenants that no longer exist or match. Dropped are those of them of which the
 	// database's catalog proves that they were dropped.
 	Gone, Dropped []string
@@ -37,6 +40,7 @@ func IsRecreated(before, now string) bool {
 // Known is what a store knows of its tenants.
 type Known struct {
 	Identities map[string]string    // "" for a tenant that has never been listed
+	Used       map[string]string    // see Census
 	Failing    []string             // sorted
 	Dropped    map[string]time.Time // the binlog has shown their drop, and no census has listed them since
 }
@@ -51,7 +55,7 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 	members := maps.Clone(r.members)
 	r.mu.Unlock()
 
-	c := Census{Changed: map[string]string{}}
+	c := Census{Changed: map[string]string{}, Used: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		m := members[name]
 		identity := m.schemaID + "/" + m.identity
@@ -61,8 +65,16 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 			c.Changed[name] = identity
 		}
 
+		v, err := r.verdictOf(ctx, m)
+		if err != nil {
+			return Census{}, err
+		}
+		if used := r.usedIdentity(m, v); used != "" && (changed || used != known.Used[name]) {
+			c.Used[name] = used
+		}
+
 		_, failed := slices.BinarySearch(known.Failing, name)
-		if err := r.examine(ctx, m, failed, changed, &c); err != nil {
+		if err := r.examine(ctx, m, v, failed, changed, &c); err != nil {
 			return Census{}, err
 		}
 	}
@@ -79,12 +91,7 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 }
 
 // examine adds a tenant to the census if its query fails, or no longer does.
-func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c *Census) error {
-	v, err := r.verdictOf(ctx, m)
-	if err != nil {
-		return err
-	}
-
+func (r *Reader) examine(ctx context.Context, m *member, v *verdict, failed, changed bool, c *Census) error {
 	if refusal := cmp.Or(r.refusal(v), v.scanFault(m.name)); refusal != nil {
 		if len(c.Failed) < maxExplained && v.err != nil && v.sample.Table != source.FullName(m.name, r.template.root) {
 			own := &verdict{sample: r.template.forTenant(m.name, m.structure)}
@@ -100,6 +107,7 @@ func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c
 	}
 
 	// Nothing in the catalog shows that a lock has ended, so try the query.
+	var err error
 	if !changed {
 		_, err = r.run(ctx, m.name, func(a *access) error { return r.documentsOf(a).Load(ctx, nil, nil) })
 	}

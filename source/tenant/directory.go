@@ -66,6 +66,7 @@ type member struct {
 	// their indexes and foreign keys, and in which tables are too large to scan.
 	group string
 
+	tables    []source.TableState // in the order of template.own
 	rows      int64
 	view      string // one of the tenant's relations that is a view, or ""
 	foldsCase bool   // see source.TableState
@@ -158,6 +159,7 @@ func newMember(tpl *template, tables map[string]source.TableState) *member {
 		identity = append(identity, t.Structure, t.Identity)
 		traits = append(traits, t.Traits, strconv.FormatBool(t.Rows > source.MaxScannedRows))
 
+		m.tables = append(m.tables, t)
 		m.rows += t.Rows
 		if t.IsView {
 			m.view = name

@@ -17,5 +17,6 @@
 //	columns.go    the columns of the documents, with types that suit all tenants
 //	reader.go     loads documents, and keeps one tenant's failure from the others
 //	census.go     reports the tenants that have come, gone, changed or failed
+//	identity.go   tells which DDL on a tenant's tables cannot have changed a document
 //	cursor.go     pages through the rows of all tenants
 package tenant

@@ -85,6 +85,9 @@ func storedGroups(groups []group, tenants *source.Tenants) (stored []source.Tena
 // mergeTrace extends a trace, so that it also finds the changed documents of another group.
 func mergeTrace(all, other *source.Trace) {
 	all.Volatile = slicesx.Distinct(slices.Concat(all.Volatile, other.Volatile))
+	if all.UsedIdentity != other.UsedIdentity { // the groups use different columns of a shared table
+		all.UsedIdentity = ""
+	}
 
 	for _, t := range other.Tables {
 		at, found := slices.BinarySearchFunc(all.Tables, t.Table, func(d source.Dependency, name string) int { return cmp.Compare(d.Table, name) })
@@ -99,6 +102,7 @@ func mergeTrace(all, other *source.Trace) {
 func mergeDependency(into, other *source.Dependency) {
 	into.Reads = mergeReads(into.Reads, other.Reads)
 	into.Mentioned = slicesx.SortedSet(slices.Concat(into.Mentioned, other.Mentioned))
+	into.Used = mergeUsed(into.Used, other.Used)
 	into.Untraced = cmp.Or(into.Untraced, other.Untraced)
 	into.Scanned = max(into.Scanned, other.Scanned)
 	if !reflect.DeepEqual(into.Filters, other.Filters) {
@@ -129,4 +133,12 @@ func isSameLookup(a, b source.Lookup) bool {
 
 func mergeReads(a, b source.Reads) source.Reads {
 	return source.Reads{Columns: slicesx.SortedSet(slices.Concat(a.Columns, b.Columns)), All: a.All || b.All}
+}
+
+// mergeUsed merges two values of source.Dependency.Used, where none stands for all.
+func mergeUsed(a, b []string) []string {
+	if len(a) == 0 || len(b) == 0 {
+		return nil
+	}
+	return slicesx.SortedSet(a, b)
 }

@@ -29,6 +29,9 @@ type verdict struct {
 	columns []source.ResultColumn
 	err     error // why the query must not run; the other fields may then be unset
 	at      time.Time
+
+	// sampleTables have their Columns. They are nil unless the analysis is known to have seen them.
+	sampleTables []source.TableState
 }
 
 func (v *verdict) isCurrent() bool {
@@ -181,8 +184,12 @@ func (d *Directory) judge(ctx context.Context, alike []*member, before *verdict)
 		// A migration may have come between the listing and the analysis. The verdict would then be
 		// that of another group.
 		listed, err := d.list(ctx, m.name)
-		if now := listed[m.name]; err != nil || now != nil && now.group == m.group {
-			return v, err
+		if err != nil {
+			return nil, err
+		}
+		if now := listed[m.name]; now != nil && now.group == m.group {
+			v.sampleTables = now.tables
+			return v, nil
 		}
 		v.at = time.Time{}
 	}

@@ -29,6 +29,7 @@ type binder struct {
 	usedAliases []string // the names that may refer to an alias in a select list
 
 	mentions mentions
+	exposed  exposure
 
 	unsupported error // the first construct that the analysis does not support
 	err         error // returned by the catalog
@@ -260,6 +261,7 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 		b.markUnsupportedf("unsupported SELECT * from a function that has no column list")
 	}
 
+	b.exposed.add(tables...)
 	for _, f := range fields {
 		if !f.hidden {
 			b.block.outputs = append(b.block.outputs, f.value)
@@ -352,6 +354,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
 	blk.synthetic = blk.rollup || len(groups) == 0 && (len(sel.Having) > 0 && !b.MySQL || computed.hasAggregate())
+	b.exposeToGroupBy(sel.GroupBy)
 
 	if len(groups) > 0 {
 		blk.partitions = append(blk.partitions, groups)

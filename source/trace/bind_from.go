@@ -17,6 +17,9 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 
 	if f.Join != nil {
 		n := b.bindJoin(blk, outer, earlier, f.Join)
+		if len(f.Columns) > 0 { // they name the columns by position
+			b.exposed.add(n.tables...)
+		}
 		if f.Alias != "" {
 			b.mentions.recordAlias(f.Alias, nil)
 			n.fields = renameFields(n.fields, f.Columns)
@@ -52,6 +55,10 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		it.alias = cmp.Or(it.alias, lastPart(f.Table))
 		it.only = f.Only
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
+	}
+
+	if len(f.Columns) > 0 {
+		b.exposed.add(table)
 	}
 
 	b.mentions.recordAlias(it.alias, it)
@@ -241,6 +248,9 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 
 	if !j.Natural && len(names) == 0 {
 		return all, nil
+	}
+	if j.Natural {
+		b.exposed.add(all.tables...)
 	}
 	if j.Natural && all.hasUnknownColumns() {
 		b.markUnsupportedf("unsupported NATURAL join with unknown columns")

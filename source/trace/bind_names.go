@@ -98,6 +98,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		switch table := &matches[0]; {
 		case len(matches) > 1: // tables of the same name in two schemas
 		case name == "":
+			b.exposed.add(*table)
 			return wholeRowExpr(table)
 		case b.findField(table.fields, name) != nil:
 			return b.findField(table.fields, name)
@@ -106,6 +107,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		case b.MySQL && !table.hasUnknownColumns:
 			// The table lacks the column. Unlike Postgres, MySQL then tries an outer table with the
 			// same alias.
+			b.exposed.add(*table)
 			continue
 		}
 		break
@@ -145,6 +147,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	}
 
 	if table := b.findTable(from, []string{name}); table != nil && !b.MySQL {
+		b.exposed.add(*table)
 		return wholeRowExpr(table)
 	}
 
@@ -305,7 +308,9 @@ func endsWithCompleteOperand(e expr) bool {
 func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousToken *sqltree.Token) node {
 	var value expr
 	switch {
-	case previousToken.Is("::", "as", "collate", "."):
+	case previousToken.Is("::", "as"):
+		b.exposed.types = append(b.exposed.types, lastPart(n.Path))
+	case previousToken.Is("collate", "."):
 	case len(n.Path) > 1:
 		// Where no column is expected, a qualified name is normally a type, as in
 		// `pg_catalog.date '2020-01-01'`. But if its qualifier is one of the query's tables, treat
@@ -316,6 +321,9 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
 		"order", "asc", "desc", "where", "as", "all", "using", "collate", "limit", "group"):
 	case noColumnAllowed:
+		if b.isKnownColumn(s, n.Path[0]) {
+			b.exposed.addCapturing(b.Dialect, s, n.Path[0])
+		}
 		for ; s != nil; s = s.parent {
 			b.findField(s.fields, n.Path[0]).markColumnsRead()
 		}
@@ -325,6 +333,9 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 		// Mistaking BETWEEN for a column would split `x BETWEEN 1 AND 2` into two conditions.
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
+		if value != nil {
+			b.exposed.addCapturing(b.Dialect, s, n.Path[0])
+		}
 	}
 
 	if value == nil {

@@ -37,7 +37,7 @@
 //
 // Read the files in the order above, and then:
 //
-//   - mentioned_columns.go: the columns in use, found without relying on the binder
+//   - columns.go: the columns whose updates or DDL can change a document
 //   - root.go: how result rows relate to the root table
 //   - obstacle.go: why a table is untraced
 //   - advice.go: the indexes that a query or a lookup lacks

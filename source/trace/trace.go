@@ -64,6 +64,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		}
 		t.Warnings = append(a.warnOfUnsafeIDsFilters(), a.warnOfKeysNotInMainTable(in.Key)...)
 		a.recordColumnsNamedInQuery()
+		a.recordUsedColumns(in.Key)
 		a.recordFilters()
 	}
 

@@ -122,3 +122,11 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.stores.ClassifyTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
+
+// liveTrace returns the stored trace of a store's live generation, or nil.
+func (s *Leader) liveTrace(name string) *source.Trace {
+	if known := s.stores.SharedRecord(name); known != nil && known.Served != nil {
+		return known.Served.Trace
+	}
+	return nil
+}

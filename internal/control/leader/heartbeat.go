@@ -69,6 +69,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		KeepsTrace:   true,
 	}
 	addPeerReach(&answer, r, live)
+	formerTrace := s.liveTrace(name)
 
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, name, e.Generation)
@@ -91,7 +92,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	answer.News = s.stores.Revision(name)
 	answer.Explain = s.states.Of(name).explainRequest()
 	answer.Throttled = s.stores.Throttle(m.Name) != nil
-	s.waiter.Exchange(name, r, &answer)
+	s.waiter.Exchange(name, r, formerTrace, &answer)
 
 	addPipelineProgress(ctx, m, &answer, r.Number)
 	if _, age := s.stores.DeferredRows(name, answer.Record.Served); answer.Unpublished >= 0 {

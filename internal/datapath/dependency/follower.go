@@ -300,11 +300,24 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 		for _, a := range tables {
 			if dropped := gen.droppedTenant(&a); dropped != "" {
 				t.addDrop(to, a.Commit, dropped)
-			} else if gen.readsTable(a.Table) {
+			} else if gen.readsTable(a.Table) && !gen.ignores(&a) {
 				t.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
+}
+
+// ignores reports whether DDL has only added columns that the query cannot use.
+//
+// The trace may be older or newer than the DDL. But what changes the used columns starts a pass of
+// its own: other DDL does so here, and a replaced view by the trace's fingerprint.
+func (gen *Generation) ignores(a *source.Alteration) bool {
+	if len(a.Added) == 0 || gen.Trace == nil {
+		return false
+	}
+
+	mayUse := func(column string) bool { return gen.Trace.MayUse(gen.nameOf(a.Table), column) }
+	return !slices.ContainsFunc(a.Added, mayUse)
 }
 
 // ReconcileStores implements pipeline.Dependents.

@@ -33,6 +33,36 @@ func TestHandleDDL_ReconcilesOnlyIndexesThatHaveStartedLoading(t *testing.T) {
 	})
 }
 
+func TestHandleDDL_StartsNoPassForUnusedNewColumns(t *testing.T) {
+	for _, c := range []struct {
+		used, added []string
+		passes      int
+	}{
+		{[]string{"id", "größe"}, []string{"note", "rank"}, 0},
+		{[]string{"id", "name"}, []string{"note", "NAME"}, 1},
+		{[]string{"id", "größe"}, []string{"gr\xf6\xdfe"}, 1}, // from a latin1 client
+		{[]string{"id"}, nil, 1},
+		{nil, []string{"note"}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTrackerFixture(t)
+			for i := range r.generations[0].Trace.Tables {
+				r.generations[0].Trace.Tables[i].Used = c.used
+			}
+			r.start()
+
+			r.HandleDDL([]source.Alteration{{Table: variants, Added: c.added}})
+			r.pass(time.Minute)
+
+			r.with(func() {
+				if len(r.passes) != c.passes {
+					t.Errorf("adding %q to %q: got the passes %q, want %d", c.added, c.used, r.passes, c.passes)
+				}
+			})
+		})
+	}
+}
+
 func TestTracker_HandlesUpdateWhoseOldAndNewRowsOnlyLookEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.TouchRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}

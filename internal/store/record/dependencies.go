@@ -41,6 +41,7 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...str
 	gen.Passes.Regular = whyContinuous
 	gen.Passes.RegularOnly = only
 	gen.Identity = cmp.Or(gen.Trace.Identity, gen.Identity) // an older process reports none
+	gen.UsedIdentity = gen.Trace.UsedIdentity
 }
 
 // isNarrowedBy reports whether some documents lose their regular passes, and so need a last one.
@@ -64,6 +65,10 @@ func (p *ReconciliationState) isNarrowedBy(regular string, only []string) bool {
 // Otherwise the upgrade would reconcile every store, which for an HTTP target means resending all
 // rows.
 func (gen *Generation) hasAlteredTables() bool {
+	if gen.UsedIdentity != "" && gen.UsedIdentity == gen.Trace.UsedIdentity {
+		return false
+	}
+
 	now := gen.Trace.Identity
 	return gen.Identity != "" && now != "" && now != gen.Identity && !slices.Contains(gen.Trace.Earlier, gen.Identity)
 }

@@ -9,6 +9,10 @@ import (
 
 func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
 	gen := &record.Generation{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
+	identities := func(all, used string) func() {
+		return func() { gen.Trace = &source.Trace{Fingerprint: "b", Identity: all, UsedIdentity: used} }
+	}
+
 	for _, step := range []struct {
 		name, regular string
 		edit          func()
@@ -31,6 +35,12 @@ func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
 		{"DDL in its time", "", func() { gen.Trace.Identity = "4" }, true},
 		{"an older leader has dropped the identity", "", func() { gen.Identity, gen.Trace.Identity = "", "" }, false},
 		{"a newer leader again", "", func() { gen.Trace.Identity = "4" }, false},
+		{"the first identity of the used columns", "", identities("4", "x"), false},
+		{"DDL on an unused column", "", identities("5", "x"), false},
+		{"DDL on a used column", "", identities("6", "y"), true},
+		{"DDL that a process without that identity reports", "", identities("7", ""), true},
+		{"DDL during its upgrade", "", identities("8", "y"), true},
+		{"its rollback", "", identities("8", ""), false},
 	} {
 		gen.Passes.Requested = nil
 		step.edit()

@@ -174,6 +174,8 @@ type Generation struct {
 	// Identity is the last saved hash of the schema of the query's tables, or "". If Trace.Identity
 	// differs, DDL has run since. A leader of an earlier release drops this field.
 	Identity string `json:"identity,omitempty"`
+	// UsedIdentity is the Trace.UsedIdentity that was saved with Identity, or "".
+	UsedIdentity string `json:"used_identity,omitempty"`
 }
 
 // ReasonManualRebuild is the reason for a reindex (Generation.Outdated) after the command 'store

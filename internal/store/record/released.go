@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Released is how processes and leaders of earlier releases exchange a store's trouble. They know
@@ -91,4 +92,24 @@ func (r *Report) Upgrade() {
 		}
 	}
 	add(condition.HandedOver, condition.Warns, r.Reach.HandedOver)
+}
+
+// ReleasedTrace returns what a leader of v0.9.0 stores of a trace.
+func ReleasedTrace(whole *source.Trace) *source.Trace {
+	t := *whole
+	t.UsedIdentity = ""
+	t.Groups = nil
+	t.VolatileIn = nil
+
+	t.Tables = slices.Clone(t.Tables)
+	for i := range t.Tables {
+		d := &t.Tables[i]
+		d.Used = nil
+
+		d.Lookups = slices.Clone(d.Lookups)
+		for j := range d.Lookups {
+			d.Lookups[j].ShortSQL = ""
+		}
+	}
+	return &t
 }

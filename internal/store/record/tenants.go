@@ -22,6 +22,8 @@ type Tenants struct {
 	// Known holds each tenant that may have documents. Its value changes with DDL on the tenant's
 	// tables, and is "" if only a message has revealed the tenant.
 	Known map[string]string `json:"known,omitempty"`
+	// Used is like Known, but ignores the columns that the query cannot use. It may lack tenants.
+	Used map[string]string `json:"used,omitempty"`
 	// Failing are the tenants whose query has failed, sorted. They keep their documents, and get a
 	// pass once the query works.
 	Failing []string                    `json:"failing,omitempty"`
@@ -111,6 +113,7 @@ func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope
 type TenantEvent struct {
 	Seen   []string          `json:"seen,omitempty"`   // they have messages
 	Listed map[string]string `json:"listed,omitempty"` // the new values for Tenants.Known
+	Used   map[string]string `json:"used,omitempty"`   // and for Tenants.Used
 	Gone   []string          `json:"gone,omitempty"`
 
 	Failed    []string                    `json:"failed,omitempty"`
@@ -131,6 +134,9 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 		t.Known = map[string]string{}
 	}
 
+	altered := t.alteredBy(e)
+	t.updateUsed(e)
+
 	for _, name := range slices.AppendSeq(slices.Clone(e.Seen), maps.Keys(e.Listed)) {
 		delete(t.Dropped, name)
 	}
@@ -145,7 +151,7 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 	}
 	t.updateFailing(e)
 
-	changed := slicesx.SortedSet(slices.Collect(maps.Keys(e.Listed)), e.Gone, e.Recovered, e.Compare, e.Emptied)
+	changed := slicesx.SortedSet(altered, e.Gone, e.Recovered, e.Compare, e.Emptied)
 	if len(changed) == 0 || !gen.HasStartedLoading() && !gen.Resending {
 		return
 	}
@@ -174,6 +180,36 @@ func (gen *Generation) awaitPostponedCommit() {
 		requested.Committed = postponed.Committed
 	}
 	gen.Tenants.Postponed = nil
+}
+
+// alteredBy returns the tenants of an event that are new, or whose DDL may have changed documents.
+func (t *Tenants) alteredBy(e *TenantEvent) (names []string) {
+	for name := range e.Listed {
+		_, dropped := t.Dropped[name]
+		if dropped || t.Used[name] == "" || e.Used[name] == "" {
+			names = append(names, name)
+		}
+	}
+
+	// A tenant need not be listed for this: Known misses a column that was added and dropped again.
+	for name, now := range e.Used {
+		if before := t.Used[name]; before != "" && before != now {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// updateUsed keeps no value that is older than the tenant's value in Known.
+func (t *Tenants) updateUsed(e *TenantEvent) {
+	if t.Used == nil {
+		t.Used = map[string]string{}
+	}
+
+	for _, name := range slices.AppendSeq(slices.Clone(e.Gone), maps.Keys(e.Listed)) {
+		delete(t.Used, name)
+	}
+	maps.Copy(t.Used, e.Used)
 }
 
 // RequestPassForSkipped requests a pass for the tenants whose rows a backfill has not sent.

@@ -193,3 +193,37 @@ func TestTenants_ChangesOfFailingOneWaitForItsRecovery(t *testing.T) {
 		t.Errorf("got the request %+v, want one for the tenant that awaits the change", got)
 	}
 }
+
+func TestTenants_GetNoPassForDDLOnUnusedColumns(t *testing.T) {
+	r := newTenantRecord()
+	ofTenant := func(value string) map[string]string {
+		if value == "" {
+			return nil
+		}
+		return map[string]string{"a": value}
+	}
+
+	for _, step := range []struct {
+		name, listed, used string
+		dropped, pass      bool
+	}{
+		{name: "an older process lists the tenant", listed: "1", pass: true},
+		{name: "its upgrade", used: "x"},
+		{name: "DDL on an unused column", listed: "2", used: "x"},
+		{name: "DDL on a used column", listed: "3", used: "y", pass: true},
+		{name: "a column has come and gone", used: "z", pass: true},
+		{name: "an older process reports DDL", listed: "4", pass: true},
+		{name: "that DDL is undone", listed: "3", used: "z", pass: true},
+		{name: "the tenant is recreated", listed: "3", used: "z", dropped: true, pass: true},
+	} {
+		if step.dropped {
+			r.Served.Tenants.Dropped = map[string]time.Time{"a": noon}
+		}
+		r.Served.Passes.Requested = nil
+
+		r.send(&record.TenantEvent{Listed: ofTenant(step.listed), Used: ofTenant(step.used)})
+		if got := r.Served.Passes.Requested != nil; got != step.pass {
+			t.Errorf("%s: got a pass: %t, want %t", step.name, got, step.pass)
+		}
+	}
+}

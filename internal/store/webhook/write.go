@@ -104,8 +104,8 @@ func (r *receiver) DeleteBelowVersion(ctx context.Context, generation string, ve
 	return err
 }
 
-// timeoutOf returns how long a request may take. For delete_older, the receiver may have to scan all
-// documents. That timeout still starts low, so that a silent connection is given up soon.
+// timeoutOf returns how long a request may take. For delete_older, the receiver may have to scan
+// all documents. That timeout still starts low, so that a silent connection is given up soon.
 func (r *receiver) timeoutOf(req *request) time.Duration {
 	if req.DeleteOlder == nil {
 		return timeout

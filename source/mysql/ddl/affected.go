@@ -18,8 +18,8 @@ func (s *Statement) AffectedTables() []string {
 }
 
 // alterKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
-// table's rows and columns. It consumes no tokens.
-func alterKeepsRowsAndColumns(ahead parser) bool {
+// table's rows and existing columns. If so, it also returns the new columns. It consumes no tokens.
+func alterKeepsRowsAndColumns(ahead parser) (added []string, keeps bool) {
 	if ahead.accept("WAIT") {
 		ahead.skipTokenOrParenGroup() // the timeout
 	}
@@ -28,22 +28,67 @@ func alterKeepsRowsAndColumns(ahead parser) bool {
 	for len(ahead.rest) > 0 {
 		switch {
 		case ahead.accept("ANALYZE", "PARTITION"), ahead.accept("OPTIMIZE", "PARTITION"), ahead.accept("CHECK", "PARTITION"):
-			return true // only a list of partitions can follow
+			return added, true // only a list of partitions can follow
 		case ahead.accept("ADD", "PARTITION"):
 			if ahead.peekKeyword("PARTITIONS") { // rows move between hash partitions
-				return false
+				return nil, false
 			}
 		case ahead.accept("ADD", "INDEX"), ahead.accept("ADD", "KEY"), ahead.accept("ADD", "FULLTEXT"), ahead.accept("ADD", "SPATIAL"),
 			ahead.accept("DROP", "INDEX"), ahead.accept("DROP", "KEY"), ahead.accept("RENAME", "INDEX"), ahead.accept("RENAME", "KEY"),
 			ahead.accept("ALTER", "INDEX"), ahead.accept("DISABLE", "KEYS"), ahead.accept("ENABLE", "KEYS"),
 			ahead.accept("ALGORITHM"), ahead.accept("LOCK"):
+		case ahead.accept("ADD") && ahead.nextTokenStartsAColumn():
+			columns, plain := parseNewColumns(&ahead)
+			if !plain {
+				return nil, false
+			}
+			added = append(added, columns...)
 		default:
-			return false
+			return nil, false
 		}
 
 		for len(ahead.rest) > 0 && !ahead.acceptPunct(",") {
+			if ahead.peekKeyword("PARTITION", "PARTITIONING") { // such a clause needs no comma
+				return nil, false
+			}
 			ahead.skipTokenOrParenGroup()
 		}
+	}
+
+	return added, true
+}
+
+// parseNewColumns parses what follows ADD: one column, or a list in parentheses. plain is false if
+// the clause may do more than add these columns.
+func parseNewColumns(p *parser) (names []string, plain bool) {
+	p.accept("COLUMN")
+	p.accept("IF", "NOT", "EXISTS")
+	isList := p.acceptPunct("(")
+
+	for p.nextTokenStartsAColumn() {
+		name, ok := p.parseIdentifier()
+		if !ok || p.peekPunct(".") || !skipPlainColumnDefinition(p) {
+			break
+		}
+
+		names = append(names, name)
+		if !isList || p.acceptPunct(")") {
+			return names, true
+		}
+		p.acceptPunct(",")
+	}
+
+	return nil, false
+}
+
+// skipPlainColumnDefinition skips a column's type and attributes. It returns false if they may
+// change the table's keys, versioning or partitions.
+func skipPlainColumnDefinition(p *parser) bool {
+	for len(p.rest) > 0 && !p.peekPunct(",") && !p.peekPunct(")") {
+		if p.peekKeyword("KEY", "UNIQUE", "SERIAL", "AUTO_INCREMENT", "REFERENCES", "ROW", "VERSIONING", "PARTITION", "PARTITIONING") {
+			return false
+		}
+		p.skipTokenOrParenGroup()
 	}
 
 	return true

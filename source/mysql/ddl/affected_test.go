@@ -35,3 +35,44 @@ func TestAffectedTables_ListsTablesWhoseRowsOrColumnsTheDDLMayChange(t *testing.
 		}
 	}
 }
+
+func TestParse_ListsAddedColumnsOnlyIfNothingElseChanges(t *testing.T) {
+	for want, clauses := range map[string][]string{
+		"a": {
+			"ADD a int",
+			"ADD COLUMN IF NOT EXISTS `a` decimal(9, 2) NOT NULL DEFAULT 1.5 COMMENT ', DROP b' AFTER `key`",
+			"NOWAIT ADD a int AS (b + 1) STORED FIRST, ADD INDEX (a), ALGORITHM = COPY",
+		},
+		"a b": {
+			"ADD a int, ADD COLUMN b int",
+			"ADD COLUMN (a enum('x', 'y'), b int), LOCK = NONE",
+		},
+		"": {
+			"ADD a int, DROP b",
+			"DROP a, ADD a int",
+			"ADD (a int), MODIFY b tinyint",
+			"ADD a int, RENAME TO u",
+			"ADD a int, ENGINE = BLACKHOLE",
+			"ADD a int PRIMARY KEY",
+			"ADD a serial",
+			"ADD (a int, UNIQUE (b))",
+			"ADD (a int",
+			"ADD t.a int",
+			"ADD a int PARTITION BY HASH (id)",
+			"ADD (a int) REMOVE PARTITIONING",
+			"ADD a int WITH SYSTEM VERSIONING",
+			"ADD SYSTEM VERSIONING",
+		},
+	} {
+		for _, clause := range clauses {
+			s := Parse("ALTER TABLE t "+clause, "shop", Dialect{})
+			if got := strings.Join(s.Added, " "); got != want || s.Harmless {
+				t.Errorf("%s: got the columns %q and harmless: %t, want %q and false", clause, got, s.Harmless, want)
+			}
+
+			if got := Parse("ALTER IGNORE TABLE t "+clause, "shop", Dialect{}).Added; got != nil {
+				t.Errorf("%s: got the columns %q with IGNORE, want none", clause, got)
+			}
+		}
+	}
+}

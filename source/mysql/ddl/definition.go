@@ -178,10 +178,12 @@ func (p *parser) parseAlter() Statement {
 		Redefined:   tableNameIfColumnsChange(*p, name),
 		Reindexed:   tableNameIfIndexesChange(*p, name),
 		Constrained: tableNameIfConstrained(*p, name),
-		Harmless:    !ignores && alterKeepsRowsAndColumns(*p),
 	}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
+	} else if added, keeps := alterKeepsRowsAndColumns(*p); keeps {
+		s.Added = added
+		s.Harmless = len(added) == 0
 	}
 
 	var named []string

@@ -61,6 +61,7 @@ type Statement struct {
 	Schema    string   // a dropped database
 	Repaired  []string // tables of REPAIR TABLE
 	Harmless  bool     // known to keep the rows and columns of the tables that it names
+	Added     []string // the new columns of Altered, if the statement is otherwise harmless
 	Edit      *Edit    // how the statement changes rows; nil if it does not
 
 	// What shows an online schema change.

@@ -55,7 +55,7 @@ func TestParse_ClassifiesStatements(t *testing.T) {
 		"ALTER TABLE a DROP PRIMARY KEY":                                              {Verb: Alter, Altered: "shop.a", Reindexed: "shop.a"},
 		"ALTER TABLE a DROP PRIMARY KEY, ADD CONSTRAINT x PRIMARY KEY (b)":            {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Rekeyed: "shop.a", Reindexed: "shop.a", Constrained: "shop.a"},
 		"ALTER TABLE a DROP id, ADD b int COMMENT 'PRIMARY KEY' PRIMARY KEY":          {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Rekeyed: "shop.a", Named: []string{"b"}, Reduced: "shop.a", Lost: []string{"id"}, Constrained: "shop.a"},
-		"ALTER TABLE a ADD COLUMN b int, ADD INDEX (b), DROP INDEX c":                 {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Reindexed: "shop.a"},
+		"ALTER TABLE a ADD COLUMN b int, ADD INDEX (b), DROP INDEX c":                 {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Reindexed: "shop.a", Added: []string{"b"}},
 		"ALTER TABLE a DROP PRIMARY KEY, RENAME COLUMN b TO id, ADD PRIMARY KEY (id)": {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Rekeyed: "shop.a", Named: []string{"id"}, Reindexed: "shop.a", Constrained: "shop.a"},
 		"ALTER TABLE a DROP COLUMN `primary`, DROP FOREIGN KEY c":                     {Verb: Alter, Altered: "shop.a", Redefined: "shop.a", Reduced: "shop.a", Lost: []string{"primary"}},
 		"ALTER TABLE a ADD UNIQUE KEY `PRIMARY KEY` (b), COMMENT 'PRIMARY KEY'":       {Verb: Alter, Altered: "shop.a", Reindexed: "shop.a", Constrained: "shop.a"},

@@ -2,6 +2,7 @@ package query
 
 import (
 	"context"
+	"encoding/hex"
 	"slices"
 	"strings"
 
@@ -52,7 +53,7 @@ func (c *documentConn) ListTables(ctx context.Context, schema string, names []st
 	if err != nil {
 		return nil, err
 	}
-	structures, err := c.readStructures(ctx, where)
+	structures, err := c.readStructures(ctx, where, schema != "")
 	if err != nil {
 		return nil, err
 	}
@@ -67,33 +68,57 @@ func (c *documentConn) ListTables(ctx context.Context, schema string, names []st
 			tables = append(tables, source.TableState{
 				Schema:    t.Table.Schema,
 				Name:      t.Table.Name,
-				Structure: structure,
+				Structure: structure.Hash,
 				Traits:    traits[t.Table],
 				IsView:    t.Kind == "VIEW",
 				FoldsCase: foldsCase,
 				Rows:      t.Rows,
+				Columns:   structure.columns(),
 			})
 		}
 	}
 	return tables, nil
 }
 
-// readStructures returns source.TableState.Structure for the tables that a WHERE clause selects.
-func (c *documentConn) readStructures(ctx context.Context, where string) (map[tableName]string, error) {
-	type tableRow struct {
-		Table     tableName
-		Structure string
+// columnDefinitionSQL describes a row of information_schema.COLUMNS.
+const columnDefinitionSQL = `CONCAT_WS(' ', HEX(COLUMN_NAME), HEX(COLUMN_TYPE), IS_NULLABLE, COLUMN_KEY = 'PRI', COLLATION_NAME, EXTRA,
+	PRIVILEGES LIKE '%select%')`
+
+// tableStructure describes the columns of a table.
+type tableStructure struct {
+	Table       tableName
+	Hash        string
+	Definitions string // separated by semicolons; "" unless requested
+}
+
+func (s *tableStructure) columns() (all []source.ColumnState) {
+	for definition := range strings.SplitSeq(s.Definitions, ";") {
+		encoded, _, _ := strings.Cut(definition, " ")
+		name, _ := hex.DecodeString(encoded) // the server has encoded it
+		if len(name) > 0 {
+			all = append(all, source.ColumnState{Name: string(name), Definition: definition})
+		}
+	}
+	return all
+}
+
+// readStructures describes the tables that a WHERE clause selects.
+func (c *documentConn) readStructures(ctx context.Context, where string, withDefinitions bool) (map[tableName]tableStructure, error) {
+	const list = "GROUP_CONCAT(" + columnDefinitionSQL + " ORDER BY ORDINAL_POSITION"
+
+	definitions := "''"
+	if withDefinitions {
+		definitions = list + " SEPARATOR ';')"
 	}
 
 	// MariaDB's catalog ignores case, so two tenants could fall into one group.
-	rows, err := server.Query[tableRow](ctx, c.session, listingTenants, `SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2(GROUP_CONCAT(
-			CONCAT_WS(' ', HEX(COLUMN_NAME), HEX(COLUMN_TYPE), IS_NULLABLE, COLUMN_KEY = 'PRI', COLLATION_NAME, EXTRA, PRIVILEGES LIKE '%select%')
-			ORDER BY ORDINAL_POSITION), 256)
-		FROM information_schema.COLUMNS`+where+" GROUP BY HEX(TABLE_SCHEMA), HEX(TABLE_NAME)")
+	rows, err := server.Query[tableStructure](ctx, c.session, listingTenants,
+		"SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2("+list+"), 256), "+definitions+
+			" FROM information_schema.COLUMNS"+where+" GROUP BY HEX(TABLE_SCHEMA), HEX(TABLE_NAME)")
 
-	structures := make(map[tableName]string, len(rows))
+	structures := make(map[tableName]tableStructure, len(rows))
 	for _, row := range rows {
-		structures[row.Table] = row.Structure
+		structures[row.Table] = row
 	}
 	return structures, err
 }

@@ -31,20 +31,24 @@ const firstUserOID = 16384
 // Printing an expression would take a lock, so the traits have its parse tree, without the offsets
 // in the statement that created it.
 const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
-		md5(concat(c.relkind, c.relpersistence, c.relreplident, c.relhassubclass AND c.relkind <> 'p', c.relispartition, c.relrowsecurity,
-			has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'), a.columns,
-			ARRAY(SELECT concat(i.indkey, i.indisprimary, i.indisreplident) FROM pg_index i
-				WHERE i.indrelid = c.oid AND (i.indisprimary OR i.indisreplident) ORDER BY 1))),
-		concat_ws(' ', c.oid, c.relfilenode, a.versions, CASE WHEN c.relhassubclass THEN
-			ARRAY(SELECT concat(i.inhrelid, '/', i.xmin) FROM pg_inherits i WHERE i.inhparent = c.oid ORDER BY 1) END),
+		md5(concat(f.kind, a.columns, f.keys)),
+		concat_ws(' ', c.oid, c.relfilenode, a.versions, f.children),
 		md5(regexp_replace(concat(a.traits, tree.traits), ':location \d+', '', 'g')),
-		c.relkind = 'v', false, tree.rows
+		c.relkind = 'v', false, tree.rows,
+		concat_ws(' ', f.kind, f.keys, c.oid, c.relfilenode, f.children, c.relnatts - a.present), coalesce(a.versions, ''), a.listed
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	CROSS JOIN LATERAL (SELECT string_agg(a.xmin::text, ' ' ORDER BY a.attnum) AS versions,
-			string_agg(concat_ws(' ', a.attnum, quote_ident(a.attname), a.atttypmod, a.attnotnull, a.attgenerated, a.attcollation,
-				CASE WHEN a.atttypid < 16384 THEN a.atttypid::text ELSE (SELECT concat(t.typname, t.typbasetype,
-					ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (t.oid, t.typelem) ORDER BY e.enumsortorder))
-					FROM pg_type t WHERE t.oid = a.atttypid) END), ',' ORDER BY a.attnum) AS columns,
+	CROSS JOIN LATERAL (SELECT
+			concat(c.relkind, c.relpersistence, c.relreplident, c.relhassubclass AND c.relkind <> 'p', c.relispartition, c.relrowsecurity,
+				has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT')) AS kind,
+			ARRAY(SELECT concat(i.indkey, i.indisprimary, i.indisreplident) FROM pg_index i
+				WHERE i.indrelid = c.oid AND (i.indisprimary OR i.indisreplident) ORDER BY 1) AS keys,
+			CASE WHEN c.relhassubclass THEN
+				ARRAY(SELECT concat(i.inhrelid, '/', i.xmin) FROM pg_inherits i WHERE i.inhparent = c.oid ORDER BY 1) END AS children
+		OFFSET 0) f
+	CROSS JOIN LATERAL (SELECT count(*) AS present, string_agg(a.xmin::text, ' ' ORDER BY a.attnum) AS versions,
+			string_agg(` + columnDefinitionSQL + `, ',' ORDER BY a.attnum) AS columns,
+			json_agg(json_build_object('Name', a.attname, 'Definition', ` + columnDefinitionSQL + `) ORDER BY a.attnum)
+				FILTER (WHERE $2::name <> '') AS listed,
 			string_agg(concat(
 				CASE WHEN a.atttypid >= 16384 THEN (SELECT concat(nullif(t.typnamespace, n.oid), pg_type_is_visible(t.oid))
 					FROM pg_type t WHERE t.oid = a.atttypid) END,
@@ -53,6 +57,12 @@ const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
 		FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) a
 	CROSS JOIN LATERAL (` + tableTreeSQL + `) tree
 	WHERE c.relname = ANY($1::name[]) AND c.relkind IN ('r', 'p', 'v', 'm', 'f')`
+
+// columnDefinitionSQL describes the column a.
+const columnDefinitionSQL = `concat_ws(' ', a.attnum, quote_ident(a.attname), a.atttypmod, a.attnotnull, a.attgenerated, a.attcollation,
+	CASE WHEN a.atttypid < 16384 THEN a.atttypid::text ELSE (SELECT concat(t.typname, t.typbasetype,
+		ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (t.oid, t.typelem) ORDER BY e.enumsortorder))
+		FROM pg_type t WHERE t.oid = a.atttypid) END)`
 
 // tableTreeSQL returns the traits and the rows of the table c, with its partitions and children.
 // Partitions that are alike count once. The rows are estimated as in scannedRelationsSQL.
@@ -68,13 +78,12 @@ const tableTreeSQL = `SELECT
 
 // ListTables implements source.TenantCatalog.
 func (c *documentConn) ListTables(ctx context.Context, schema string, names []string) ([]source.TableState, error) {
-	sql, args := tenantTablesSQL, []any{names}
+	sql := tenantTablesSQL
 	if schema != "" {
 		sql += " AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $2::name)"
-		args = append(args, schema)
 	}
 
-	tables, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[source.TableState], sql, args...)
+	tables, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[source.TableState], sql, names, schema)
 	return tables, server.Classify(err, "reading the tenants' tables from the catalog")
 }
 

@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // maxNewPartitions is how many of the newest partitions are checked for being empty. DDL on a
@@ -16,11 +18,11 @@ import (
 // at most this many were added since the last check (see source.Trace.Earlier).
 const maxNewPartitions = 64
 
-// relationRowsSQL returns a string for each of the given tables, their partitions and their
-// children. DDL on a relation changes its string. The newest relations come first. For the first $3
-// relations, a second column says whether the relation is an empty partition.
+// relationRowsSQL returns a row for each of the given tables, their partitions and their
+// children. DDL on a relation changes its row. The newest relations come first. For the first $3
+// relations, the last column says whether the relation is an empty partition.
 //
-// The string includes the xmin of catalog rows, which reveals even DDL that was later undone, such
+// The row includes the xmin of catalog rows, which reveals even DDL that was later undone, such
 // as a partition that was detached, loaded and attached. VACUUM FREEZE does not change that xmin.
 // pg_class.xmin is left out, because the harmless CREATE INDEX and GRANT change it. The columns of
 // a partition are left out, because they are those of its parent.
@@ -30,15 +32,43 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 			JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = asked.relname::name
 		UNION SELECT i.inhrelid, concat(i.inhparent, '/', i.xmin)
 			FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT concat_ws(' ', c.oid, c.relfilenode, c.relnamespace, quote_ident(c.relname), t.link,
-			ARRAY(SELECT concat(a.attnum, '/', a.xmin) FROM pg_attribute a
-				WHERE NOT c.relispartition AND a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum)),
+	SELECT n.nspname, c.relname, concat_ws(' ', c.oid, c.relfilenode, c.relnamespace, quote_ident(c.relname), t.link),
+		a.versions, a.names,
 		CASE WHEN c.relispartition AND row_number() OVER (ORDER BY c.oid DESC, t.link) <= $3
 			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
-	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
+	FROM tree t JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace n ON n.oid = c.relnamespace
+	CROSS JOIN LATERAL (SELECT array_agg(concat(a.attnum, '/', a.xmin) ORDER BY a.attnum) AS versions,
+			array_agg(CASE WHEN a.attisdropped THEN '' ELSE a.attname::text END ORDER BY a.attnum) AS names
+		FROM pg_attribute a WHERE NOT c.relispartition AND a.attrelid = c.oid AND a.attnum > 0) a
+	ORDER BY c.oid DESC, t.link`
 
-// fingerprintTables sets t.Identity to a hash of the catalog rows of a query's tables, to detect
-// DDL that the WAL does not report.
+// relationRow is a row of relationRowsSQL.
+type relationRow struct {
+	Schema, Name     string
+	Storage          string
+	Versions         []string // of each column
+	Columns          []string // "" for a dropped column
+	IsEmptyPartition bool
+}
+
+// describe returns the text that is hashed. Another format would start a pass after an upgrade.
+func (r *relationRow) describe(versions []string) string {
+	return r.Storage + " {" + strings.Join(versions, ",") + "}"
+}
+
+// usedVersions returns the versions of the columns that the query may use. A dropped column has
+// lost its name, so it counts as used.
+func (r *relationRow) usedVersions(t *source.Trace) (versions []string) {
+	for i, column := range r.Columns {
+		if column == "" || t.MayUse(source.FullName(r.Schema, r.Name), column) {
+			versions = append(versions, r.Versions[i])
+		}
+	}
+	return versions
+}
+
+// fingerprintTables sets t.Identity and t.UsedIdentity to hashes of the catalog rows of a query's
+// tables, to detect DDL that the WAL does not report.
 //
 // Relations whose changes are not in the WAL, such as materialized views, are left out. Otherwise
 // every REFRESH MATERIALIZED VIEW would change the hash. Their DDL is still noticed, because all
@@ -53,28 +83,24 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace, ten
 		}
 	}
 
-	var sum relationSetHash
-	var empty []string
-	var relation string
-	var isEmpty bool
-
-	// ForEachRow also returns the error of Query.
-	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
-	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
-		sum.addOrRemoveRelation(relation)
-		if isEmpty {
-			empty = append(empty, relation)
-		}
-		return nil
-	})
+	relations, err := server.Collect(ctx, conn, pgx.RowToStructByPos[relationRow], relationRowsSQL, schemas, names, maxNewPartitions)
 	if err != nil {
 		return fmt.Errorf("reading the catalog rows of the query's tables: %w", err)
 	}
 
-	t.Identity = sum.String()
-	for _, partition := range empty {
-		sum.addOrRemoveRelation(partition)
-		t.Earlier = append(t.Earlier, sum.String())
+	var all, used relationSetHash
+	for _, r := range relations {
+		all.addOrRemoveRelation(r.describe(r.Versions))
+		used.addOrRemoveRelation(r.describe(r.usedVersions(t)))
+	}
+	t.Identity = all.String()
+	t.UsedIdentity = used.String()
+
+	for _, r := range relations {
+		if r.IsEmptyPartition {
+			all.addOrRemoveRelation(r.describe(r.Versions))
+			t.Earlier = append(t.Earlier, all.String())
+		}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // shared is the state that concurrent waits for one store share, so that they do not repeat each
@@ -23,7 +24,7 @@ type shared struct {
 	catchUp, drain, analyze, spotCheck int64 // request IDs: see record.Answer
 	lastRequestID                      int64
 
-	traced                 time.Time               // when a process last reported changed dependencies
+	traced                 time.Time               // when a process last reported tables that may be new
 	listed                 time.Time               // when a process last reported new or altered tenants
 	awaitedReconciliations []awaitedReconciliation // the last few, oldest first
 }
@@ -60,14 +61,14 @@ func (s *Waiter) AskToDrain(name string) int64 {
 }
 
 // Exchange notes a process's report, whose event is stored, and adds the requests to the answer.
-func (s *Waiter) Exchange(name string, r *record.Report, answer *record.Answer) {
+// before is the live generation's trace before that event, or nil.
+func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, answer *record.Answer) {
 	state := s.shared.Of(name)
 	state.mu.Lock()
 	defer state.mu.Unlock()
 
 	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
-		state.traced = time.Now()
-		state.listed = state.traced // a new tenant changes the trace, and must not cost a wait a whole pass
+		state.noteTrace(before, r.Event.Trace)
 	}
 	if e := r.Event; e != nil && e.Tenants != nil && len(e.Tenants.Listed) > 0 {
 		state.listed = time.Now()
@@ -78,4 +79,19 @@ func (s *Waiter) Exchange(name string, r *record.Report, answer *record.Answer) 
 	answer.Analyze = state.analyze
 	answer.SpotCheck = state.spotCheck
 	answer.Hurry = state.lastAwaitedReconciliationID(answer.Record.Served)
+}
+
+// noteTrace notes whether a reported trace may have a replaced table. The caller holds shared.mu.
+func (w *shared) noteTrace(before, reported *source.Trace) {
+	now := time.Now()
+	w.listed = now // a new tenant changes the trace, and must not cost a wait a whole pass
+
+	if before == nil || !haveSameTables(before, reported) {
+		w.traced = now
+	}
+}
+
+// haveSameTables reports whether two traces show that no table was replaced between them.
+func haveSameTables(a, b *source.Trace) bool {
+	return a.Identity != "" && a.Identity == b.Identity || a.UsedIdentity != "" && a.UsedIdentity == b.UsedIdentity
 }

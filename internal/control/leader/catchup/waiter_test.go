@@ -55,7 +55,7 @@ func (w *fixture) sendReport(r record.Report) record.Answer {
 	w.editRecord(func(known *record.Record) { known.StartReindexIfNeeded(r.Definition, time.Now()) })
 
 	answer := record.Answer{Record: *w.stores.SharedRecord("search")}
-	w.Exchange("search", &r, &answer)
+	w.Exchange("search", &r, nil, &answer)
 	return answer
 }
 
@@ -191,5 +191,25 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 				t.Errorf("got %v and an abort, want that a second wait leaves the hurried pass running", err)
 			}
 		})
+	}
+}
+
+func TestWaitCommand_SuspectsReplacedTableOnlyIfBothIdentitiesChange(t *testing.T) {
+	for _, c := range []struct {
+		before   *source.Trace
+		suspects bool
+	}{
+		{&source.Trace{Identity: "2"}, false},
+		{&source.Trace{Identity: "1", UsedIdentity: "y"}, false},
+		{&source.Trace{Identity: "1", UsedIdentity: "x"}, true},
+		{&source.Trace{Identity: "1"}, true},
+		{nil, true},
+	} {
+		var state shared
+		state.noteTrace(c.before, &source.Trace{Identity: "2", UsedIdentity: "y"})
+
+		if got := !state.traced.IsZero(); got != c.suspects {
+			t.Errorf("after %+v: got a suspicion: %t, want %t", c.before, got, c.suspects)
+		}
 	}
 }

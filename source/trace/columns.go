@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -126,4 +127,84 @@ func (a *analysis) columnsAndTheirInputs(table *Relation, names []string) (found
 	}
 
 	return found
+}
+
+// exposure records the tables in which a new column could change the query's result.
+//
+// The new column's name cannot settle that. Postgres shows only the current names, and a column may
+// have had another name between two analyses, while documents were loaded.
+type exposure struct {
+	all   bool
+	items []*fromItem
+	types []string // the targets of casts; each table is also a type
+}
+
+// add exposes the tables among some FROM items. A view or a derived table keeps its columns, unless
+// its own query exposes a table.
+func (e *exposure) add(tables ...tableName) {
+	for _, t := range tables {
+		if t.item == nil { // a join, whose tables are no longer known
+			e.all = true
+		} else {
+			e.items = append(e.items, t.item)
+		}
+	}
+}
+
+func (e *exposure) has(it *fromItem) bool {
+	_, name := source.SplitName(it.relation.Name)
+	return e.all || slices.Contains(e.items, it) || slices.Contains(e.types, name)
+}
+
+// addCapturing exposes the tables in which a new column would take over an unqualified name. In
+// the scope that has the name, such a column only makes the query fail as ambiguous.
+func (e *exposure) addCapturing(d Dialect, s *scope, name string) {
+	for ; s != nil && d.findField(s.fields, name) == nil; s = s.parent {
+		e.add(s.tables...)
+	}
+}
+
+// exposeToGroupBy handles the entries of GROUP BY that may name an output column, because an input
+// column of that name would take precedence.
+func (b *blockBinder) exposeToGroupBy(entries [][]sqltree.Token) {
+	for _, entry := range entries {
+		if len(entry) > 1 && !b.block.rollup {
+			continue
+		}
+
+		for _, path := range namesIn(entry) {
+			if len(path) == 1 {
+				b.exposed.addCapturing(b.Dialect, b.scope, path[0])
+			}
+		}
+	}
+}
+
+// recordUsedColumns sets Dependency.Used.
+func (a *analysis) recordUsedColumns(key []string) {
+	if len(a.opaque) > 0 {
+		return
+	}
+
+	var exposed []*source.Dependency
+	for _, it := range a.tableReferences() {
+		for _, table := range it.tables() {
+			d := a.getOrCreateDependency(table.Name)
+			if d.Reads.All || a.exposed.has(it) {
+				exposed = append(exposed, d)
+			}
+
+			names := slices.Concat(a.mentions.possibleColumnNames(table), d.Reads.Columns)
+			if table.Name == a.key.relation.Name {
+				names = append(names, key...)
+			}
+
+			used := slicesx.Map(a.columnsAndTheirInputs(table, names), func(c *Column) string { return c.Name })
+			d.Used = slicesx.SortedSet(d.Used, used)
+		}
+	}
+
+	for _, d := range exposed {
+		d.Used = nil
+	}
 }
