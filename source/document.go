@@ -47,8 +47,8 @@ type ResultColumn struct {
 	SQLType  string
 	KeyOrder int // the 1-based position in the key; 0 for other columns
 
-	// With tenants, SQLType holds the values of all tenants, and belongs to none of them. UsualType is
-	// then the column's type in most tenants.
+	// With tenants, SQLType holds the values of all tenants, and belongs to none of them. UsualType
+	// is then the column's type in most tenants.
 	UsualType string
 	Tenants   []string // all of them; must not be changed
 }
@@ -174,7 +174,8 @@ type Reconnector interface {
 
 // CostEstimator is an optional interface of Documents.
 type CostEstimator interface {
-	// DocumentCost returns the database time that one of many documents takes to load; 0 if unknown.
+	// DocumentCost returns the database time that one of many documents takes to load; 0 if
+	// unknown.
 	DocumentCost() time.Duration
 }
 

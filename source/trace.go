@@ -72,19 +72,20 @@ type Trace struct {
 	// Warnings are mistakes in the query that the database accepts, such as the key filter /*ids*/
 	// restricting the input of a window function.
 	Warnings []Advice `json:"warnings,omitempty"`
-	// Opaque lists those of Volatile for which the query may read more than Tables. It is not stored.
+	// Opaque lists those of Volatile for which the query may read more than Tables. It is not
+	// stored.
 	Opaque []string `json:"-"`
-	// Indirect lists the schemas that the query reaches through a view, or through a parent table in
-	// another schema. It is not stored.
+	// Indirect lists the schemas that the query reaches through a view, or through a parent table
+	// in another schema. It is not stored.
 	Indirect []string `json:"-"`
-	// ReadsSearchPath is set if the query's result depends on a call such as current_schema(). It is
-	// not stored.
+	// ReadsSearchPath is set if the query's result depends on a call such as current_schema(). It
+	// is not stored.
 	ReadsSearchPath bool `json:"-"`
 
 	// KeyForm is set for the query of all tenants.
 	KeyForm KeyForm `json:"key_form,omitempty"`
-	// Groups is set for the query of all tenants, unless an earlier release stored this Trace. Tables
-	// then has only the lookups that all groups share, which is what such a release uses.
+	// Groups is set for the query of all tenants, unless an earlier release stored this Trace.
+	// Tables then has only the lookups that all groups share, which is what such a release uses.
 	Groups []TenantGroup `json:"groups,omitempty"`
 	// VolatileIn lists the tenants to which Volatile applies, sorted; nil if it applies to all.
 	VolatileIn []string `json:"volatile_in,omitempty"`
@@ -221,8 +222,9 @@ type Lookup struct {
 	// at the changed rows.
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
-	// ShortSQL is SQL without its second read of each row of the main table; "" if it has none, or if
-	// an earlier release stored this Lookup. SQL stays as it is, because it identifies deferred rows.
+	// ShortSQL is SQL without its second read of each row of the main table; "" if it has none, or
+	// if an earlier release stored this Lookup. SQL stays as it is, because it identifies deferred
+	// rows.
 	ShortSQL string `json:"short_sql,omitempty"`
 }
 

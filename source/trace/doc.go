@@ -25,12 +25,12 @@
 // # From a query to its lookups
 //
 //  1. Analyze (trace.go) takes the query, and a Catalog that describes the database (catalog.go).
-//  2. The binder (bind*.go) resolves names and expands views. Its result is a tree of queries, items
-//     and expressions (model.go, expr.go).
+//  2. The binder (bind*.go) resolves names and expands views. Its result is a tree of queries,
+//     items and expressions (model.go, expr.go).
 //  3. The planner (plan.go, plan_pushdown.go, recursive.go) chooses the join order, and path.go
 //     builds a join back to the key for each occurrence.
-//  4. The paths of a table become its lookups (lookup.go), with filters that spare some changed rows
-//     a query (filter.go). render.go prints their SQL.
+//  4. The paths of a table become its lookups (lookup.go), with filters that spare some changed
+//     rows a query (filter.go). render.go prints their SQL.
 //  5. At run time, a Finder runs the lookups for changed rows (finder.go).
 //
 // # Reading order

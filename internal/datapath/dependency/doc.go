@@ -7,7 +7,7 @@
 // Take a store of products whose query joins their brands, and a brand that is renamed.
 //
 //  1. Before the pipeline starts, the tracker has it capture the brands (capture.go). The tracker
-//     then lists, for each table, the generations that depend on that table (follower.go).
+//     then lists, for each table, the generations that depend on that table (tracked.go).
 //  2. The update arrives (follower.go). It is skipped unless it changes a column that the query
 //     reads (row.go). memory.go supplies the old values that the WAL lacks.
 //  3. A row that contains the key of its document becomes a message at once. A brand does not, so

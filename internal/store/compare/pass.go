@@ -92,9 +92,9 @@ func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
 }
 
-// replacesBackgroundPass reports whether the next regular pass over some tenants should cover all. It
-// keeps the store's pace, because those tenants wait for it, and so pays its background share with a
-// longer pause.
+// replacesBackgroundPass reports whether the next regular pass over some tenants should cover all.
+// It keeps the store's pace, because those tenants wait for it, and so pays its background share
+// with a longer pause.
 func (r *Reconciler) replacesBackgroundPass(ctx context.Context, passes *record.ReconciliationState) bool {
 	answer := r.cfg.Leader.CachedState()
 	if passes.RegularOnly == nil || passes.Requested != nil || !r.mayStartBackgroundReconcile(ctx, answer) {

@@ -90,11 +90,14 @@ func SameQueryDependencies(a, b *source.Trace) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
+
 	stable := func(t source.Trace) []byte {
-		t.Tables, t.Earlier = slices.Clone(t.Tables), nil
+		t.Tables = slices.Clone(t.Tables)
+		t.Earlier = nil
 		for i := range t.Tables {
 			t.Tables[i].Scanned = 0
 		}
+
 		text, _ := json.Marshal(t) // it holds only strings, numbers and lists
 		return text
 	}

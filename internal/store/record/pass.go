@@ -71,7 +71,8 @@ type ReconciliationRun struct {
 	// Rewrite is set if this reconciliation also writes the documents that differ on every load,
 	// such as those that contain now().
 	Rewrite bool `json:"rewrite,omitempty"`
-	// Widened is set if a regular pass covers all tenants only because of ReconciliationEvent.Whole.
+	// Widened is set if a regular pass covers all tenants only because of
+	// ReconciliationEvent.Whole.
 	Widened bool `json:"widened,omitempty"`
 	// Backfill is set only for a write-only target, such as an HTTP endpoint. Its documents cannot
 	// be compared with the query, so the backfill with this ID resends all rows instead.

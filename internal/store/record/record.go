@@ -53,7 +53,8 @@ type Definition struct {
 	Table    string `json:"table"`
 	Topic    string `json:"topic"`
 	Query    string `json:"query,omitempty"`
-	// Document names the column whose JSON object is the whole document; "": each column is a field.
+	// Document names the column whose JSON object is the whole document; "": each column is a
+	// field.
 	Document string `json:"document,omitempty"`
 	// Booleans names the document fields that must be written as true or false.
 	Booleans []string `json:"booleans,omitempty"`
@@ -142,8 +143,8 @@ type Generation struct {
 	Swept int64 `json:"swept,omitempty"`
 
 	// Refused lists up to MaxListedRejections rejected documents, which are missing or stale in the
-	// target. MoreRefused is set if there are more. Unlisted counts those during a reindex, and is 0
-	// if their number is unknown. It counts a document again if it is rejected again.
+	// target. MoreRefused is set if there are more. Unlisted counts those during a reindex, and is
+	// 0 if their number is unknown. It counts a document again if it is rejected again.
 	Refused     []Rejection `json:"refused,omitempty"`
 	MoreRefused bool        `json:"more_refused,omitempty"`
 	Unlisted    int64       `json:"unlisted,omitempty"`
@@ -323,10 +324,12 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	gen.Outdated = cmp.Or(gen.Outdated, e.Outdated)
 	gen.recordPresence(e.Presence, now)
 	if e.Mark > gen.Mark {
-		gen.Mark, gen.Marked = e.Mark, now
+		gen.Mark = e.Mark
+		gen.Marked = now
 	}
 
-	gen.Sweep, gen.Swept = max(gen.Sweep, e.Sweep), max(gen.Swept, e.Swept)
+	gen.Sweep = max(gen.Sweep, e.Sweep)
+	gen.Swept = max(gen.Swept, e.Swept)
 	gen.Resending = gen.Resending && (e.Swept == 0 || gen.Stage != Sent)
 
 	gen.updateRejectedDocuments(e, now)
@@ -365,7 +368,8 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 
 	if e.Served && gen == r.Next {
 		r.scheduleGenerationDeletion(r.Served)
-		r.Served, r.Next = gen, nil
+		r.Served = gen
+		r.Next = nil
 		gen.LoadWork = e.LoadWork
 		gen.Loaded = now
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
