@@ -1,9 +1,3 @@
-// Package route turns row changes into messages, according to the table rules of the config file.
-//
-// It guarantees that a message depends only on the rule and the change, that
-// every value without a Format is valid JSON, and that a key is never guessed: a key
-// that is missing from the WAL or binlog is an error, and no change is skipped. It does
-// no I/O of its own and allocates nothing per row.
 package route
 
 import (
