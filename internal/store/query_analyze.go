@@ -97,8 +97,6 @@ const (
 type analyzer struct {
 	gen        *generation
 	analyzedAt time.Time
-
-	sent, kept *source.Trace // the last trace for the leader, and what the leader has stored of it
 }
 
 // refreshDependencies determines which tables the query reads, and reports them to the leader. It
@@ -162,20 +160,10 @@ func (a *analyzer) sendTrace(ctx context.Context, answer *record.Answer, known *
 		trace = record.ReleasedTrace(trace)
 	}
 
-	same := record.SameQueryDependencies
-	isRepetition := !answer.KeepsTrace && a.kept != nil && same(a.sent, trace) && same(a.kept, known.Trace)
-	if isRepetition || same(known.Trace, trace) {
+	if record.SameQueryDependencies(known.Trace, trace) {
 		return nil
 	}
-
-	leader := a.gen.store.leader
-	if err := leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
-		return err
-	}
-
-	a.sent = trace
-	a.kept = leader.CachedState().StateOf(a.gen.name).Trace
-	return nil
+	return a.gen.store.leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace})
 }
 
 // analyze returns the dependencies of the generation's query. With tenants it also takes their
