@@ -67,7 +67,8 @@ func (s *Store) ExcludeReservedSchemas(p *Pipeline) {
 	s.Tenants.Except = slicesx.SortedSet(s.Tenants.Except, reserved)
 }
 
-// checkTenants completes a store's tenants, and reports what contradicts them in the rest of the file.
+// checkTenants completes a store's tenants, and reports what contradicts them in the rest of the
+// file.
 func (r *reader) checkTenants(s *yamlMapping, one *Store, c *Config) {
 	p := c.findPipeline(one.Pipeline)
 	if one.Tenants == nil || p == nil || !strings.ContainsAny(one.Tenants.Match, "*?") {

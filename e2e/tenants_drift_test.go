@@ -22,8 +22,8 @@ const pricedQuery = `SELECT p.id AS id, p.name AS name, c.name AS category, ` +
 // pricedProducts is so many that the rows read tell a lookup from a pass.
 const pricedProducts = 2000
 
-// createPriced creates a tenant for pricedQuery. Each product has its own owner, category and price,
-// and each text has the tenant's name.
+// createPriced creates a tenant for pricedQuery. Each product has its own owner, category and
+// price, and each text has the tenant's name.
 func (db *tenantDB) createPriced(tenant string) {
 	db.createSchema(tenant)
 	db.createTable(tenant, "owners (id int PRIMARY KEY)")

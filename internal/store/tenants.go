@@ -75,8 +75,8 @@ func (s *Store) requireTenantSupport(context.Context) error {
 	}
 }
 
-// failingTenantsHold returns the error that keeps a reindex from going live without the documents of
-// failing tenants, or nil.
+// failingTenantsHold returns the error that keeps a reindex from going live without the documents
+// of failing tenants, or nil.
 func failingTenantsHold(store string, next *record.Generation) error {
 	if len(next.Tenants.Failing) == 0 {
 		return nil

@@ -14,8 +14,8 @@ const maxShapes = 32
 // Lender is a Statement that can serve other queries of the same source.Query.Shape.
 type Lender interface {
 	// Lend returns a statement for q without a round trip, and without state on the server. That
-	// statement fails if its columns turn out to differ, and the load is retried on a new connection.
-	// ErrOutdated means that q needs a statement of its own.
+	// statement fails if its columns turn out to differ, and the load is retried on a new
+	// connection. ErrOutdated means that q needs a statement of its own.
 	Lend(q source.Query) (Statement, error)
 }
 

@@ -71,8 +71,8 @@ func forEach(tenants []string, fix string, limit int) string {
 	return strings.Join(lines, "\n")
 }
 
-// grantRenamer is like renamer, but also replaces a schema that stands alone, as in a GRANT. It spares
-// a table or a role with the tenant's name.
+// grantRenamer is like renamer, but also replaces a schema that stands alone, as in a GRANT. It
+// spares a table or a role with the tenant's name.
 func grantRenamer(from, to string) *strings.Replacer {
 	var pairs []string
 	for _, s := range []sqltree.Syntax{{}, {MySQL: true}} {
@@ -162,7 +162,8 @@ func withGrantsFor(groups []group, err error, maxFixes int) error {
 	return &fault
 }
 
-// Lenders returns the tenants whose functions or types the query names, and so uses for all tenants.
+// Lenders returns the tenants whose functions or types the query names, and so uses for all
+// tenants.
 func (d *Directory) Lenders() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

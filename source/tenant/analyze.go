@@ -87,7 +87,8 @@ func (d *Directory) requireIsolation(trace *source.Trace, m *member) error {
 		case d.tenants.Has(schema):
 			return d.refuse("the query reads %s, which belongs to a tenant", table)
 		case slices.Contains(own, name) && !slices.Contains(shared, table) && !hasViews:
-			// The analysis resolves names by itself, so it would reveal a name that was not rewritten.
+			// The analysis resolves names by itself, so it would reveal a name that was not
+			// rewritten.
 			return d.refuse("the query reads %s in place of the tenant's table", table)
 		}
 	}

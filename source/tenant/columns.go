@@ -50,7 +50,8 @@ func (d *Directory) Columns(ctx context.Context) ([]source.ResultColumn, error) 
 	return columns, nil
 }
 
-// sharedType replaces a tenant's own type. Dropping the tenant would drop a target's column with it.
+// sharedType replaces a tenant's own type. Dropping the tenant would drop a target's column with
+// it.
 func sharedType(c *source.ResultColumn, sqlType string) string {
 	switch {
 	case !c.IsTenantType(sqlType):

@@ -23,8 +23,8 @@ const (
 	// listingLifetime is how long the list of all tenants is used. The process in charge of a store
 	// renews it sooner, with each analysis of the query.
 	listingLifetime = time.Minute
-	// failureLifetime is how long a tenant's query is not tried again after it has failed. A failure
-	// costs a connection, or the wait for a lock.
+	// failureLifetime is how long a tenant's query is not tried again after it has failed. A
+	// failure costs a connection, or the wait for a lock.
 	failureLifetime = 5 * time.Second
 )
 

@@ -13,8 +13,8 @@ import (
 
 // Scope adapts a Reader to one use. The zero Scope reads all tenants.
 type Scope struct {
-	// Keys returns the keys of the tenants in Only. If the query fails for a tenant in Emptied, Load
-	// returns no documents rather than the FailedError.
+	// Keys returns the keys of the tenants in Only. If the query fails for a tenant in Emptied,
+	// Load returns no documents rather than the FailedError.
 	source.TenantScope
 
 	// OnFailures is told of the tenants that a call has left out, before the call returns.
@@ -172,8 +172,8 @@ func (r *Reader) documentsOf(a *access) source.Documents {
 	return r.base.(source.Rebinder).WithQuery(a.query) //nolint:forcetypeassert // see source.TenantCatalog
 }
 
-// run calls do for a tenant. ran is false if the tenant does not exist. The error is a *FailedError if
-// the tenant is at fault, which it is if the database still answers a query about the tenant.
+// run calls do for a tenant. ran is false if the tenant does not exist. The error is a *FailedError
+// if the tenant is at fault, which it is if the database still answers a query about the tenant.
 func (r *Reader) run(ctx context.Context, name string, do func(*access) error) (ran bool, _ error) {
 	if !r.tenants.Has(name) {
 		return false, nil

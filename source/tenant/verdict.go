@@ -68,7 +68,8 @@ type group struct {
 	tenants []string // sorted
 }
 
-// groupMembers returns the members of each group. The groups of the most common structure come first.
+// groupMembers returns the members of each group. The groups of the most common structure come
+// first.
 func groupMembers(members map[string]*member) [][]*member {
 	byGroup := map[string][]*member{}
 	withStructure := map[string]int{}

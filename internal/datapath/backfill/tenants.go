@@ -59,7 +59,8 @@ func (c *copier) tenantsOf(bf *Backfill) []string {
 }
 
 // nextOfTenants fills a page with the rows of one tenant after the other. With a page of its own,
-// each small tenant would cost a request to Kafka and, in each partition, one to the store's target.
+// each small tenant would cost a request to Kafka and, in each partition, one to the store's
+// target.
 func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Page, batch *source.Batch) (source.Progress, error) {
 	names := c.tenantsOf(bf)
 	began := time.Now()
@@ -89,8 +90,8 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 	}
 }
 
-// nextOfReadableTenant reads a page of one tenant's table. It skips the tenants that cannot be read,
-// so that they hold up no other.
+// nextOfReadableTenant reads a page of one tenant's table. It skips the tenants that cannot be
+// read, so that they hold up no other.
 func (c *copier) nextOfReadableTenant(
 	ctx context.Context, bf *Backfill, names []string, page source.Page, batch *source.Batch,
 ) (source.Progress, error) {

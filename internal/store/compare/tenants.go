@@ -14,8 +14,9 @@ import (
 // harmlessDeletes can never be more than half of the documents that the delete guard protects.
 const harmlessDeletes = record.MinDocsForDeleteGuard / 2
 
-// tenantGuard guards each tenant, and applies the delete guard to the tenants of a pass together. It
-// counts documents only once a pass has more than harmlessDeletes, because counting lists the target.
+// tenantGuard guards each tenant, and applies the delete guard to the tenants of a pass together.
+// It counts documents only once a pass has more than harmlessDeletes, because counting lists the
+// target.
 type tenantGuard struct {
 	deletes  map[string]int64 // that the pass has wanted so far, by tenant
 	total    int64

@@ -99,7 +99,8 @@ func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope
 		gen.Tenants.addDrop(name, now)
 	}
 
-	// A failing tenant gets its pass when it recovers. Until then, each would list the target in vain.
+	// A failing tenant gets its pass when it recovers. Until then, each would list the target in
+	// vain.
 	onlyFailing := scope.Only != nil && scope.Emptied == nil && slicesx.All(scope.Only, gen.Tenants.IsFailing)
 	if onlyFailing && gen.Passes.Requested == nil {
 		request := Request{Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
@@ -170,8 +171,8 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 	}
 }
 
-// awaitPostponedCommit makes the requested pass wait for the last change of a failing tenant, which a
-// synchronous standby may still hide. A transaction that the request has already is a later one.
+// awaitPostponedCommit makes the requested pass wait for the last change of a failing tenant, which
+// a synchronous standby may still hide. A transaction that the request has already is a later one.
 func (gen *Generation) awaitPostponedCommit() {
 	postponed, requested := gen.Tenants.Postponed, gen.Passes.Requested
 	if postponed != nil && len(requested.CommitsToAwait()) == 0 {
@@ -225,7 +226,8 @@ func (gen *Generation) awaitRequestedPass() {
 	}
 }
 
-// ReindexAwaitsPass reports whether the new generation needs a pass before it replaces the live one.
+// ReindexAwaitsPass reports whether the new generation needs a pass before it replaces the live
+// one.
 func (r *Record) ReindexAwaitsPass() bool {
 	if r.Served == nil || r.Next == nil || r.Next.Adopt {
 		return false

@@ -18,8 +18,8 @@ import (
 // maxCachedTraits bounds the memory that the tables of altered and dropped tenants take.
 const maxCachedTraits = 200_000
 
-// traitCache holds source.TableState.Traits. Only SHOW CREATE TABLE shows a foreign key's actions to
-// a user who may only read, and that takes a round trip for each table of each tenant.
+// traitCache holds source.TableState.Traits. Only SHOW CREATE TABLE shows a foreign key's actions
+// to a user who may only read, and that takes a round trip for each table of each tenant.
 type traitCache struct {
 	mu     sync.Mutex
 	traits map[tableVersion]string

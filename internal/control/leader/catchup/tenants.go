@@ -56,8 +56,8 @@ func isStuckTenant(gen *record.Generation, m *supervisor.Pipeline, table string)
 
 const whyVolatileTenants = "the documents of some tenants can change without a logged write"
 
-// volatileTenants returns the tenants that need a new pass for each wait; nil if that is none or all.
-// The record's passes follow its Trace only with the next heartbeat, so both count.
+// volatileTenants returns the tenants that need a new pass for each wait; nil if that is none or
+// all. The record's passes follow its Trace only with the next heartbeat, so both count.
 func volatileTenants(gen *record.Generation) []string {
 	if gen.Trace == nil {
 		return nil
