@@ -44,14 +44,19 @@ func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answe
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 
+	last := l.answer.Load()
+	r.Has = last.Digest
 	l.addStatus(&r)
+
 	asked := time.Now()
 	answer, err := l.exchange(ctx, &r)
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
 	l.clock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
+	answer.RestoreKnownRecord(last)
 
+	r.Has = ""
 	r.Event = nil
 	r.Number = false
 	r.Explained = nil

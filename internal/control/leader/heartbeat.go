@@ -44,6 +44,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	}
 	answer.Position = cluster.PipelineState(s.records, m.Name).Position
 	answer.Server = registry.StreamServerID(m)
+	answer.OmitKnownRecord(&r)
 
 	var result api.Result
 	result.Answer, err = json.Marshal(answer)

@@ -2,6 +2,9 @@ package record
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
 	"strings"
 	"time"
 
@@ -34,6 +37,9 @@ const FixReindexing = "wait for the reindex; 'kafkasync store list' shows the pr
 // Report is a process's status for one store, as sent to the leader. The leader ignores unknown
 // fields.
 type Report struct {
+	// Has is the Answer.Digest of the record that the process has, or "".
+	Has string `json:"has,omitempty"`
+
 	Process    string     `json:"process"`    // unique ID of the process
 	Definition Definition `json:"definition"` // from the process's config file
 	// Ready is set if the target is reachable, and the query may run.
@@ -185,6 +191,9 @@ type Event struct {
 type Answer struct {
 	Record Record    `json:"record"`
 	Now    time.Time `json:"now"` // by the leader's clock, like all times in the record
+	// Digest identifies Record, which is left empty if the report Has it. A leader of an earlier
+	// release sends no digest.
+	Digest string `json:"digest,omitempty"`
 	// InCharge is set for the one process that runs the store's singleton tasks, such as
 	// reconciliation. If two processes briefly run them, that only wastes work.
 	InCharge bool `json:"in_charge"`
@@ -284,6 +293,24 @@ func (a *Answer) IsStoreIdle() bool {
 	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
 	due = due || len(gen.Tenants.Failing) > 0 || gen.Tenants.HasUnlisted()
 	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
+}
+
+// OmitKnownRecord sets Digest, and empties Record if the process has it. With thousands of tenants,
+// sending and decoding the record would be most of a report's cost.
+func (a *Answer) OmitKnownRecord(r *Report) {
+	text, _ := json.Marshal(&a.Record) // it has been stored as JSON
+	a.Digest = fmt.Sprintf("%.16x", sha256.Sum256(text))
+
+	if a.Digest == r.Has {
+		a.Record = Record{}
+	}
+}
+
+// RestoreKnownRecord is the inverse of OmitKnownRecord. last is the answer that the report Has.
+func (a *Answer) RestoreKnownRecord(last *Answer) {
+	if a.Digest != "" && a.Digest == last.Digest {
+		a.Record = last.Record
+	}
 }
 
 // StateOf returns the state of a generation, or a zero value if a reindex has replaced it.

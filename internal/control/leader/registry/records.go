@@ -46,8 +46,10 @@ func (r *Registry) SharedRecords() map[string]*record.Record {
 	for name, text := range texts {
 		known := r.decoded.byText[text]
 		if known == nil {
-			decoded, _ := Decode(text)
-			known = &decoded
+			known = &record.Record{}
+			if decoded, err := Decode(text); err == nil {
+				known = &decoded
+			}
 		}
 
 		byName[name] = known

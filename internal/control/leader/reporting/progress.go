@@ -55,8 +55,8 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 		}
 
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
-			one.Verification = v
-			v.Checked = max(v.Checked, p.Checked)
+			one.Verification = new(*v)
+			one.Verification.Checked = max(v.Checked, p.Checked)
 		}
 	}
 }

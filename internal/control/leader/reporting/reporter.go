@@ -47,11 +47,10 @@ func (s *Reporter) AddStoresToStatus(status *api.Status) {
 	}
 
 	stale := s.meter.Measure()
-	records := s.stores.Raft.Stores()
 
-	for _, name := range s.namesToShow(records) {
-		known, err := registry.Decode(records[name])
-		f := s.gather(name, &known, err)
+	for _, name := range s.namesToShow(s.stores.Raft.Stores()) {
+		known, err := s.recordOf(name)
+		f := s.gather(name, known, err)
 		f.Repairs = status.Repairs
 		f.Pipeline = slicesx.Find(status.Pipelines, func(p api.Pipeline) bool { return p.Name == f.Store.Pipeline })
 
@@ -61,11 +60,22 @@ func (s *Reporter) AddStoresToStatus(status *api.Status) {
 			f.Store.Filling.Total = estimateTotalRows(status.Backfills, known.Next)
 		}
 
-		s.addTableStatus(f.Store, &known)
-		s.addLoadStatus(f.Store, &known, status.Pipelines)
-		s.addCatchUp(f.Store, &known, status.Backfills, f.Now)
+		s.addTableStatus(f.Store, known)
+		s.addLoadStatus(f.Store, known, status.Pipelines)
+		s.addCatchUp(f.Store, known, status.Backfills, f.Now)
 		status.Stores = append(status.Stores, diagnose(f))
 	}
+}
+
+// recordOf returns a record that must not be modified. The leader builds its status all the time,
+// and a record with thousands of tenants takes milliseconds to decode.
+func (s *Reporter) recordOf(name string) (*record.Record, error) {
+	if known := s.stores.SharedRecord(name); known != nil && known.NewestGeneration() != nil {
+		return known, nil
+	}
+
+	known, err := s.stores.Record(name)
+	return &known, err
 }
 
 // Describe returns what a command needs of a store's status. It is cheap, because it measures no
