@@ -367,14 +367,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	}
 
 	if e.Served && gen == r.Next {
-		r.scheduleGenerationDeletion(r.Served)
-		r.Served = gen
-		r.Next = nil
-		gen.LoadWork = e.LoadWork
-		gen.Loaded = now
-		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
-			r.Verification = &Verification{ID: v.ID}
-		}
+		r.makeNextLive(e.LoadWork, now)
 	}
 
 	// A resend of rejected documents may set the stage back just before the generation goes live.
@@ -384,4 +377,18 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	}
 
 	r.updateVerification(gen, e, now)
+}
+
+// makeNextLive replaces the live generation with the one that has been loaded.
+func (r *Record) makeNextLive(loadWork time.Duration, now time.Time) {
+	r.scheduleGenerationDeletion(r.Served)
+	r.Served = r.Next
+	r.Next = nil
+
+	r.Served.LoadWork = loadWork
+	r.Served.Loaded = now
+
+	if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
+		r.Verification = &Verification{ID: v.ID}
+	}
 }
