@@ -101,7 +101,7 @@ func (s *replicaFixture) checkRepairDespiteStaleReplica(id int, why string) {
 	s.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; INSERT INTO products (id, name) VALUES (%d, 'new')", id, 1000+id))
 	s.mustRun(t, "store", "wait", "cache")
 	must(t, s.cache.Set(t.Context(), key, old, 0).Err())
-	s.db.exec(fmt.Sprintf("ALTER TABLE products ADD COLUMN unused%d INT", id)) // requests a pass
+	s.db.exec("ALTER TABLE products ADD COLUMN unused INT; ALTER TABLE products DROP COLUMN unused") // requests a pass
 	s.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
 	want, err := s.db.rows(t.Context(), replicaQuery)
 	must(t, err)

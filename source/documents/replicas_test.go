@@ -198,7 +198,7 @@ func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []sou
 		})
 	})
 	findErr := source.IfVisible(finder, commits, func(finder source.Finder) error {
-		lookup := &source.Lookup{Inputs: []string{"id"}, Types: []string{"int"}, SQL: "SELECT v FROM t", KeyColumns: 1}
+		lookup := &source.Lookup{Inputs: []string{"id"}, Types: []string{"int"}, SQL: "SELECT v FROM t WHERE id = 1", KeyColumns: 1}
 		return finder.Find(t.Context(), p.table("t"), lookup, [][]source.Value{{{Kind: source.Null}}}, func(keys [][]source.Value) error {
 			found = string(keys[len(keys)-1][0].Bytes)
 			return nil
