@@ -1,7 +1,6 @@
 package record
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -315,7 +314,10 @@ func (a *Answer) RestoreKnownRecord(last *Answer) {
 
 // StateOf returns the state of a generation, or a zero value if a reindex has replaced it.
 func (a *Answer) StateOf(generation string) *Generation {
-	return cmp.Or(a.Record.Generation(generation), &Generation{})
+	if gen := a.Record.Generation(generation); gen != nil {
+		return gen
+	}
+	return &Generation{}
 }
 
 // The longest texts in a report.
