@@ -17,7 +17,7 @@ const minArenaBytes = 4 << 10
 // is ready to use.
 type Batch struct {
 	Changes []Change
-	Altered []Alteration // merged into one for each captured table; Pos applies to these too
+	Altered []Alteration // those of a captured table are merged into one; Pos applies to these too
 	Pos     Position
 	Behind  int64 // bytes of WAL or binlog known to follow this batch; 0 when caught up
 

@@ -83,8 +83,8 @@ type Change struct {
 // LocalTime returns the commit time by the local clock.
 func (c *Change) LocalTime() time.Time { return c.Committed.Add(-c.ClockOffset) }
 
-// Alteration is DDL on a table that may change query results without producing row events. Only the
-// binlog has DDL; for Postgres, see Trace.Identity.
+// Alteration is DDL that may change query results without producing row events. Only the binlog has
+// DDL; for Postgres, see Trace.Identity.
 type Alteration struct {
 	Table   string
 	Dropped bool
@@ -92,7 +92,10 @@ type Alteration struct {
 	Added []string
 	// DroppedSchema replaces the other fields but Commit if a whole schema was dropped.
 	DroppedSchema string
-	Commit        Commit
+	// View or Function replaces the other fields but Commit if that name may have a new definition.
+	// Both have the form schema.name.
+	View, Function string
+	Commit         Commit
 }
 
 // Merge adds later DDL on the same table.

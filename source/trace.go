@@ -59,6 +59,10 @@ type Trace struct {
 	// DDL that leaves it equal has changed no document. It is "" where Identity is, and if an
 	// earlier release stored this Trace.
 	UsedIdentity string `json:"used_identity,omitempty"`
+	// Views and Functions are those that the query uses, sorted, if the source reports their DDL in
+	// Batch.Altered. A function's name has no schema.
+	Views     []string `json:"views,omitempty"`
+	Functions []string `json:"functions,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
 	Tables []Dependency `json:"tables"` // sorted by name; includes the root table
@@ -114,6 +118,13 @@ const MaxScannedRows = 10_000
 func (t *Trace) MayUse(table, column string) bool {
 	at := slices.IndexFunc(t.Tables, func(d Dependency) bool { return d.Table == table })
 	return at < 0 || t.Tables[at].MayUse(column)
+}
+
+// MayCall reports whether the query may call a function, which is given as schema.name. The schema
+// is ignored, because the analysis does not resolve it.
+func (t *Trace) MayCall(function string) bool {
+	_, name := SplitName(function)
+	return mayContainName(t.Functions, name)
 }
 
 // KeyForm says how a message key is written inside a JSON array. The key itself does not tell.
@@ -172,17 +183,21 @@ func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	return reads
 }
 
-// MayUse reports whether a column of this name, present or future, can affect a document. It errs
-// on the safe side, because MySQL ignores case in names, by rules of its own outside ASCII.
+// MayUse reports whether a column of this name, present or future, can affect a document.
 func (d *Dependency) MayUse(column string) bool {
+	return len(d.Used) == 0 || mayContainName(d.Used, column)
+}
+
+// mayContainName errs on the safe side, because MySQL ignores case in the names of columns and
+// functions, by rules of its own outside ASCII.
+func mayContainName(names []string, name string) bool {
 	isASCII := func(name string) bool {
 		return !strings.ContainsFunc(name, func(c rune) bool { return c > unicode.MaxASCII })
 	}
-	mayEqual := func(used string) bool {
-		return strings.EqualFold(used, column) || !isASCII(used) && !isASCII(column)
-	}
 
-	return len(d.Used) == 0 || slices.ContainsFunc(d.Used, mayEqual)
+	return slices.ContainsFunc(names, func(other string) bool {
+		return strings.EqualFold(other, name) || !isASCII(other) && !isASCII(name)
+	})
 }
 
 // Reads is the set of a table's columns that a query references. A generated column that is missing

@@ -86,6 +86,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	// new table.
 	s.Proven = s.Proven || vars.changedCatalog || dec.tx.untilCommit
 	dec.statements.addAlteredTables(b, &s)
+	dec.statements.addRedefinitions(b, &s)
 	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
 		return err
 	}

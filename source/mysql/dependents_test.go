@@ -41,12 +41,21 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 			{"ALTER TABLE t DROP name, ADD name varchar(20)", "t"},
 			{"ALTER TABLE t ADD note text, ADD n int", "t note n"},
 			{"CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new ADD UNIQUE (name)", ""},
-			{"RENAME TABLE t TO _t_old, _t_new TO t", "t"},
+			{"RENAME TABLE t TO _t_old, _t_new TO t", "t view:_t_old view:t"},
+			{"CREATE VIEW v AS SELECT id FROM t; ALTER VIEW v AS SELECT name FROM t; DROP VIEW v", "view:v view:v"},
+			{"CREATE FUNCTION f() RETURNS int DETERMINISTIC RETURN 1", "function:f"},
 		} {
 			var got []string
 			db.batchesAfter(t, p, step.sql, func(b *source.Batch) {
 				for _, a := range b.Altered {
-					if got = append(got, strings.TrimPrefix(a.Table, db.prefix())); a.Commit.Pos == "" {
+					name := a.Table
+					if a.View != "" {
+						name = "view:" + a.View
+					} else if a.Function != "" {
+						name = "function:" + a.Function
+					}
+
+					if got = append(got, strings.Replace(name, db.prefix(), "", 1)); a.Commit.Pos == "" {
 						t.Errorf("%s: got no commit", step.sql)
 					}
 					got = append(got, a.Added...)

@@ -1,6 +1,7 @@
 package dependency
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
-// a reconciliation: a full comparison of the generation with the query.
+// HandleDDL implements pipeline.Dependents. For each store that uses an altered table, view or
+// function, it requests a reconciliation: a full comparison of the generation with the query.
 //
 // Each request names a commit, normally the DDL's, and the reconciliation waits until that commit
 // is visible. A batch's DDL is handled before its row changes, so an older row change may put its
@@ -27,6 +28,8 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 		for _, a := range tables {
 			if dropped := gen.droppedTenant(&a); dropped != "" {
 				t.addDrop(to, a.Commit, dropped)
+			} else if gen.usesRedefined(&a) {
+				t.addReconciliation(to, a.Commit, cmp.Or(a.View, a.Function), "was redefined")
 			} else if gen.readsTable(a.Table) && !gen.ignores(&a) {
 				t.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
@@ -34,10 +37,19 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	}
 }
 
+// usesRedefined reports whether the query uses the view or function of some DDL. The trace's
+// fingerprint would miss a definition that is withdrawn before the next analysis.
+func (gen *Generation) usesRedefined(a *source.Alteration) bool {
+	if gen.Trace == nil {
+		return false
+	}
+	return slices.Contains(gen.Trace.Views, a.View) || a.Function != "" && gen.Trace.MayCall(a.Function)
+}
+
 // ignores reports whether DDL has only added columns that the query cannot use.
 //
 // The trace may be older or newer than the DDL. But what changes the used columns starts a pass of
-// its own: other DDL does so here, and a replaced view by the trace's fingerprint.
+// its own, because that is other DDL.
 func (gen *Generation) ignores(a *source.Alteration) bool {
 	if len(a.Added) == 0 || gen.Trace == nil {
 		return false

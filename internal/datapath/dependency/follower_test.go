@@ -33,6 +33,32 @@ func TestHandleDDL_ReconcilesOnlyIndexesThatHaveStartedLoading(t *testing.T) {
 	})
 }
 
+func TestHandleDDL_ReconcilesOnlyForViewsAndFunctionsThatTheQueryUses(t *testing.T) {
+	for _, c := range []struct {
+		ddl  source.Alteration
+		want []string
+	}{
+		{source.Alteration{View: "shop.rate"}, []string{"shop.rate was redefined @x"}},
+		{source.Alteration{Function: "shop.GROSS"}, []string{"shop.GROSS was redefined @x"}},
+		{source.Alteration{View: "other.rate"}, nil},
+		{source.Alteration{View: "shop.gross"}, nil},
+		{source.Alteration{Function: "shop.rate"}, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTrackerFixture(t)
+			r.generations[0].Trace.Views = []string{"shop.rate"}
+			r.generations[0].Trace.Functions = []string{"gross"}
+			r.start()
+
+			c.ddl.Commit.Pos = "x"
+			r.HandleDDL([]source.Alteration{c.ddl})
+			r.pass(time.Minute)
+
+			r.has("passes", &r.passes, c.want...)
+		})
+	}
+}
+
 func TestHandleDDL_StartsNoPassForUnusedNewColumns(t *testing.T) {
 	for _, c := range []struct {
 		used, added []string

@@ -98,6 +98,8 @@ func (r *Report) Upgrade() {
 func ReleasedTrace(whole *source.Trace) *source.Trace {
 	t := *whole
 	t.UsedIdentity = ""
+	t.Views = nil
+	t.Functions = nil
 	t.Groups = nil
 	t.VolatileIn = nil
 

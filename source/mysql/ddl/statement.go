@@ -64,6 +64,9 @@ type Statement struct {
 	Added     []string // the new columns of Altered, if the statement is otherwise harmless
 	Edit      *Edit    // how the statement changes rows; nil if it does not
 
+	View     string // a view that is created or redefined
+	Function string // a stored function that is created or redefined, as schema.function
+
 	// What shows an online schema change.
 	Like        string   // the table whose definition CREATE TABLE copies
 	Constrained string   // a table that gets a constraint which rows may violate
@@ -102,7 +105,9 @@ func Parse(sql, schema string, d Dialect) Statement {
 		return Statement{Verb: XA}
 	}
 
+	view, function := parseViewOrFunction(*p)
 	if s, ok := p.parseDDL(); ok {
+		s.View, s.Function = view, function
 		s.ByGhost = isSignedByGhost(sql)
 		return s
 	}

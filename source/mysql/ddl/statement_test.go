@@ -20,7 +20,7 @@ func TestParse_ClassifiesStatements(t *testing.T) {
 		"XA START X'61',X'',1":              {Verb: XA},
 		"FLUSH TABLES":                      {},
 		"GRANT SELECT ON t TO u":            {},
-		"CREATE VIEW v AS SELECT 1":         {},
+		"CREATE VIEW v AS SELECT 1":         {View: "shop.v"},
 		"CREATE TEMPORARY TABLE t (id int)": {},
 		"":                                  {},
 		"/* only a comment":                 {},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/trace"
@@ -45,7 +46,15 @@ func analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (
 	if err != nil {
 		return nil, err
 	}
-	return trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Tenant: q.Tenant(), Plan: plan})
+
+	t, err := trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Tenant: q.Tenant(), Plan: plan})
+	if err != nil {
+		return nil, err
+	}
+
+	t.Views = slicesx.SortedSet(tables.views)
+	t.Functions = slicesx.SortedSet(tables.functions)
+	return t, nil
 }
 
 // explainDocumentQuery runs EXPLAIN for loading one document and for loading several, and returns

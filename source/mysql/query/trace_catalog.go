@@ -26,6 +26,8 @@ type traceCatalog struct {
 
 	imageFix         faults.Fix // enables full row images; zero if they are enabled
 	unloggedCascades bool
+
+	views, functions []string // those that the analysis has asked for
 }
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
@@ -71,6 +73,8 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case slices.Contains(catalog.SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case t.Kind == "VIEW":
+		c.views = append(c.views, r.Name)
+
 		err := c.loadViewDefinition(ctx, r)
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
@@ -268,9 +272,13 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		return trace.Function{Aggregate: true}, nil
 	}
 
+	name := strings.ToLower(t.Path[len(t.Path)-1])
 	f.Bodies, err = server.Query[string](ctx, c.session, tracing,
 		"SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
-			"LOWER(ROUTINE_NAME) = "+server.QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+			"LOWER(ROUTINE_NAME) = "+server.QuoteText(name)+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+	if len(f.Bodies) > 0 {
+		c.functions = append(c.functions, name)
+	}
 
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
