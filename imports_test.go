@@ -90,6 +90,9 @@ func mayImport() map[string][]string {
 		"source/faults":   {"."},
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
+		// Shared by the sources: the stored definitions of tables, and what a change of one means.
+		"source/definition": {"internal/lib/slicesx", "source"},
+
 		// Shared by the sources: loading the documents of stores.
 		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait", "source/faults", "source/sqltree"},
 

@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"context"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
@@ -61,3 +62,9 @@ func (n *Node) TakeSnapshot() error {
 
 // MemberID returns the ID of this node's incarnation. The node must have opened its directory.
 func (n *Node) MemberID() string { return string(n.memberID()) }
+
+// GrantLeaseAsEarlierRelease grants a lease as a release that keeps no definitions does.
+func (n *Node) GrantLeaseAsEarlierRelease(ctx context.Context, pipeline string) error {
+	_, err := n.propose(ctx, state.GrantLease{Pipeline: pipeline, Holder: n.cfg.ID})
+	return err
+}

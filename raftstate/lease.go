@@ -261,6 +261,10 @@ func (l *Lease) VerifyLease(ctx context.Context) error {
 //
 // Afterwards, the lease may only be used to start the pipeline.
 func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, cause string) error {
+	if err := l.SaveDefinitions(ctx, ""); err != nil { // the skipped log may have DDL
+		return err
+	}
+
 	l.SetSourceSpecificState("") // the state machine clears it too, and a later commit must not restore it
 	if _, err := l.node.propose(ctx, state.SkipChanges{Pipeline: l.pipeline, Epoch: l.epoch, Position: resumeAt, Cause: cause}); err != nil {
 		return fmt.Errorf("skipping changes of pipeline %q: %w", l.pipeline, err)

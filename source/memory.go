@@ -15,6 +15,7 @@ import (
 type PipelineState interface {
 	SetupRecord
 	CaptureState
+	MigrationState
 	Lease
 }
 
@@ -62,6 +63,23 @@ type CaptureState interface {
 	// SetSourceSpecificState sets the value that SourceSpecificState returns. The value takes
 	// effect at once, but is persisted only with the next checkpoint.
 	SetSourceSpecificState(p Position)
+}
+
+// MigrationState stores what a source needs to find the effects of migrations.
+type MigrationState interface {
+	// Definitions returns what SaveDefinitions has stored, in the format of package definition. It
+	// returns "" if a part of the WAL or binlog has since been skipped, or read by a release that
+	// keeps no definitions.
+	Definitions() string
+	SaveDefinitions(ctx context.Context, encoded string) error
+
+	// DefinitionsHorizon returns what SaveDefinitionsHorizon has stored: DDL that the definitions
+	// do not show yet is newer than that Horizon.
+	DefinitionsHorizon() Horizon
+	SaveDefinitionsHorizon(ctx context.Context, h Horizon) error
+
+	// AddNotices stores notices, each in place of its table's last one.
+	AddNotices(ctx context.Context, notices []Notice) error
 }
 
 // Lease describes the lease that entitles this node to run the pipeline.
@@ -170,6 +188,11 @@ const CauseInitialSnapshot = "the rows that were there at the first start"
 // like an enum value.
 const CauseRecreated = "the table was dropped and created again"
 
+// CauseMigration is the prefix of Gap.Cause for DDL that has changed rows without logging them.
+// Stores notice DDL by themselves, so such a gap starts no pass. Never reword the text, because it
+// is stored in Raft and compared like an enum value.
+const CauseMigration = "after a migration, "
+
 // Gap records that changes of a table may not have been published, so all of its rows must be
 // resent.
 type Gap struct {
@@ -178,4 +201,15 @@ type Gap struct {
 	// To is the position at which the gap was detected. It distinguishes gaps of the same table.
 	To    Position
 	Cause string // text for an operator
+}
+
+// NoticeLifetime is how long a Notice is shown.
+const NoticeLifetime = 7 * 24 * time.Hour
+
+// Notice records that consumers may hold rows which a table has lost in a routine operation, such
+// as the removal of an old partition. Unlike a Gap, it starts no backfill and raises no alert.
+type Notice struct {
+	Table string    `json:"table"`
+	Cause string    `json:"cause"`
+	Since time.Time `json:"since"`
 }

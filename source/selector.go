@@ -83,6 +83,30 @@ func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string
 	return append(slices.Clip(wanted), added...), len(added)
 }
 
+// MessageSelector is implemented by a Selector that knows how a table's messages are built.
+type MessageSelector interface {
+	// IdentifyingColumns returns the columns by which messages name a row: those of the message
+	// key in their order, and then those of the default payload.
+	IdentifyingColumns(table string, primaryKey []string) []string
+	// QuotesBigints reports whether 64-bit integers are strings in JSON.
+	QuotesBigints() bool
+	// HasConsumers reports whether a rule of the config file captures a table. If not, only stores
+	// depend on the table.
+	HasConsumers(table string) bool
+	// NoticePolicy returns what a table's rule asks for in place of a Notice.
+	NoticePolicy(table string) NoticePolicy
+}
+
+// NoticePolicy is the value of a rule's key notices.
+type NoticePolicy int
+
+// The values of NoticePolicy.
+const (
+	ShowNotices    NoticePolicy = iota
+	ResendOnNotice              // record a Gap instead
+	OmitNotices
+)
+
 // Describer is a source that can describe tables as they are now.
 type Describer interface {
 	// Describe returns the tables that exist, by name.

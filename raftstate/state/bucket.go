@@ -109,6 +109,31 @@ func SlotClaimsBucket() Bucket[source.SlotClaim] {
 	}
 }
 
+// DefinitionsBucket holds the definitions of each pipeline's tables, in the format of package
+// definition.
+func DefinitionsBucket() Bucket[string] { return newStringBucket("definitions/") }
+
+// DefinitionsEpochBucket holds, for each pipeline, the last epoch whose lease went to a release
+// that keeps the definitions current.
+func DefinitionsEpochBucket() Bucket[uint64] {
+	return Bucket[uint64]{
+		prefix: "definitions-epoch/",
+		encode: func(epoch uint64) []DelayRule {
+			if epoch == 0 {
+				return nil
+			}
+			return []DelayRule{{Delay: time.Duration(epoch)}}
+		},
+		decode: func(delayRules []DelayRule) uint64 { return uint64(delayRules[0].Delay) },
+	}
+}
+
+// DefinitionsHorizonBucket holds the horizon of each pipeline's definitions.
+func DefinitionsHorizonBucket() Bucket[string] { return newStringBucket("definitions-horizon/") }
+
+// NoticesBucket holds the notices of each pipeline, as JSON.
+func NoticesBucket() Bucket[string] { return newStringBucket("notices/") }
+
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
@@ -158,6 +183,10 @@ func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
 		TruncatesBucket().BuildPutCommand(pipeline, nil),
 		HorizonsBucket().BuildPutCommand(pipeline, nil),
 		SlotClaimsBucket().BuildPutCommand(pipeline, source.SlotClaim{}),
+		DefinitionsBucket().BuildPutCommand(pipeline, ""),
+		DefinitionsEpochBucket().BuildPutCommand(pipeline, 0),
+		DefinitionsHorizonBucket().BuildPutCommand(pipeline, ""),
+		NoticesBucket().BuildPutCommand(pipeline, ""),
 	}
 }
 

@@ -28,6 +28,9 @@ type clusterState struct {
 	sourceState  source.Position
 	earlier      source.Position
 	gaps         []source.Gap
+	definitions  string
+	horizon      source.Horizon
+	notices      []source.Notice
 }
 
 // NewState returns the state of a new cluster, which has not started to set up the database.
@@ -130,6 +133,51 @@ func (n *FakeState) Gaps() []source.Gap {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return slices.Clone(n.state.gaps)
+}
+
+// Definitions implements source.MigrationState.
+func (n *FakeState) Definitions() string {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	return n.state.definitions
+}
+
+// SaveDefinitions implements source.MigrationState.
+func (n *FakeState) SaveDefinitions(_ context.Context, encoded string) error {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	n.state.definitions = encoded
+	return nil
+}
+
+// DefinitionsHorizon implements source.MigrationState.
+func (n *FakeState) DefinitionsHorizon() source.Horizon {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	return n.state.horizon
+}
+
+// SaveDefinitionsHorizon implements source.MigrationState.
+func (n *FakeState) SaveDefinitionsHorizon(_ context.Context, h source.Horizon) error {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	n.state.horizon = h
+	return nil
+}
+
+// AddNotices implements source.MigrationState.
+func (n *FakeState) AddNotices(_ context.Context, notices []source.Notice) error {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	n.state.notices = append(n.state.notices, notices...)
+	return nil
+}
+
+// Notices returns all notices that were passed to AddNotices.
+func (n *FakeState) Notices() []source.Notice {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	return slices.Clone(n.state.notices)
 }
 
 // ClusterID implements source.Lease.

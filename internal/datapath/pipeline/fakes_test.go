@@ -68,6 +68,8 @@ func (c *fakeCluster) grant() *fakeLease {
 }
 
 type fakeLease struct {
+	source.MigrationState // only a real source uses it
+
 	c     *fakeCluster
 	epoch uint64
 	floor int64

@@ -29,7 +29,8 @@ type Rule struct {
 	Refresh    time.Duration // interval at which package backfill republishes all rows; 0: never
 	// Shared says that the topic's consumers keep pipelines apart, so that other pipelines may
 	// publish to the topic too.
-	Shared bool
+	Shared  bool
+	Notices source.NoticePolicy
 
 	Format Format
 	// KeyFormat is the template of the message key. Its placeholders are {pipeline}, {schema},

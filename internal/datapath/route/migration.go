@@ -1,0 +1,39 @@
+package route
+
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Package definition finds this interface by type assertion.
+var _ source.MessageSelector = (*Router)(nil)
+
+// IdentifyingColumns implements source.MessageSelector.
+func (r *Router) IdentifyingColumns(table string, primaryKey []string) []string {
+	key := r.Key(table, primaryKey)
+
+	rule := r.findRule(table)
+	if rule == nil || rule.Unpublished || len(rule.Payload) > 0 {
+		return key
+	}
+	return slicesx.Distinct(slices.Concat(key, primaryKey))
+}
+
+// QuotesBigints implements source.MessageSelector.
+func (r *Router) QuotesBigints() bool { return r.enc.BigintAsString }
+
+// HasConsumers implements source.MessageSelector.
+func (r *Router) HasConsumers(table string) bool {
+	rule := r.findRule(table)
+	return rule != nil && rule != r.ruleForStoreOnlyTable(table)
+}
+
+// NoticePolicy implements source.MessageSelector.
+func (r *Router) NoticePolicy(table string) source.NoticePolicy {
+	if !r.HasConsumers(table) {
+		return source.OmitNotices
+	}
+	return r.findRule(table).Notices
+}

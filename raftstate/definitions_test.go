@@ -1,0 +1,99 @@
+package raftstate_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func saveDefinitions(t *testing.T, n *raftstate.Node, encoded string) {
+	t.Helper()
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SaveDefinitions(ctx, encoded) })
+}
+
+// wantDefinitions checks what a new lease finds.
+func wantDefinitions(t *testing.T, n *raftstate.Node, want string) {
+	t.Helper()
+	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+		if got := l.Definitions(); got != want {
+			t.Errorf("got the definitions %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func TestDefinitions_OutlastLeasesThatDoNotSaveThem(t *testing.T) {
+	dir := t.TempDir()
+	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
+	saveDefinitions(t, n, "tables")
+
+	wantDefinitions(t, n, "tables")
+	stop()
+
+	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
+	wantDefinitions(t, n, "tables")
+}
+
+func TestDefinitions_AreDiscardedAfterEarlierRelease(t *testing.T) {
+	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	saveDefinitions(t, n, "before the rollback")
+
+	if err := n.GrantLeaseAsEarlierRelease(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	wantDefinitions(t, n, "")
+
+	saveDefinitions(t, n, "after the second upgrade")
+	wantDefinitions(t, n, "after the second upgrade")
+}
+
+func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
+	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	saveDefinitions(t, n, "tables")
+
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SkipChangesUpTo(ctx, "p9", "a lost slot") })
+
+	wantDefinitions(t, n, "")
+}
+
+func TestDefinitions_OutdatedLeaseCannotSaveThem(t *testing.T) {
+	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+
+	var outdated *raftstate.Lease
+	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+		outdated = l
+		return nil
+	})
+	saveDefinitions(t, n, "new")
+
+	if err := outdated.SaveDefinitions(t.Context(), "old"); !errors.Is(err, raftstate.ErrFenced) {
+		t.Errorf("got %v, want %v", err, raftstate.ErrFenced)
+	}
+	wantDefinitions(t, n, "new")
+}
+
+func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
+	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	now := time.Now()
+	first := []source.Notice{
+		{Table: "public.old", Cause: "expired", Since: now.Add(-source.NoticeLifetime - time.Hour)},
+		{Table: "public.sales", Cause: "replaced", Since: now.Add(-time.Hour)},
+		{Table: "public.visits", Cause: "kept", Since: now.Add(-source.NoticeLifetime + time.Hour)},
+	}
+	second := []source.Notice{{Table: "public.sales", Cause: "newest", Since: now}}
+
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(l.AddNotices(ctx, first), l.AddNotices(ctx, second))
+	})
+
+	got := slicesx.Map(n.Notices("shop"), func(notice source.Notice) string { return notice.Cause })
+	if want := []string{"kept", "newest"}; !slices.Equal(got, want) {
+		t.Errorf("got the notices %q, want %q", got, want)
+	}
+}

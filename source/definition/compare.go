@@ -1,0 +1,168 @@
+package definition
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Conversion is what a change of a column's type does to its values.
+type Conversion int
+
+// The conversions. The zero value stands for doubt.
+const (
+	ChangesValues Conversion = iota
+	ChangesText              // the values stay equal, but messages print them differently
+	BecomesBigint            // a 32-bit integer becomes a 64-bit one
+	KeepsText
+)
+
+// Converter knows the types of a database. It is asked only about two different types.
+type Converter func(from, to string) Conversion
+
+// Verdict is the result of Compare. The zero Verdict means that consumers need nothing.
+type Verdict struct {
+	Gap    string // the cause of a gap, or ""
+	Notice string // the cause of a notice, or ""
+	// RemovesRows is set if rows may be gone without a logged delete. The gap is then needed even
+	// if the table is empty.
+	RemovesRows bool
+}
+
+// Causes that name no column. Each continues source.CauseMigration.
+const (
+	causeNewKey       = "messages identify the rows by other columns, so the rows have new ids"
+	causeRewritten    = "the table's rows were rewritten or a partition was truncated, which is not logged"
+	causeAttached     = "the table has a partition that came with rows"
+	causeWasUnlogged  = "the table or a partition is logged again, and its earlier writes were not"
+	causePartitionOut = "a partition with rows was detached or dropped"
+)
+
+// Compare returns what the consumers of a table need after its definition has changed.
+func Compare(before, after *Table, rule Rule, convert Converter) Verdict {
+	files := compareFiles(before.Files, after.Files)
+	if rule.OnlyStores && files.Gap != causeRewritten {
+		files.Gap = ""
+	}
+	cause := cmp.Or(compareKeys(before, after), compareColumns(before, after, rule, convert), files.Gap)
+
+	v := Verdict{RemovesRows: files.RemovesRows}
+	switch rule.Notices {
+	case source.ShowNotices:
+		v.Notice = files.Notice
+	case source.ResendOnNotice:
+		cause = cmp.Or(cause, files.Notice)
+	case source.OmitNotices:
+	}
+
+	if cause != "" {
+		v.Gap = source.CauseMigration + cause
+	}
+	return v
+}
+
+func compareKeys(before, after *Table) (cause string) {
+	if before.Key == nil || after.Key == nil || slices.Equal(before.Key, after.Key) {
+		return ""
+	}
+	return causeNewKey
+}
+
+func compareColumns(before, after *Table, rule Rule, convert Converter) (cause string) {
+	meanings := map[string]int{}
+	for _, name := range before.allNames() {
+		meanings[name.Name] = name.ID
+	}
+
+	for i := range after.Columns {
+		is := &after.Columns[i]
+		inKey := slices.Contains(after.Key, is.ID)
+		if rule.OnlyStores && !inKey {
+			continue
+		}
+
+		was := before.ColumnWithID(is.ID)
+		meant, known := meanings[is.Name]
+
+		switch {
+		case known && meant != is.ID:
+			return fmt.Sprintf("the name %q means another column", is.Name)
+		case was == nil && slices.Contains(rule.Carried, is.Name):
+			return fmt.Sprintf("messages carry the new column %q", is.Name)
+		case was == nil: // the code that reads a new column is deployed later
+		case was.Expression != is.Expression:
+			return fmt.Sprintf("column %q has another expression", is.Name)
+		case !slicesx.ContainsAll(is.Labels, was.Labels):
+			return fmt.Sprintf("an enum label of column %q was renamed or removed", is.Name)
+		case was.Type != is.Type && !isHarmless(convert(was.Type, is.Type), inKey, rule):
+			return fmt.Sprintf("column %q has the type %s instead of %s", is.Name, is.Type, was.Type)
+		}
+	}
+	return ""
+}
+
+// isHarmless reports whether a conversion keeps a column's values and, in a key, their text.
+func isHarmless(c Conversion, inKey bool, rule Rule) bool {
+	switch c {
+	case KeepsText:
+		return true
+	case BecomesBigint:
+		return !inKey || !rule.QuotesBigints
+	case ChangesText:
+		return !inKey
+	default:
+		return false
+	}
+}
+
+// compareFiles returns its causes without their prefix, and whatever the rule says of notices.
+func compareFiles(before, after []File) (v Verdict) {
+	gone := make(map[uint32]File, len(before))
+	for _, was := range before {
+		gone[was.Relation] = was
+	}
+
+	for _, is := range after {
+		was := gone[is.Relation]
+		delete(gone, is.Relation)
+
+		if cause := compareFile(was, is); cause != "" {
+			v.Gap = cmp.Or(v.Gap, cause)
+			v.RemovesRows = v.RemovesRows || was.Filled
+		}
+	}
+
+	for _, was := range gone {
+		if was.Filled {
+			v.Notice = causePartitionOut
+			v.RemovesRows = true
+		}
+	}
+	return v
+}
+
+// compareFile compares two files of one relation. was is zero for a new partition.
+func compareFile(was, is File) (cause string) {
+	isNew := was.Node == 0
+	isAttachedAgain := !isNew && was.Attachment != is.Attachment
+
+	switch {
+	case !was.Filled && !is.Filled:
+		return ""
+	case is.Unlogged: // the status reports that, and the gap follows once it ends
+		return ""
+	case was.Unlogged:
+		return causeWasUnlogged
+	case isAttachedAgain:
+		return causeAttached
+	case was.Node == is.Node || is.Logged:
+		return ""
+	case isNew:
+		return causeAttached
+	default:
+		return causeRewritten
+	}
+}

@@ -1,0 +1,166 @@
+package definition
+
+import (
+	"compress/gzip"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Storage keeps an encoded Set. source.MigrationState implements it.
+type Storage interface {
+	Definitions() string
+	SaveDefinitions(ctx context.Context, encoded string) error
+}
+
+// Set holds the definitions of a pipeline's tables, under ids that the source chooses. Tables with
+// equal columns share one list, in memory and in Raft, so that thousands of tenants cost little. A
+// Set is not safe for concurrent use.
+type Set struct {
+	storage Storage
+	tables  map[string]*Table
+	lists   map[string][]Column // by listKey
+	unsaved bool
+}
+
+// storedSet is the format in Raft, which holds it as gzipped JSON in base64.
+type storedSet struct {
+	Columns [][]Column             `json:"columns"`
+	Tables  map[string]storedTable `json:"tables"`
+}
+
+type storedTable struct {
+	Table
+	ColumnList int `json:"columns"` // index in storedSet.Columns
+}
+
+// Load returns the stored definitions. There may be none.
+func Load(storage Storage) (*Set, error) {
+	stored, err := decode(storage.Definitions())
+	if err != nil {
+		return nil, fmt.Errorf("reading the stored table definitions: %w", err)
+	}
+
+	s := &Set{storage: storage, tables: make(map[string]*Table, len(stored.Tables)), lists: map[string][]Column{}}
+	for _, columns := range stored.Columns {
+		s.lists[listKey(columns)] = columns
+	}
+
+	for id, t := range stored.Tables {
+		if t.ColumnList < 0 || t.ColumnList >= len(stored.Columns) {
+			return nil, fmt.Errorf("reading the stored table definitions: the columns of table %s are missing", id)
+		}
+
+		t.Columns = stored.Columns[t.ColumnList]
+		s.tables[id] = &t.Table
+	}
+	return s, nil
+}
+
+// Get returns a table's definition, or nil.
+func (s *Set) Get(id string) *Table { return s.tables[id] }
+
+// Put replaces a table's definition. The Set keeps t.
+func (s *Set) Put(id string, t *Table) {
+	for i := range t.Files {
+		t.Files[i].Logged = false
+	}
+
+	key := listKey(t.Columns)
+	if shared, known := s.lists[key]; known {
+		t.Columns = shared
+	}
+	s.lists[key] = t.Columns
+
+	if !reflect.DeepEqual(s.tables[id], t) {
+		s.tables[id] = t
+		s.unsaved = true
+	}
+}
+
+// DeleteFunc removes the definitions whose ids match.
+func (s *Set) DeleteFunc(matches func(id string) bool) {
+	before := len(s.tables)
+	maps.DeleteFunc(s.tables, func(id string, _ *Table) bool { return matches(id) })
+	s.unsaved = s.unsaved || len(s.tables) < before
+}
+
+// Save stores the definitions if they have changed. Store their gaps first: a crash between the two
+// writes then repeats a gap, instead of losing it.
+func (s *Set) Save(ctx context.Context) error {
+	if !s.unsaved {
+		return nil
+	}
+
+	stored := s.toStored()
+	encoded, err := encode(stored)
+	if err != nil {
+		return fmt.Errorf("encoding the table definitions: %w", err)
+	}
+	if err := s.storage.SaveDefinitions(ctx, encoded); err != nil {
+		return err
+	}
+
+	clear(s.lists) // forget those that no table has any more
+	for _, columns := range stored.Columns {
+		s.lists[listKey(columns)] = columns
+	}
+
+	s.unsaved = false
+	return nil
+}
+
+func (s *Set) toStored() storedSet {
+	stored := storedSet{Tables: make(map[string]storedTable, len(s.tables))}
+	indexes := map[*Column]int{} // by the first column of a shared list
+
+	for _, id := range slices.Sorted(maps.Keys(s.tables)) {
+		t := s.tables[id]
+
+		var first *Column
+		if len(t.Columns) > 0 {
+			first = &t.Columns[0]
+		}
+
+		if _, known := indexes[first]; !known {
+			indexes[first] = len(stored.Columns)
+			stored.Columns = append(stored.Columns, t.Columns)
+		}
+		stored.Tables[id] = storedTable{Table: *t, ColumnList: indexes[first]}
+	}
+	return stored
+}
+
+// listKey returns a text that two lists have in common only if they are equal.
+func listKey(columns []Column) string {
+	key, _ := json.Marshal(columns) // strings and numbers always have an encoding
+	return string(key)
+}
+
+func encode(stored storedSet) (string, error) {
+	var text strings.Builder
+	printable := base64.NewEncoder(base64.StdEncoding, &text)
+	zipped := gzip.NewWriter(printable)
+
+	err := errors.Join(json.NewEncoder(zipped).Encode(stored), zipped.Close(), printable.Close())
+	return text.String(), err
+}
+
+func decode(text string) (stored storedSet, err error) {
+	if text == "" {
+		return stored, nil
+	}
+
+	unzipped, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(text)))
+	if err != nil {
+		return stored, err
+	}
+	err = json.NewDecoder(unzipped).Decode(&stored)
+	return stored, err
+}
