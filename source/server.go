@@ -70,6 +70,13 @@ type SilenceReporter interface {
 	Silence() time.Duration
 }
 
+// ReplicaLagReporter is a stream whose server may apply the changes of other servers.
+type ReplicaLagReporter interface {
+	// ReplicaLag returns how far the server is behind those servers, or 0. It does not block, and
+	// may be called from any goroutine.
+	ReplicaLag() time.Duration
+}
+
 // ErrMayBeDemoted marks a capture problem that is only a warning: the server has every change,
 // unless another one has become the primary.
 var ErrMayBeDemoted = errors.New("if another server has taken over, its changes are not published")

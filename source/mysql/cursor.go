@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // cursor is the stream's place in the binlog. It follows the boundaries of transactions, because
@@ -30,6 +31,7 @@ type cursor struct {
 	prepared preparedXA // XA transactions awaiting commit or rollback
 
 	commitTimes binlog.CommitTimes // which the monitor keeps current
+	replicaLag  server.LagMeter    // likewise
 
 	domains            []uint32       // MariaDB's GTID domains, as listed at the start of the file
 	deletedDomainGTIDs []gtid.MariaID // the last GTID of each domain that the server has deleted

@@ -85,6 +85,9 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	if g.ImmediateCommitTimestamp != 0 {
 		cur.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
 	}
+	if g.OriginalCommitTimestamp != 0 {
+		cur.replicaLag.ObserveTransaction(e.Header.ServerID, time.UnixMicro(int64(g.OriginalCommitTimestamp)), cur.tx.committed)
+	}
 
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 		if cur.at.Kind == binlog.KindMySQL {
@@ -128,6 +131,7 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 		maria:       id,
 		committed:   cur.commitTimes.Estimate(id, e.Time()),
 	}
+	cur.replicaLag.ObserveTransaction(id.Server, e.Time(), cur.tx.committed)
 
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error

@@ -43,6 +43,7 @@ type monitor struct {
 
 	clock       source.Clock
 	commitTimes *binlog.CommitTimes
+	replicaLag  *server.LagMeter
 	marks       *markHistory
 
 	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
@@ -233,6 +234,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 		return err
 	}
 
+	stopped := m.dialer.RequireChanges(c.Server.Host, r) != nil
+	m.replicaLag.ObservePoll(r, stopped, m.serverTime())
+
 	read := m.streamPosition()
 	gone, err := c.QueryPurgedGTIDs(ctx)
 	if err != nil {
@@ -262,6 +266,8 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 
 	return nil
 }
+
+func (m *monitor) serverTime() time.Time { return time.Now().Add(m.clock.Offset()) }
 
 // observeClock reads the server's clock, and then how far MariaDB's binlog goes.
 func (m *monitor) observeClock(ctx context.Context, c *server.Session) error {

@@ -53,6 +53,7 @@ var _ interface {
 	source.LagReporter
 	source.SilenceReporter
 	source.ClockReporter
+	source.ReplicaLagReporter
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
@@ -85,6 +86,7 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 			semiSync:    acked,
 			marks:       marks,
 			commitTimes: &cur.commitTimes,
+			replicaLag:  &cur.replicaLag,
 			problems:    &s.problems,
 			listed:      make(chan struct{}, 1),
 		},
@@ -330,6 +332,9 @@ func (s *stream) Silence() time.Duration { return s.dump.Silence() }
 
 // ClockOffset implements source.ClockReporter.
 func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
+
+// ReplicaLag implements source.ReplicaLagReporter.
+func (s *stream) ReplicaLag() time.Duration { return s.monitor.replicaLag.Lag(s.monitor.serverTime()) }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {

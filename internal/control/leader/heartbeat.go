@@ -162,7 +162,9 @@ func (s *Leader) applyReport(
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
 	answer.ClockOffset = m.Status.ClockOffset()
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
-		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
+		// The store's queries do not see what a replica has yet to apply.
+		own := max(0, time.Duration(now.LagSeconds*float64(time.Second))-now.ReplicaLag)
+		answer.Unpublished = own + m.Dependencies.OldestQueuedChangeAge()
 	}
 
 	for _, j := range m.Backfills.View().Backfills {

@@ -133,6 +133,23 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
+// replicaLag returns how far the open stream's server is behind its own primary.
+func (l *lagTracker) replicaLag() time.Duration {
+	if stream, ok := l.lagReporter.(source.ReplicaLagReporter); ok {
+		return stream.ReplicaLag()
+	}
+	return 0
+}
+
+// totalLagSeconds is lagSeconds, counted from the commit on the primary.
+func (l *lagTracker) totalLagSeconds(now time.Time) float64 {
+	own := l.lagSeconds(now)
+	if own < 0 {
+		return own
+	}
+	return own + l.replicaLag().Seconds()
+}
+
 // isLagMeasured reports whether the result of lagSeconds is a real measurement. A measurement needs
 // the commit time of an unpublished change, or a time at which the pipeline was caught up. Without
 // either, lagSeconds only counts from when this node took over the pipeline, and the real lag may

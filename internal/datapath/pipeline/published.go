@@ -29,7 +29,8 @@ type runProgress struct {
 }
 
 // OldestUnpublished returns the time of the oldest commit that this run may not have published, or
-// now if it has published all. It returns the zero time if the run has no evidence.
+// now if it has published all. It returns the zero time if the run has no evidence. If the database
+// is a replica, the time is that of the commit on its primary.
 func (s *Status) OldestUnpublished(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +49,11 @@ func (s *Status) OldestUnpublished(now time.Time) time.Time {
 			oldest = touched
 		}
 	}
-	return oldest
+
+	if oldest.IsZero() {
+		return oldest
+	}
+	return oldest.Add(-s.lag.replicaLag())
 }
 
 func (s *Status) oldestUnread(now time.Time) time.Time {

@@ -49,7 +49,11 @@ type Snapshot struct {
 	//   - the time since the pipeline was last caught up (or taken over by this node), if the
 	//     server has unread WAL or binlog or the stream is not open;
 	//   - otherwise 0.
+	//
+	// ReplicaLag is added to each of these but -1.
 	LagSeconds float64
+	// ReplicaLag is how far the database is behind its own primary, or 0.
+	ReplicaLag time.Duration
 	// Silence is how long the open stream has heard nothing from the database, or 0.
 	Silence time.Duration
 
@@ -200,7 +204,8 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 		Epoch:                  s.epoch,
 		Position:               s.position,
 		LagBytes:               s.lag.unpublishedLogBytes(),
-		LagSeconds:             s.lag.lagSeconds(now),
+		LagSeconds:             s.lag.totalLagSeconds(now),
+		ReplicaLag:             s.lag.replicaLag(),
 		Err:                    err,
 		Loss:                   s.loss,
 		Changes:                maps.Clone(s.changes),
@@ -216,7 +221,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return MetricsSample{Messages: s.messages, LagBytes: s.lag.unpublishedLogBytes(), LagSeconds: s.lag.lagSeconds(now)}
+	return MetricsSample{Messages: s.messages, LagBytes: s.lag.unpublishedLogBytes(), LagSeconds: s.lag.totalLagSeconds(now)}
 }
 
 // ResetAfterLosingLeadership records that another node will run the pipeline. The lag is no longer

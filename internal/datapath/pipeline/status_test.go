@@ -17,6 +17,36 @@ type fakeWatched struct {
 
 func (t *fakeWatched) Behind() (int64, time.Time) { return t.bytes, t.since }
 
+// fakeReplica is a stream that has read all of a replica's binlog.
+type fakeReplica struct {
+	source.Stream
+	fakeWatched
+
+	lag time.Duration
+}
+
+func (r *fakeReplica) ReplicaLag() time.Duration { return r.lag }
+
+func TestLag_IncludesLagOfReplica(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	s := NewStatus("shop")
+	s.beginRun(1, "", now)
+	s.SetState(Streaming, nil)
+	s.setStream(&fakeReplica{lag: 70 * time.Second}, now)
+
+	want := func(seconds float64) {
+		t.Helper()
+		got := [3]float64{s.Snapshot(now).LagSeconds, s.SampleMetrics(now).LagSeconds, now.Sub(s.OldestUnpublished(now)).Seconds()}
+		if got != [3]float64{seconds, seconds, seconds} {
+			t.Errorf("got %v seconds in the status, the charts and the staleness, want %v", got, seconds)
+		}
+	}
+	want(70)
+
+	s.recordReadBatch(&source.Batch{Changes: []source.Change{{Committed: now.Add(-5 * time.Second)}}})
+	want(75)
+}
+
 func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	begin := time.Unix(1_700_000_000, 0)
 	at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }

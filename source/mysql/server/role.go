@@ -33,6 +33,7 @@ type Role struct {
 
 	sourceless bool               // it is read-only, and is not known to have a replication source
 	history    replicationHistory // only if it applies nothing
+	progress   applierProgress
 }
 
 // IsPrimary reports whether the application can write to the server.
@@ -57,7 +58,7 @@ func (r Role) NoChangesFault(host string) error {
 
 // QueryRole asks the server for its role. A missing privilege is no error.
 func (c *Session) QueryRole(ctx context.Context) (Role, error) {
-	v, err := c.QueryGlobals(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "gtid_slave_pos",
+	v, err := c.QueryGlobals(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "server_id", "gtid_slave_pos",
 		"rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled", "log_replica_updates", "log_slave_updates",
 		"wsrep_on", "wsrep_gtid_mode", "wsrep_gtid_domain_id", "group_replication_group_name", "group_replication_single_primary_mode")
 	if err != nil {
@@ -70,6 +71,9 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 		Group:         v["group_replication_group_name"],
 		singlePrimary: v["group_replication_single_primary_mode"] == "ON",
 	}
+
+	serverID, _ := strconv.ParseUint(v["server_id"], 10, 32)
+	r.progress.serverID = uint32(serverID)
 
 	for _, name := range []string{"log_slave_updates", "log_replica_updates"} { // newer MySQL versions have both
 		if v[name] == "OFF" {
@@ -103,7 +107,8 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 // privilege.
 func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables map[string]string) error {
 	status, err := c.QueryGlobals(ctx, "checking whether the server is a replica", "STATUS",
-		"Slaves_running", "wsrep_cluster_size", "wsrep_ready", "wsrep_cluster_state_uuid", "wsrep_cluster_conf_id", "wsrep_last_committed")
+		"Slaves_running", "Slave_received_heartbeats", "Slave_heartbeat_period",
+		"wsrep_cluster_size", "wsrep_ready", "wsrep_cluster_state_uuid", "wsrep_cluster_conf_id", "wsrep_last_committed", "wsrep_local_recv_queue")
 	if err != nil {
 		return err
 	}
@@ -112,6 +117,7 @@ func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables
 
 	r.Galera = parseGaleraMember(variables, status)
 	if r.Galera.On {
+		r.progress.queued, _ = strconv.ParseUint(status["wsrep_local_recv_queue"], 10, 64)
 		if status["wsrep_ready"] != "ON" {
 			r.CutOff = "it is not in the primary component of its Galera cluster (wsrep_ready is OFF)"
 		}
@@ -126,6 +132,9 @@ func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables
 	if err = r.loadChannels(ctx, c); IsMissingPrivilege(err) {
 		err = nil
 		r.MissingGrant = "REPLICA MONITOR ON *.*"
+		r.progress.activity = variables["gtid_slave_pos"] + " " + status["slave_received_heartbeats"]
+		r.progress.heartbeatPeriod = parseSeconds(status["slave_heartbeat_period"])
+
 		if r.ReadOnly && !r.Applies {
 			r.sourceless = true
 			r.stalled = "it is read-only, and its replication SQL thread is not running"
@@ -133,6 +142,12 @@ func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables
 	}
 
 	return err
+}
+
+// parseSeconds returns 0 for NULL.
+func parseSeconds(text string) time.Duration {
+	d, _ := time.ParseDuration(text + "s")
+	return d
 }
 
 // statusShowsReplication reports whether a MariaDB status variable shows that the server applies
@@ -221,6 +236,8 @@ func (r *Role) loadChannels(ctx context.Context, c *Session) error {
 			applies := value("Replica_SQL_Running", "Slave_SQL_Running") == "Yes"
 			errno := value("Last_SQL_Errno")
 			r.Applies = r.Applies || applies
+			r.progress.reported = max(r.progress.reported, parseSeconds(value("Seconds_Behind_Source", "Seconds_Behind_Master")))
+
 			switch {
 			case !applies && errno != "0":
 				r.stalled = "its replication SQL thread has stopped with error " + errno
