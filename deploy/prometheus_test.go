@@ -1,6 +1,7 @@
 package deploy_test
 
 import (
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -62,6 +63,7 @@ func TestAlerts_LinkToTheirSectionsInManual(t *testing.T) {
 		sections[name] = text
 	}
 
+	unused := maps.Clone(sections)
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			link := "https://github.com/kafkasync/kafkasync/blob/main/" + page + "#" + strings.ToLower(rule.Alert)
@@ -74,11 +76,11 @@ func TestAlerts_LinkToTheirSectionsInManual(t *testing.T) {
 					t.Errorf("%s: got no section %s with %q", page, rule.Alert, part)
 				}
 			}
-			delete(sections, rule.Alert)
+			delete(unused, rule.Alert)
 		}
 	}
 
-	for name := range sections {
+	for name := range unused {
 		t.Errorf("%s: got the section %s, which belongs to no alert", page, name)
 	}
 }

@@ -4,15 +4,7 @@ groups:
   - name: kafkasync
     rules:
       - alert: KafkasyncNoLeader
-        # A job without a running node has no metrics, so only its past shows that it is kafkasync's. It is remembered for
-        # two weeks if its targets are down, and for a day if they have vanished, as after you remove an installation.
-        expr: >-
-          sum by (job) (kafkasync_leader) != 1
-          or max by (job) (
-            max_over_time(kafkasync_leader[1d])
-            or (up == 0 and on (job, instance) max_over_time(kafkasync_leader[2w]))
-          ) unless on (job) kafkasync_leader
-          or on () absent(kafkasync_leader)
+        expr: sum by (job) (kafkasync_leader) != 1 or absent(kafkasync_leader)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -20,6 +12,28 @@ groups:
           description: >-
             Capture has stopped and Postgres retains WAL, or a node is not scraped. Run `kafkasync status`, and start the nodes
             that it reports as unreachable.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnoleader
+
+      - alert: KafkasyncNoLeader
+        # A job without a running node has no metrics, so only its past shows that it is kafkasync's. It is remembered for
+        # two weeks if its targets are down, and for a day if they have vanished, as after you remove an installation.
+        # A job whose targets now belong to a new job has been renamed.
+        # This is a rule of its own, because the one above must work while a long-term storage is down.
+        expr: >-
+          max by (job) (
+            (
+              max_over_time(kafkasync_leader[1d])
+              unless on (instance) (kafkasync_leader unless on (job) kafkasync_leader offset 1d)
+            )
+            or (up == 0 and on (job, instance) max_over_time(kafkasync_leader[2w]))
+          )
+          unless on (job) kafkasync_leader
+        for: 1m
+        labels: {severity: critical, cause: no_metrics}
+        annotations:
+          summary: No node of the job {{ $labels.job }} can be scraped
+          description: >-
+            Capture has stopped and Postgres retains WAL, or the nodes are not scraped. Run `kafkasync status`, and start the nodes.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnoleader
 
       - alert: KafkasyncNodeDown
@@ -34,7 +48,7 @@ groups:
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnodedown
 
       - alert: KafkasyncNodeNotScraped
-        # Not while one of the two alerts above explains it.
+        # Not while one of the alerts above explains it.
         expr: >-
           up == 0 and on (job, instance) max_over_time(kafkasync_leader[2w])
           and on (job) kafkasync_leader
@@ -174,9 +188,9 @@ groups:
         expr: max by (job) (kafkasync_expired_consumers) > 0
         labels: {severity: warning}
         annotations:
-          summary: Kafka has expired the offsets of {{ $value }} consumer groups
+          summary: Kafka no longer has the offsets or the unread messages of {{ $value }} consumer groups
           description: >-
-            Their consumers start as new ones, and may skip changes. `kafkasync status` names them. Run
+            Their consumers may skip changes. `kafkasync status` names them. Run
             `kafkasync consumer rebuild`, or `kafkasync consumer forget` for one that is no longer needed.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncoffsetsexpired
 

@@ -44,7 +44,17 @@ tests:
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 13m
-        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="k", severity="critical"}', value: 1}]
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", cause="no_metrics", job="k", severity="critical"}', value: 1}
+
+  - name: a job that is renamed
+    interval: 5m
+    input_series:
+      - {series: 'kafkasync_leader{job="old", instance="a"}', values: 1x2 stale}
+      - {series: 'kafkasync_leader{job="new", instance="a"}', values: _x3 1x300}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[25h])', eval_time: 25h, exp_samples: []}
 
   - name: no node was ever scraped
     interval: 1m
@@ -71,11 +81,11 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
         exp_samples:
-          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="dead", severity="critical"}', value: 1}
-          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="vanished", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", cause="no_metrics", job="dead", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", cause="no_metrics", job="vanished", severity="critical"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 25h
-        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="dead", severity="critical"}', value: 1}]
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", cause="no_metrics", job="dead", severity="critical"}', value: 1}]
 
   - name: a node that restarts, then dies, and is then removed
     interval: 1m
