@@ -250,11 +250,14 @@ func (s *searchFixture) groups() (names []string) {
 	defer groups.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
-	found, err := groups.Find(ctx, map[string]bool{s.topic: true}, func(name string) bool { return !strings.HasPrefix(name, s.name) })
-	if err != nil {
-		s.t.Fatal(err)
+	found, err := groups.Find(ctx, kafka.GroupQuery{
+		Topics: map[string]bool{s.topic: true},
+		Skip:   func(name string) bool { return !strings.HasPrefix(name, s.name) },
+	})
+	if err != nil || !found.IsComplete() {
+		s.t.Fatalf("got %+v and %v, want all groups", found, err)
 	}
-	for _, g := range found {
+	for _, g := range found.Groups {
 		names = append(names, g.Name)
 	}
 	return names

@@ -66,12 +66,15 @@ func (w *storeCluster) fills() []string {
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
 	prefix := w.sites["a"].name + "-store-"
-	found, err := groups.Find(ctx, map[string]bool{w.topic: true}, func(name string) bool { return !strings.HasPrefix(name, prefix) })
-	if err != nil || len(found) == 0 {
+	found, err := groups.Find(ctx, kafka.GroupQuery{
+		Topics: map[string]bool{w.topic: true},
+		Skip:   func(name string) bool { return !strings.HasPrefix(name, prefix) },
+	})
+	if err != nil || !found.IsComplete() || len(found.Groups) == 0 {
 		w.t.Fatalf("got the groups %v and %v, want those of the stores", found, err)
 	}
 	all := []string{w.search.must(w.t, http.MethodGet, "/_alias", "")}
-	for _, g := range found {
+	for _, g := range found.Groups {
 		all = append(all, g.Name)
 	}
 	slices.Sort(all)

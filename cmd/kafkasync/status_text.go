@@ -33,6 +33,9 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
+	if note := health.ConsumerListingNote(&s); note != "" {
+		text.WriteString("\nconsumers: " + note + "\n")
+	}
 
 	appendDelayTable(&text, s.Delays, now)
 	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))

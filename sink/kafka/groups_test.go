@@ -47,12 +47,14 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 	defer groups.Close()
 	finds := func(behind int64) {
 		t.Helper()
-		got, err := groups.Find(ctx, map[string]bool{a: true, b: true}, func(group string) bool {
-			return strings.Contains(group, "-delayer-")
+		listing, err := groups.Find(ctx, kafka.GroupQuery{
+			Topics: map[string]bool{a: true, b: true},
+			Skip:   func(group string) bool { return strings.Contains(group, "-delayer-") },
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
+		got := listing.Groups
 		want := []kafka.Group{{Name: "groups-behind", Topics: []kafka.GroupTopic{{Topic: a, Done: 1, Behind: behind}}}}
 		if len(got) == 1 && len(got[0].Topics) == 1 {
 			place, left := &got[0].Topics[0], int64(0)
@@ -62,7 +64,7 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 			if left != behind {
 				t.Errorf("got the places %v and the ends %v, want %d messages between them", place.Next, place.Ends, behind)
 			}
-			place.Next, place.Ends = nil, nil
+			place.Committed, place.Next, place.Starts, place.Ends = nil, nil, nil, nil
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -88,7 +90,8 @@ func TestConsumerGroups_AreListedEvenIfPartitionHasNoLeader(t *testing.T) {
 	for _, when := range []string{"with a leader", "without one"} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		got, err := groups.Find(ctx, map[string]bool{"products": true}, func(string) bool { return false })
+		listing, err := groups.Find(ctx, ofProducts())
+		got := listing.Groups
 		if err != nil || len(got) != 1 || got[0].Topics[0].Behind != 1 { // nobody can have written to it since
 			t.Errorf("%s: got %+v, %v, want a group that is one message behind", when, got, err)
 		}
@@ -136,7 +139,7 @@ func TestConsumerGroups_ListingFailsIfKafkaDoesNotRespond(t *testing.T) {
 	defer cancel()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{mute(t)}})
 	defer groups.Close()
-	got, err := groups.Find(ctx, map[string]bool{"a": true}, func(string) bool { return false })
+	got, err := groups.Find(ctx, ofProducts())
 	if err == nil {
 		t.Errorf("got %v, want an error", got)
 	}

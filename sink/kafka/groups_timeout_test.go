@@ -22,26 +22,34 @@ import (
 // topic products.
 func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 	t.Helper()
-	cluster, cfg := fake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
+	cluster, cfg := fake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products", "foreign"))
 	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...))
+
+	addGroups(t, cluster, "app", "products", n)
+	return cluster, cfg
+}
+
+// addGroups lets n groups, named prefix0 and so on, commit an offset for a topic.
+func addGroups(t *testing.T, cluster *kfake.Cluster, prefix, topic string, n int) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	for i := range n {
 		request := kmsg.NewPtrOffsetCommitRequest()
-		request.Group = fmt.Sprintf("app%d", i)
+		request.Group = fmt.Sprint(prefix, i)
 		request.Topics = []kmsg.OffsetCommitRequestTopic{{
-			Topic: "products", TopicID: cluster.TopicInfo("products").TopicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
+			Topic: topic, TopicID: cluster.TopicInfo(topic).TopicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
 		}}
 		if _, err := request.RequestWith(t.Context(), client); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return cluster, cfg
 }
 
 // librdkafka aborts the process if an admin request times out while the coordinator is looked up
@@ -63,7 +71,8 @@ func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
 	find := func(ctx context.Context) ([]kafka.Group, error) {
-		return groups.Find(ctx, map[string]bool{"products": true}, func(string) bool { return false })
+		listing, err := groups.Find(ctx, ofProducts())
+		return listing.Groups, err
 	}
 	for timeout := time.Millisecond; timeout < 150*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
 		for _, call := range []func(context.Context){
@@ -89,7 +98,8 @@ func TestGroups_KeepWorkingAfterCoordinatorMoves(t *testing.T) {
 	cluster, cfg := withGroups(t, 12)
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
-	found, err := groups.Find(t.Context(), map[string]bool{"products": true}, func(string) bool { return false })
+	listing, err := groups.Find(t.Context(), ofProducts())
+	found := listing.Groups
 	if err != nil || len(found) != 12 {
 		t.Fatalf("got %d groups, %v, want 12", len(found), err)
 	}

@@ -33,6 +33,8 @@ type Status struct {
 	ConsumersKnown bool `json:"consumers_known"`
 	// ExpiredConsumers is absent if there is none, or if the leader runs an earlier release.
 	ExpiredConsumers []ExpiredConsumer `json:"expired_consumers,omitempty"`
+	// UncheckedConsumers is absent if the leader has checked all consumer groups.
+	UncheckedConsumers *UncheckedConsumers `json:"unchecked_consumers,omitempty"`
 }
 
 // Cluster is the leader's view of the cluster. If there is no leader, it is the view of the
@@ -260,14 +262,6 @@ func (s *Status) MostLaggingConsumers() (worst []Consumer, more int) {
 type ConsumerTopic struct {
 	Topic  string `json:"topic"`
 	Behind int64  `json:"behind"`
-}
-
-// ExpiredConsumer is a consumer group whose offsets Kafka has expired or deleted, and about which
-// no operator has acted yet.
-type ExpiredConsumer struct {
-	Group    string    `json:"group"`
-	Since    time.Time `json:"since"`    // when the leader noticed it
-	Returned bool      `json:"returned"` // it has new offsets, which may have skipped messages
 }
 
 // plainStatus is Status without its JSON methods, which would otherwise call themselves.

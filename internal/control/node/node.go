@@ -82,7 +82,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 
-	roster := status.NewRoster(n.raft, parts.Groups, log)
+	roster := status.NewRoster(n.raft, log)
 	n.report = status.New(status.Config{
 		Name:           cfg.Name,
 		Peers:          n.raft,

@@ -55,6 +55,33 @@ func TestExpiredOffsets_AreReportedUntilOperatorActs(t *testing.T) {
 	})
 }
 
+func TestDeletedMessages_AreReportedUntilRebuild(t *testing.T) {
+	simulate(t, "", func(s *simCluster) {
+		reset := func(to consumer.Start) {
+			if _, err := s.kafka.Reset(s.t.Context(), "indexer", "items", to); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+
+		reset(consumer.Latest())
+		s.insert(10)
+		sleep(30 * time.Second)
+
+		for _, p := range s.kafka.lag("indexer", "items") {
+			s.kafka.topics.DeleteRecordsBefore("items", p.Partition, p.End)
+		}
+		s.await(time.Minute, "the loss", func(status api.Status) bool {
+			return len(status.ExpiredConsumers) == 1 && status.ExpiredConsumers[0].Cause == api.MessagesDeleted && !healthy(status)
+		})
+
+		reset(consumer.Earliest())
+		if refusal := s.command("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items", For: "indexer"}); refusal != "" {
+			s.t.Fatal(refusal)
+		}
+		s.await(time.Minute, "no report", func(status api.Status) bool { return len(status.ExpiredConsumers) == 0 })
+	})
+}
+
 func TestStore_ReindexesIfOffsetOfOnePartitionHasExpired(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		former := s.servedGeneration()

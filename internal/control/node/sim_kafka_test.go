@@ -157,26 +157,42 @@ func (k *simKafka) Delete(_ context.Context, name string) error {
 	return nil
 }
 
-// Topics implements status.Groups.
-func (k *simKafka) Topics(_ context.Context, name string) ([]string, error) {
-	if slices.Contains(k.groupNames(), name) {
-		return []string{"items"}, nil
-	}
-	return nil, nil
-}
-
 // Find implements status.Groups.
-func (k *simKafka) Find(_ context.Context, _ map[string]bool, skip func(string) bool) (found []kafka.Group, err error) {
-	fromEarliest := group.FormatMetadata("", simPartitions, 0)
-	for _, name := range slices.DeleteFunc(k.groupNames(), skip) {
-		topic := kafka.GroupTopic{Topic: "items", Next: map[int32]int64{}, Ends: map[int32]int64{}, Metadata: fromEarliest}
-		for _, p := range k.lag(name, topic.Topic) {
-			topic.Done, topic.Behind = topic.Done+p.Done, topic.Behind+p.Behind()
-			topic.Next[p.Partition], topic.Ends[p.Partition] = p.Done, p.End
-		}
-		found = append(found, kafka.Group{Name: name, Running: k.hasMembers(name), Topics: []kafka.GroupTopic{topic}})
+func (k *simKafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListing, error) {
+	found := kafka.GroupListing{Missing: map[string]bool{}}
+	for _, name := range q.Expected {
+		found.Missing[name] = false
+	}
+
+	for _, name := range slices.DeleteFunc(k.groupNames(), q.Skip) {
+		delete(found.Missing, name)
+		topics := []kafka.GroupTopic{k.progress(name, "items")}
+		found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.hasMembers(name), Topics: topics})
 	}
 	return found, nil
+}
+
+func (k *simKafka) progress(name, topic string) kafka.GroupTopic {
+	t := kafka.GroupTopic{
+		Topic:     topic,
+		Metadata:  group.FormatMetadata("", simPartitions, 0), // from the earliest offset
+		Committed: map[int32]int64{},
+		Next:      map[int32]int64{},
+		Starts:    map[int32]int64{},
+		Ends:      map[int32]int64{},
+	}
+
+	for _, p := range k.lag(name, topic) {
+		t.Done += p.Done
+		t.Behind += p.Behind()
+		t.Next[p.Partition] = p.Done
+		t.Starts[p.Partition] = p.Begin
+		t.Ends[p.Partition] = p.End
+		if p.Done >= 0 {
+			t.Committed[p.Partition] = p.Done
+		}
+	}
+	return t
 }
 
 func (k *simKafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.PartitionOffsets, err error) {

@@ -72,8 +72,7 @@ type Stores interface {
 
 // Groups lists the consumer groups of topics. It is implemented by *kafka.Groups.
 type Groups interface {
-	Find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]kafka.Group, error)
-	Topics(ctx context.Context, group string) ([]string, error)
+	Find(ctx context.Context, q kafka.GroupQuery) (kafka.GroupListing, error)
 	Close()
 }
 
@@ -241,6 +240,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	status.Consumers = r.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
 	status.ExpiredConsumers = r.ExpiredConsumers()
+	status.UncheckedConsumers = r.consumers.unchecked.Load()
 	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(r.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
 }

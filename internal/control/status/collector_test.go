@@ -69,7 +69,7 @@ func TestStatus_SaysWhetherConsumerListIsKnown(t *testing.T) {
 	r, _ := newLeader("t")
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
-		r.consumers.ask = func(context.Context, map[string]bool) ([]kafka.Group, error) { return nil, away }
+		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) { return kafka.GroupListing{}, away }
 		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, away) {
 			t.Fatalf("got %v, want %v", err, away)
 		}

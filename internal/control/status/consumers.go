@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -26,17 +27,20 @@ const (
 // consumerMonitor polls Kafka for the lag of the published topics' consumers. Only the leader
 // polls.
 type consumerMonitor struct {
-	leads       func() bool
-	topics      func() map[string]bool // the topics to which tables are published
-	ask         func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
-	closeClient func()              // releases the client that ask keeps between polls
-	onGroups    func([]kafka.Group) // may be nil
-	remember    func(context.Context, groupPoll) error
-	log         *slog.Logger
+	leads    func() bool
+	topics   func() map[string]bool // the topics to which tables are published
+	ask      func(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error)
+	release  func()              // drops what ask and remember keep between polls
+	onGroups func([]kafka.Group) // may be nil
+	remember func(context.Context, groupPoll) (unwatched, error)
+	log      *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
 	seen  map[string]groupSnapshot         // by group; only run uses it
 	read  atomic.Pointer[consumerProgress] // nil while nothing is known
+
+	last      []kafka.Group                          // as last seen; only run uses it
+	unchecked atomic.Pointer[api.UncheckedConsumers] // nil if the last poll has missed nothing
 }
 
 // groupSnapshot is the state of a group at the last poll.
@@ -58,15 +62,17 @@ type partitionOffset struct {
 func (c *consumerMonitor) run(ctx context.Context) {
 	next := time.Now()
 	failed := wait.ErrorDeduper{}
-	defer c.closeClient()
+	defer c.release()
 
 	for {
 		switch began := time.Now(); {
 		case !c.leads():
-			c.closeClient()
+			c.release()
 			c.found.Store(nil)
 			c.read.Store(nil)
+			c.unchecked.Store(nil)
 			c.seen = nil
+			c.last = nil
 			next = began
 		case !began.Before(next):
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
@@ -93,24 +99,50 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	asking, cancel := context.WithTimeout(ctx, consumersTimeout)
 	defer cancel()
 	asked := time.Now()
-	groups, err := c.ask(asking, topics)
+	listing, err := c.ask(asking, topics)
 	if err != nil {
 		c.found.Store(nil)
+		c.noteUnchecked(&kafka.GroupListing{Err: err}, unwatched{}, asked)
 		return err
 	}
 
+	isAnswered := func(g kafka.Group) bool { return !slices.Contains(listing.Unanswered, g.Name) }
+	c.last = slices.Concat(listing.Groups, slices.DeleteFunc(slices.Clone(c.last), isAnswered))
 	if c.onGroups != nil {
-		c.onGroups(groups)
+		c.onGroups(c.last)
 	}
 
-	var before consumerProgress
-	if known := c.read.Load(); known != nil {
-		before = *known
+	if listing.IsComplete() { // otherwise the slowest consumer may be absent
+		before := cmp.Or(c.read.Load(), &consumerProgress{})
+		c.read.Store(new(before.update(listing.Groups, asked)))
 	}
-	c.read.Store(new(before.update(groups, asked)))
-	c.update(groups, time.Now())
+	c.update(listing.Groups, time.Now())
 
-	return c.remember(ctx, groupPoll{groups: groups, topics: topics})
+	left, err := c.remember(ctx, groupPoll{GroupListing: listing, topics: topics})
+	c.noteUnchecked(&listing, left, asked)
+	return cmp.Or(err, listing.Err)
+}
+
+// noteUnchecked publishes what a poll has missed.
+func (c *consumerMonitor) noteUnchecked(listing *kafka.GroupListing, left unwatched, polled time.Time) {
+	if listing.IsComplete() && len(left.denied) == 0 && left.unremembered == 0 {
+		c.unchecked.Store(nil)
+		return
+	}
+
+	unchecked := &api.UncheckedConsumers{
+		Groups:       listing.Uninspected + len(listing.Unanswered),
+		Denied:       left.denied,
+		Unremembered: left.unremembered,
+	}
+	if listing.Err != nil {
+		unchecked.Error = listing.Err.Error()
+	}
+	if !listing.IsComplete() {
+		before := cmp.Or(c.unchecked.Load(), &api.UncheckedConsumers{})
+		unchecked.Since = cmp.Or(before.Since, polled.UTC().Truncate(time.Millisecond))
+	}
+	c.unchecked.Store(unchecked)
 }
 
 // update recomputes each group's lag, idle time and catch-up estimate by comparing this poll with
@@ -169,11 +201,11 @@ func (c *consumerMonitor) status() []api.Consumer {
 // leaves out kafkasync's own groups for delay messages, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
-		leads:       r.IsLeader,
-		closeClient: func() { r.Groups.Close() },
-		onGroups:    r.OnGroups,
-		log:         r.Logger,
-		remember:    r.updateRoster,
+		leads:    r.IsLeader,
+		release:  r.releaseGroups,
+		onGroups: r.OnGroups,
+		log:      r.Logger,
+		remember: r.updateRoster,
 		topics: func() map[string]bool {
 			covered := cluster.CapturedTables(r.Peers.Status().Pipelines)
 			topics := map[string]bool{}
@@ -186,16 +218,34 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 			}
 			return topics
 		},
-		ask: func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error) {
-			return r.Groups.Find(ctx, topics, func(group string) bool { return strings.HasPrefix(group, r.Name+"-delayer-") })
-		},
+		ask: r.findGroups,
 	}
 }
 
+// releaseGroups ends a term as the leader. Offsets from this term must not be compared with those
+// of a later one, because the consumers read on in between.
+func (r *Collector) releaseGroups() {
+	r.Groups.Close()
+	if r.Roster != nil {
+		r.Roster.seen = nil
+	}
+}
+
+func (r *Collector) findGroups(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error) {
+	q := kafka.GroupQuery{
+		Topics: topics,
+		Skip:   func(group string) bool { return strings.HasPrefix(group, r.Name+"-delayer-") },
+	}
+	if r.Roster != nil {
+		q.Expected = r.Roster.names()
+	}
+	return r.Groups.Find(ctx, q)
+}
+
 // updateRoster gives the roster the result of a poll, with the backfills of all pipelines.
-func (r *Collector) updateRoster(ctx context.Context, poll groupPoll) error {
+func (r *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched, error) {
 	if r.Roster == nil {
-		return nil
+		return unwatched{}, nil
 	}
 
 	for _, p := range r.Peers.Status().Pipelines {
@@ -204,7 +254,7 @@ func (r *Collector) updateRoster(ctx context.Context, poll groupPoll) error {
 	return r.Roster.update(ctx, &poll)
 }
 
-// ExpiredConsumers returns the groups that have lost their offsets, sorted by name.
+// ExpiredConsumers returns the groups that have lost offsets or unread messages, sorted by name.
 func (r *Collector) ExpiredConsumers() []api.ExpiredConsumer {
 	if r.Roster == nil {
 		return nil

@@ -1,9 +1,12 @@
 package status
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -61,5 +64,38 @@ func TestConsumerProgress_FollowsSlowestGroupInEveryPartition(t *testing.T) {
 		if known = known.update(groups, at(minute)); !known["a"].read.Equal(tt.read) {
 			t.Errorf("minute %d: got that all have read what came before %s, want %s", minute, known["a"].read, tt.read)
 		}
+	}
+}
+
+func TestConsumers_SayThatListingIsIncomplete(t *testing.T) {
+	r, _ := newLeader("t")
+	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
+
+	var passedOn []kafka.Group
+	r.consumers.onGroups = func(groups []kafka.Group) { passedOn = groups }
+
+	poll := func(listing kafka.GroupListing, failure error) *api.UncheckedConsumers {
+		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) { return listing, failure }
+		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, failure) {
+			t.Fatalf("got %v, want %v", err, failure)
+		}
+		return r.Status(t.Context()).UncheckedConsumers
+	}
+
+	first := poll(kafka.GroupListing{Groups: []kafka.Group{{Name: "indexer"}}, Uninspected: 7}, nil)
+	if first == nil || first.Groups != 7 || first.Since.IsZero() {
+		t.Fatalf("got %+v, want 7 unchecked groups", first)
+	}
+
+	if got := poll(kafka.GroupListing{}, errors.New("too slow")); got == nil || got.Error != "too slow" || !got.Since.Equal(first.Since) {
+		t.Errorf("got %+v, want the error, since %s", got, first.Since)
+	}
+
+	if got := poll(kafka.GroupListing{Unanswered: []string{"indexer"}}, nil); got == nil || got.Groups != 1 || len(passedOn) != 1 {
+		t.Errorf("got %+v and the groups %+v, want one unchecked group, with its last offsets", got, passedOn)
+	}
+
+	if got := poll(kafka.GroupListing{}, nil); got != nil || len(passedOn) != 0 {
+		t.Errorf("got %+v and the groups %+v, want neither", got, passedOn)
 	}
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -13,8 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// maxRoster bounds the groups in Raft. Further ones are not remembered.
-const maxRoster = 1000
+// The bounds of the roster in Raft. Further groups and topics are not remembered.
+const (
+	maxRoster       = 1000
+	maxRosterTopics = 20_000 // of all groups together
+)
 
 // RosterStore keeps the roster in the cluster. It is implemented by *raftstate.Node.
 type RosterStore interface {
@@ -23,29 +27,22 @@ type RosterStore interface {
 	SaveConsumers(ctx context.Context, encoded string) error
 }
 
-// Roster remembers the consumer groups of the topics, because Kafka forgets an idle group together
-// with its lag. The consumer would then start as a new one, and skip what it has missed.
+// Roster remembers the consumer groups and their topics, and reports a group that can no longer read
+// one of its unread messages. Kafka keeps no trace of that: the lag vanishes with the offsets or
+// the messages, and most clients then skip ahead in silence.
 type Roster struct {
-	store  RosterStore
-	groups Groups
-	log    *slog.Logger
+	store RosterStore
+	log   *slog.Logger
 
 	editing wait.Mutex
-	seen    map[string]*sighting // the groups of the last poll; only update uses it
-}
-
-// rosterEntry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
-type rosterEntry struct {
-	Expired  time.Time `json:"expired,omitzero"`  // when its offsets were found missing
-	Returned time.Time `json:"returned,omitzero"` // when it was found with offsets again
-	Retired  time.Time `json:"retired,omitzero"`  // when 'consumer forget' ran; cleared by later activity
+	seen    map[string]*sighting // the groups of the last poll; only the polling goroutine uses it
 }
 
 type rosterEntries map[string]rosterEntry
 
 // NewRoster returns a Roster, which a Collector keeps up to date.
-func NewRoster(store RosterStore, groups Groups, log *slog.Logger) *Roster {
-	return &Roster{store: store, groups: groups, log: log}
+func NewRoster(store RosterStore, log *slog.Logger) *Roster {
+	return &Roster{store: store, log: log}
 }
 
 // load returns the stored entries. A corrupt value counts as empty, and later polls refill it.
@@ -67,25 +64,28 @@ func (r *Roster) edit(ctx context.Context, change func(rosterEntries)) error {
 		return err
 	}
 
-	before := r.load()
-	after := maps.Clone(before)
-	change(after)
-	if maps.Equal(before, after) {
-		return nil
-	}
-
-	encoded, err := json.Marshal(after)
+	entries := r.load()
+	before, err := json.Marshal(entries)
 	if err != nil {
 		return err
 	}
-	return r.store.SaveConsumers(ctx, string(encoded))
+
+	change(entries)
+	after, err := json.Marshal(entries)
+	if err != nil || bytes.Equal(before, after) {
+		return err
+	}
+	return r.store.SaveConsumers(ctx, string(after))
 }
+
+// names returns the remembered groups.
+func (r *Roster) names() []string { return slices.Sorted(maps.Keys(r.load())) }
 
 func (r *Roster) expired() (found []api.ExpiredConsumer) {
 	entries := r.load()
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		if e := entries[name]; !e.Expired.IsZero() {
-			found = append(found, api.ExpiredConsumer{Group: name, Since: e.Expired, Returned: !e.Returned.IsZero()})
+			found = append(found, e.report(name))
 		}
 	}
 	return found
@@ -95,8 +95,10 @@ func (r *Roster) expired() (found []api.ExpiredConsumer) {
 func (r *Roster) Forget(ctx context.Context, name string) (api.Result, error) {
 	known := false
 	err := r.edit(ctx, func(entries rosterEntries) {
-		if _, known = entries[name]; known {
-			entries[name] = rosterEntry{Retired: time.Now().UTC()}
+		var e rosterEntry
+		if e, known = entries[name]; known {
+			e.retire(time.Now().UTC())
+			entries[name] = e
 		}
 	})
 	if err != nil {
@@ -110,7 +112,7 @@ func (r *Roster) Forget(ctx context.Context, name string) (api.Result, error) {
 
 	return api.Result{
 		Done: true,
-		Text: "Expired offsets of consumer " + name + " are no longer reported, unless it runs and then loses them again. " +
+		Text: "Consumer " + name + " is no longer reported, unless it runs and then loses offsets or messages again. " +
 			"No rows are resent.",
 	}, nil
 }

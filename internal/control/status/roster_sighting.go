@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -19,13 +20,24 @@ type sighting struct {
 	// active means that the group has members, or has committed since the poll before.
 	active      bool
 	firstActive time.Time
+
+	positions map[string]positions     // by topic
+	losses    map[string]api.LossCause // by topic, since the poll before
+
 	// resent holds the topics that backfills have resent. Their records are soon pruned.
-	resent map[string]time.Time
+	resent    map[string]resend
+	resending bool // a backfill for the group is unfinished, and its table may share a topic
+}
+
+// resend is a finished backfill of all rows.
+type resend struct {
+	began      time.Time
+	repairsGap bool
 }
 
 // next returns the sighting after another poll. s is nil for a group that the last poll lacked.
-func (s *sighting) next(g *kafka.Group, now time.Time) *sighting {
-	before := cmp.Or(s, &sighting{group: g, resent: map[string]time.Time{}})
+func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now time.Time) *sighting {
+	before := cmp.Or(s, &sighting{group: g, resent: map[string]resend{}})
 	sameOffsets := func(a, b kafka.GroupTopic) bool { return a.Done == b.Done }
 
 	after := &sighting{
@@ -33,16 +45,42 @@ func (s *sighting) next(g *kafka.Group, now time.Time) *sighting {
 		at:          now,
 		active:      g.Running || !slices.EqualFunc(before.group.Topics, g.Topics, sameOffsets),
 		firstActive: before.firstActive,
+		positions:   make(map[string]positions, len(g.Topics)),
+		losses:      map[string]api.LossCause{},
 		resent:      before.resent,
 	}
 	if after.active {
 		after.firstActive = cmp.Or(after.firstActive, now)
 	}
+
+	for i := range g.Topics {
+		t := &g.Topics[i]
+		at := before.positions[t.Topic]
+		if !t.Outdated {
+			at, after.losses[t.Topic] = at.follow(t, g.Running)
+		}
+		after.positions[t.Topic] = at
+	}
+
+	after.noteBackfills(backfills)
 	return after
 }
 
+// topic returns the group's progress in a topic, or nil if it has no offsets there. s may be nil.
+func (s *sighting) topic(name string) *kafka.GroupTopic {
+	if s == nil {
+		return nil
+	}
+
+	at, found := slices.BinarySearchFunc(s.group.Topics, name, func(t kafka.GroupTopic, name string) int { return cmp.Compare(t.Topic, name) })
+	if !found {
+		return nil
+	}
+	return &s.group.Topics[at]
+}
+
 // wasJustActive reports whether the group's offsets cannot have expired since the sighting. If they
-// are gone, the consumer has cleaned up after itself, or its topics were deleted. s may be nil.
+// are gone, the consumer has cleaned up after itself. s may be nil.
 func (s *sighting) wasJustActive(now time.Time) bool {
 	return s != nil && s.active && now.Sub(s.at) <= pollSlack
 }
@@ -78,20 +116,18 @@ func wantsEveryMessage(t kafka.GroupTopic) bool {
 	return ok && startTime == 0
 }
 
-// isRebuilt reports whether backfills that began after a time have resent each of the group's
-// topics, and none for the group is unfinished.
-func (s *sighting) isRebuilt(backfills [][]backfill.Backfill, after time.Time) bool {
-	unfinished := false
-	for _, b := range slices.Concat(backfills...) {
-		switch isOwn := b.For == s.group.Name; {
-		case b.Where != "" || b.Why == backfill.Touch || !isOwn && b.For != "":
-		case b.State == backfill.Done && b.Began.After(after):
-			s.resent[b.Topic] = b.Began
-		case b.State == backfill.Running || b.State == backfill.Paused:
-			unfinished = unfinished || isOwn
+// noteBackfills records the backfills that send all rows of a table to the group.
+func (s *sighting) noteBackfills(backfills [][]backfill.Backfill) {
+	for _, ofPipeline := range backfills {
+		for i := range ofPipeline {
+			b := &ofPipeline[i]
+			switch isOwn := b.For == s.group.Name; {
+			case b.Where != "" || b.Why == backfill.Touch || !isOwn && b.For != "":
+			case b.State == backfill.Done && s.topic(b.Topic) != nil && b.Began.After(s.resent[b.Topic].began):
+				s.resent[b.Topic] = resend{began: b.Began, repairsGap: b.RepairsLostChanges()}
+			case b.State == backfill.Running || b.State == backfill.Paused:
+				s.resending = s.resending || isOwn
+			}
 		}
 	}
-
-	isStale := func(t kafka.GroupTopic) bool { return !s.resent[t.Topic].After(after) }
-	return !unfinished && !slices.ContainsFunc(s.group.Topics, isStale)
 }

@@ -2,9 +2,11 @@ package status
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,30 +22,30 @@ const fromEarliest, fromLatest = "1 id 3 0", "1 id 3 946684800000"
 
 // rosterFixture is the Raft state and the Kafka of a Roster.
 type rosterFixture struct {
-	Groups
-
 	t      *testing.T
 	roster *Roster
 
 	stored string
 	writes int
 
+	published map[string]bool
 	listed    []kafka.Group
-	unlisted  map[string][]string // the topics of the groups that a poll omits
-	lookupErr error
+	others    kafka.GroupListing // an unlisted group that is not in there has no offsets
 	backfills []backfill.Backfill
+
+	unwatched unwatched // according to the last poll
 }
 
 func withRoster(t *testing.T, test func(f *rosterFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := &rosterFixture{t: t}
+		f := &rosterFixture{t: t, published: map[string]bool{"a": true, "b": true}}
 		f.changeLeader()
 		test(f)
 	})
 }
 
-func (f *rosterFixture) changeLeader() { f.roster = NewRoster(f, f, slog.New(slog.DiscardHandler)) }
+func (f *rosterFixture) changeLeader() { f.roster = NewRoster(f, slog.New(slog.DiscardHandler)) }
 
 func (*rosterFixture) ConfirmLeadership(context.Context) error { return nil }
 
@@ -53,10 +55,6 @@ func (f *rosterFixture) SaveConsumers(_ context.Context, encoded string) error {
 	f.stored = encoded
 	f.writes++
 	return nil
-}
-
-func (f *rosterFixture) Topics(_ context.Context, name string) ([]string, error) {
-	return f.unlisted[name], f.lookupErr
 }
 
 func groupOf(name, metadata string, running bool) kafka.Group {
@@ -69,11 +67,27 @@ func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
 	f.listed = groups
 
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(consumersEvery) {
-		poll := &groupPoll{groups: groups, topics: map[string]bool{"a": true, "b": true}, backfills: [][]backfill.Backfill{f.backfills}}
-		if err := f.roster.update(f.t.Context(), poll); !errors.Is(err, f.lookupErr) {
+		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}}
+
+		var err error
+		if f.unwatched, err = f.roster.update(f.t.Context(), poll); err != nil {
 			f.t.Fatal(err)
 		}
 	}
+}
+
+func (f *rosterFixture) list() kafka.GroupListing {
+	listing := f.others
+	listing.Groups = f.listed
+	listing.Missing = map[string]bool{}
+
+	for _, name := range f.roster.names() {
+		isListed := slices.ContainsFunc(f.listed, func(g kafka.Group) bool { return g.Name == name })
+		if !isListed && !slices.Contains(listing.Denied, name) && !slices.Contains(listing.Unanswered, name) {
+			listing.Missing[name] = f.others.Missing[name]
+		}
+	}
+	return listing
 }
 
 // expire lets a group run for a time, stop, and lose its offsets.
@@ -217,20 +231,37 @@ func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
 
 func TestRoster_TakesUnlistedGroupForExpiredOnlyWithProof(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, groupOf("indexer", fromEarliest, false), groupOf("moved", fromEarliest, false))
+		f.poll(time.Minute, groupOf("indexer", fromEarliest, false))
 
-		f.lookupErr = errors.New("the coordinator is loading")
+		f.others = kafka.GroupListing{Unanswered: []string{"indexer"}}
 		f.poll(time.Minute)
 		f.reports("")
 
-		f.lookupErr = nil
-		f.unlisted = map[string][]string{"indexer": {"a"}, "moved": {"unpublished"}}
+		f.others = kafka.GroupListing{Denied: []string{"indexer"}}
 		f.poll(time.Minute)
 		f.reports("")
 
-		f.unlisted = nil
+		f.others = kafka.GroupListing{}
 		f.poll(time.Minute)
 		f.reports("indexer")
+	})
+}
+
+func TestRoster_NamesDeniedGroupUntilItIsForgotten(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
+
+		f.others.Denied = []string{"trial", "indexer"}
+		f.poll(time.Minute)
+		if want := []string{"indexer"}; !slices.Equal(f.unwatched.denied, want) {
+			t.Errorf("got the denied groups %q, want %q", f.unwatched.denied, want)
+		}
+
+		f.forget("indexer")
+		f.poll(time.Minute)
+		if len(f.unwatched.denied) > 0 || len(f.roster.names()) > 0 {
+			t.Errorf("got %q denied and %q remembered, want none", f.unwatched.denied, f.roster.names())
+		}
 	})
 }
 
@@ -261,6 +292,57 @@ func TestRoster_IsBoundedAndWrittenOnlyForChanges(t *testing.T) {
 
 		if got := len(f.roster.load()); got != maxRoster || f.writes != 1 {
 			t.Errorf("got %d groups after %d writes, want %d after 1", got, f.writes, maxRoster)
+		}
+		if f.unwatched.unremembered != 5 {
+			t.Errorf("got %d groups that did not fit, want 5", f.unwatched.unremembered)
+		}
+	})
+}
+
+func TestRoster_BoundsItsTopics(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		wide := kafka.Group{Name: "indexer"}
+		for i := range maxRosterTopics + 1 {
+			name := fmt.Sprintf("t%06d", i)
+			f.published[name] = true
+			wide.Topics = append(wide.Topics, kafka.GroupTopic{Topic: name, Metadata: fromEarliest})
+		}
+		f.poll(consumersEvery, wide)
+
+		if got := len(f.roster.load()["indexer"].Topics); got != maxRosterTopics || f.unwatched.unremembered != 1 {
+			t.Errorf("got %d topics, and %d groups that did not fit, want %d and 1", got, f.unwatched.unremembered, maxRosterTopics)
+		}
+	})
+}
+
+func TestRoster_ContinuesEntriesOfV0_10(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.stored = `{"away":{"expired":"1999-12-01T00:00:00Z"},"back":{"expired":"1999-12-01T00:00:00Z","returned":"1999-12-02T00:00:00Z"},` +
+			`"gone":{},"moved":{},"retired":{"retired":"1999-12-01T00:00:00Z"},"well":{}}`
+		f.others.Missing = map[string]bool{"moved": true}
+		groups := []kafka.Group{groupOf("back", "", true), groupOf("well", "", true)}
+
+		f.poll(time.Minute, groups...)
+		f.reports("away, back returned, gone")
+
+		f.resend("back", "a", "b")
+		f.reports("away, gone")
+		if got, want := f.roster.names(), []string{"away", "back", "gone", "well"}; !slices.Equal(got, want) {
+			t.Errorf("got the groups %q, want %q", got, want)
+		}
+	})
+}
+
+func TestRoster_StoresTopicsLossWhereV0_10FindsIt(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
+		f.poll(time.Minute, reader(true))
+
+		var released map[string]struct {
+			Expired time.Time `json:"expired"`
+		}
+		if err := json.Unmarshal([]byte(f.stored), &released); err != nil || released["indexer"].Expired.IsZero() {
+			t.Errorf("got %s and %v, want the time of the loss", f.stored, err)
 		}
 	})
 }

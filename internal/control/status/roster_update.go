@@ -14,9 +14,16 @@ import (
 
 // groupPoll is the result of one poll of the consumer groups.
 type groupPoll struct {
-	groups    []kafka.Group
+	kafka.GroupListing
+
 	topics    map[string]bool       // those that tables are published to
 	backfills [][]backfill.Backfill // of each pipeline
+}
+
+// unwatched holds the groups whose losses the roster would miss.
+type unwatched struct {
+	denied       []string // remembered, but hidden by an ACL
+	unremembered int      // the roster has no room for them, or for some of their topics
 }
 
 const (
@@ -26,99 +33,113 @@ const (
 	windDown = 5 * time.Minute
 )
 
-// update compares the roster with a poll.
-func (r *Roster) update(ctx context.Context, poll *groupPoll) error {
+// update compares the roster with a poll that has expected the remembered groups.
+func (r *Roster) update(ctx context.Context, poll *groupPoll) (left unwatched, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
 	defer cancel()
 	now := time.Now().UTC().Truncate(time.Millisecond)
 
-	previous := r.seen
-	r.seen = make(map[string]*sighting, len(poll.groups))
-	for i := range poll.groups {
-		g := &poll.groups[i]
-		r.seen[g.Name] = previous[g.Name].next(g, now)
+	seen := make(map[string]*sighting, len(poll.Groups))
+	for _, name := range poll.Unanswered {
+		seen[name] = r.seen[name]
+	}
+	for i := range poll.Groups {
+		g := &poll.Groups[i]
+		seen[g.Name] = r.seen[g.Name].next(g, poll.backfills, now)
 	}
 
-	missing, lookupErr := r.confirmMissing(ctx, poll.topics)
-
-	var expired []string
+	reported := r.expired()
 	err := r.edit(ctx, func(entries rosterEntries) {
-		for name, hasOtherOffsets := range missing {
-			if entries.noteMissing(name, hasOtherOffsets || previous[name].wasJustActive(now), now) {
-				expired = append(expired, name)
-			}
+		for name, exists := range poll.Missing {
+			entries.noteMissing(name, exists, r.seen[name], poll.topics, now)
 		}
-		for i := range poll.groups {
-			entries.notePresent(r.seen[poll.groups[i].Name], poll, now)
-		}
+		left.denied = entries.noteDenied(poll.Denied)
+		left.unremembered = entries.notePresent(poll, seen, now)
 	})
-	if err != nil {
-		return fmt.Errorf("remembering the consumer groups: %w", err)
+	if err != nil { // r.seen stays, so that the next poll finds the same losses
+		return unwatched{}, fmt.Errorf("remembering the consumer groups: %w", err)
 	}
 
-	for _, name := range expired {
-		r.log.WarnContext(ctx, "Kafka no longer has the offsets of a consumer group, which may miss changes when it starts again",
-			"consumer", name, "fix", "start the consumer, and run: "+api.CommandLine{"consumer", "rebuild", name}.String())
-	}
-	return lookupErr
+	r.seen = seen
+	r.logNewReports(ctx, reported)
+	return left, nil
 }
 
-// confirmMissing returns the remembered groups that have no offsets for the topics, and whether
-// each has offsets for other topics. The poll is no proof: it omits the groups of a failing broker,
-// and those that an ACL hides.
-func (r *Roster) confirmMissing(ctx context.Context, published map[string]bool) (missing map[string]bool, firstErr error) {
-	// Leave time to store the result.
-	ctx, cancel := context.WithTimeout(ctx, consumersTimeout/2)
-	defer cancel()
+func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer) {
+	for _, c := range r.expired() {
+		if slices.ContainsFunc(before, func(other api.ExpiredConsumer) bool { return other.Group == c.Group }) {
+			continue
+		}
+		r.log.WarnContext(ctx, "a consumer group may miss changes, because Kafka no longer has its offsets or its unread messages",
+			"consumer", c.Group, "cause", c.Cause, "topics", len(c.Topics),
+			"fix", "start the consumer, and run: "+api.CommandLine{"consumer", "rebuild", c.Group}.String())
+	}
+}
 
-	missing = map[string]bool{}
-	for name, e := range r.load() {
-		isKnownMissing := !e.Expired.IsZero() && e.Returned.IsZero()
-		if r.seen[name] != nil || isKnownMissing || ctx.Err() != nil {
+// noteMissing updates the entry of a group without offsets for any published topic. exists says
+// whether the group has members or other offsets. last may be nil.
+func (entries rosterEntries) noteMissing(name string, exists bool, last *sighting, published map[string]bool, now time.Time) {
+	e, known := entries[name]
+	if !known {
+		return
+	}
+
+	switch {
+	case e.Expired.IsZero() && !exists && last.wasJustActive(now):
+		e = rosterEntry{}
+	case len(e.Topics) > 0:
+		e.observe(nil, published, now)
+	case !e.Expired.IsZero() || e.Retired.IsZero() && !exists: // its topics are not known
+		e = rosterEntry{Expired: cmp.Or(e.Expired, now)}
+	}
+
+	entries[name] = e
+	if e.Expired.IsZero() {
+		delete(entries, name)
+	}
+}
+
+// noteDenied removes the retired groups among those that an ACL hides, and returns the remembered
+// ones that are left, sorted by name.
+func (entries rosterEntries) noteDenied(names []string) (denied []string) {
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		switch e, known := entries[name]; {
+		case !e.Retired.IsZero():
+			delete(entries, name)
+		case known:
+			denied = append(denied, name)
+		}
+	}
+	return denied
+}
+
+// notePresent updates the entries of the groups that have offsets. It returns how many of those
+// groups did not fit.
+func (entries rosterEntries) notePresent(poll *groupPoll, seen map[string]*sighting, now time.Time) (unremembered int) {
+	room := maxRosterTopics
+	for _, e := range entries {
+		room -= len(e.Topics)
+	}
+
+	for i := range poll.Groups {
+		s := seen[poll.Groups[i].Name]
+		e, known := entries[s.group.Name]
+		if !known && !s.isLasting() {
+			continue
+		}
+		if !known && len(entries) >= maxRoster {
+			unremembered++
 			continue
 		}
 
-		topics, err := r.groups.Topics(ctx, name)
-		firstErr = cmp.Or(firstErr, err)
-		if err == nil && !slices.ContainsFunc(topics, func(topic string) bool { return published[topic] }) {
-			missing[name] = len(topics) > 0
+		if room = e.addTopics(s.group.Topics, max(0, room)); room < 0 {
+			unremembered++
 		}
-	}
-	return missing, firstErr
-}
-
-// noteMissing updates the entry of a group without offsets, and reports whether that begins a
-// report. deliberate means that expiry cannot be the cause.
-func (entries rosterEntries) noteMissing(name string, deliberate bool, now time.Time) bool {
-	switch e, known := entries[name]; {
-	case !known:
-	case !e.Expired.IsZero():
-		entries[name] = rosterEntry{Expired: e.Expired}
-	case !e.Retired.IsZero() || deliberate:
-		delete(entries, name)
-	default:
-		entries[name] = rosterEntry{Expired: now}
-		return true
-	}
-	return false
-}
-
-// notePresent updates the entry of a group that has offsets.
-func (entries rosterEntries) notePresent(s *sighting, poll *groupPoll, now time.Time) {
-	name := s.group.Name
-
-	switch e, known := entries[name]; {
-	case !known:
-		if len(entries) < maxRoster && s.isLasting() {
-			entries[name] = rosterEntry{}
-		}
-	case e.Expired.IsZero():
+		e.observe(s, poll.topics, now)
 		if s.active && now.Sub(e.Retired) > windDown {
-			entries[name] = rosterEntry{}
+			e.Retired = time.Time{}
 		}
-	case e.Returned.IsZero():
-		entries[name] = rosterEntry{Expired: e.Expired, Returned: now}
-	case s.isRebuilt(poll.backfills, e.Returned.Add(-pollSlack)):
-		entries[name] = rosterEntry{}
+		entries[s.group.Name] = e
 	}
+	return unremembered
 }

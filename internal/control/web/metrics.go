@@ -102,7 +102,7 @@ func (m *Metrics) collectAsLeader(out samples) {
 
 	if m.ExpiredConsumers != nil {
 		out.gauge("expired_consumers", float64(len(m.ExpiredConsumers())),
-			"Consumer groups whose offsets Kafka no longer has, until they are rebuilt or forgotten. Only the leader reports it.")
+			"Consumer groups that have lost offsets or unread messages, until they are rebuilt or forgotten. Only the leader reports it.")
 	}
 }
 

@@ -29,6 +29,7 @@ type overview struct {
 	Repairs   []health.RepairSum
 
 	ConsumersKnown bool
+	ConsumersNote  string // what the list of consumers lacks
 }
 
 type pipelineView struct {
@@ -62,7 +63,7 @@ type nodeView struct {
 }
 
 func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minute) *overview {
-	o := &overview{pageLayout: layout, ConsumersKnown: s.ConsumersKnown}
+	o := &overview{pageLayout: layout, ConsumersKnown: s.ConsumersKnown, ConsumersNote: health.ConsumerListingNote(s)}
 	now := layout.now
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {

@@ -71,8 +71,8 @@ func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, 
 // those to a broker that is down.
 func (a *GroupAdmin) Close() { go a.client.Close() }
 
-// List returns the groups that this client may describe, sorted by name. A broker that answers with
-// an error does not hide the groups of the other brokers.
+// List returns the groups that this client may describe, sorted by name. If a broker answers with
+// an error, List returns that error together with the groups of the other brokers.
 func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
@@ -117,7 +117,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	a.coordinators = coordinators
 
 	slices.SortFunc(groups, func(a, b GroupListing) int { return strings.Compare(a.Name, b.Name) })
-	return groups, nil
+	return groups, errors.Join(errs...)
 }
 
 func parseGroupListings(result *C.rd_kafka_event_t) ([]GroupListing, error) {

@@ -109,7 +109,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 		ask(limited, known)
 		cancel()
-		if isConclusiveResponse(err) {
+		if IsConclusive(err) {
 			return value, err
 		}
 	}
@@ -119,15 +119,15 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 		if brokers, err = a.fetchBrokerIDs(ctx); err == nil {
 			ask(ctx, brokers)
 		}
-		if isConclusiveResponse(err) || !wait.For(ctx, pause) {
+		if IsConclusive(err) || !wait.For(ctx, pause) {
 			return value, err
 		}
 	}
 }
 
-// isConclusiveResponse reports whether err is a broker's answer that neither another broker nor a
+// IsConclusive reports whether err is nil, or a broker's answer that neither another broker nor a
 // retry would change.
-func isConclusiveResponse(err error) bool {
+func IsConclusive(err error) bool {
 	var e ck.Error
 	// A broker's error codes are positive, and librdkafka's own codes are negative.
 	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
@@ -166,7 +166,7 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 		select {
 		case result := <-results:
 			err = result.err
-			if isConclusiveResponse(err) {
+			if IsConclusive(err) {
 				return result.value, result.broker, err
 			}
 		case <-ctx.Done():

@@ -45,7 +45,7 @@ func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 	return slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s),
-		expiredConsumerProblems(s), idleConsumerProblems(s),
+		expiredConsumerProblems(s), idleConsumerProblems(s), uncheckedConsumerProblems(s, now),
 	)
 }
 

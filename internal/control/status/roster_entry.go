@@ -1,0 +1,163 @@
+package status
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// rosterEntry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
+//
+// v0.10.0 knows only the three times, and discards Topics when it writes. So the times sum up the
+// topics, and an entry without topics stands for whichever topics its group is found to have.
+type rosterEntry struct {
+	Expired  time.Time `json:"expired,omitzero"`  // when the report began
+	Returned time.Time `json:"returned,omitzero"` // since when it can read all lost topics again
+	Retired  time.Time `json:"retired,omitzero"`  // when 'consumer forget' ran; cleared by later activity
+
+	Topics map[string]rosterTopic `json:"topics,omitempty"`
+}
+
+// rosterTopic is a topic that a group reads.
+type rosterTopic struct {
+	Loss     api.LossCause `json:"loss,omitempty"` // "" unless the group awaits a resend
+	Lost     time.Time     `json:"lost,omitzero"`  // when the last loss was found
+	Returned time.Time     `json:"returned,omitzero"`
+
+	// Deleted is the last result of countDeleted. A client may leave such an offset in place until
+	// the partition gets its next message, so only an increase is a new loss.
+	Deleted int64 `json:"deleted,omitempty"`
+}
+
+// lose records a loss, unless it continues the one that the group has not returned from.
+func (t *rosterTopic) lose(cause api.LossCause, now time.Time) {
+	if t.Loss != cause || !t.Returned.IsZero() {
+		t.Loss = cause
+		t.Lost = now
+		t.Returned = time.Time{}
+	}
+}
+
+// observe compares the topic with a poll in which the group has offsets for it.
+func (t *rosterTopic) observe(s *sighting, polled *kafka.GroupTopic, now time.Time) {
+	deleted := countDeleted(polled)
+	if cause := s.losses[polled.Topic]; cause != "" {
+		t.lose(cause, now)
+	} else if deleted > t.Deleted {
+		t.lose(api.MessagesDeleted, now)
+	}
+
+	// A resend helps only once the consumer is sure to read it.
+	hasRecovered := deleted < t.Deleted
+	isInRange := deleted == 0 && (s.active || t.Loss == api.OffsetsGone)
+	if t.Loss != "" && (hasRecovered || isInRange) {
+		t.Returned = cmp.Or(t.Returned, now)
+	}
+	t.Deleted = deleted
+
+	if !s.resending && t.isRepairedBy(s.resent[polled.Topic]) {
+		*t = rosterTopic{Deleted: deleted}
+	}
+}
+
+// isRepairedBy reports whether the consumer is sure to read a resend that covers its loss.
+func (t *rosterTopic) isRepairedBy(r resend) bool {
+	isRead := !t.Returned.IsZero() && r.began.After(t.Returned.Add(-pollSlack))
+
+	// A recreated topic takes the offsets with it. Its gap may be repaired before a poll shows that.
+	return isRead && (r.began.After(t.Lost) || r.repairsGap && t.Loss == api.OffsetsGone)
+}
+
+// addTopics remembers the group's new topics, as long as there is room. It returns the room left,
+// which is negative if a topic did not fit.
+func (e *rosterEntry) addTopics(polled []kafka.GroupTopic, room int) int {
+	var template rosterTopic
+	if len(e.Topics) == 0 && !e.Expired.IsZero() {
+		template = rosterTopic{Loss: api.OffsetsGone, Lost: e.Expired, Returned: e.Returned}
+	}
+	if e.Topics == nil {
+		e.Topics = map[string]rosterTopic{}
+	}
+
+	for i := range polled {
+		if _, known := e.Topics[polled[i].Topic]; known {
+			continue
+		}
+
+		room--
+		if room >= 0 || template.Loss != "" {
+			e.Topics[polled[i].Topic] = template
+		}
+	}
+	return room
+}
+
+// observe compares the entry's topics with a poll. s is nil if the group has no offsets for any.
+func (e *rosterEntry) observe(s *sighting, published map[string]bool, now time.Time) {
+	for name, t := range e.Topics {
+		switch polled := s.topic(name); {
+		case polled != nil && polled.Outdated:
+		case polled != nil:
+			t.observe(s, polled, now)
+		case !e.Retired.IsZero() || !published[name] && t.Loss == "":
+			delete(e.Topics, name)
+			continue
+		default:
+			t.lose(api.OffsetsGone, now)
+		}
+		e.Topics[name] = t
+	}
+
+	if !e.Retired.IsZero() {
+		e.retire(e.Retired)
+	}
+	e.sumUp(now)
+}
+
+// retire ends the report, and prevents new ones until the group is in use again.
+func (e *rosterEntry) retire(at time.Time) {
+	*e = rosterEntry{Retired: at, Topics: e.Topics}
+	for name, t := range e.Topics {
+		e.Topics[name] = rosterTopic{Deleted: t.Deleted}
+	}
+}
+
+// sumUp derives Expired and Returned from the topics.
+func (e *rosterEntry) sumUp(now time.Time) {
+	lost := e.lostTopics()
+	isAway := func(name string) bool { return e.Topics[name].Returned.IsZero() }
+
+	switch {
+	case len(lost) == 0:
+		e.Expired = time.Time{}
+		e.Returned = time.Time{}
+	case slices.ContainsFunc(lost, isAway):
+		e.Expired = cmp.Or(e.Expired, now)
+		e.Returned = time.Time{}
+	default:
+		e.Expired = cmp.Or(e.Expired, now)
+		e.Returned = cmp.Or(e.Returned, now)
+	}
+}
+
+func (e *rosterEntry) lostTopics() []string {
+	names := slices.Sorted(maps.Keys(e.Topics))
+	return slices.DeleteFunc(names, func(name string) bool { return e.Topics[name].Loss == "" })
+}
+
+// report describes an entry whose Expired is set. Of several causes, it names one that still keeps
+// the consumer from reading.
+func (e *rosterEntry) report(group string) api.ExpiredConsumer {
+	report := api.ExpiredConsumer{Group: group, Since: e.Expired, Returned: !e.Returned.IsZero(), Cause: api.OffsetsGone, Topics: e.lostTopics()}
+	for _, name := range report.Topics {
+		if t := e.Topics[name]; report.Returned || t.Returned.IsZero() {
+			report.Cause = t.Loss
+			break
+		}
+	}
+	return report
+}
