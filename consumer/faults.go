@@ -61,6 +61,9 @@ func (c Config) explainKafkaError(err error) error {
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
 		fault.Fix = c.grantACLCommand("--topic TOPIC --operation Describe --operation Read")
+	case rdkafka.IsCode(err, ck.ErrInvalidSessionTimeout):
+		fault.What = "Kafka refuses the session timeout of the consumer group " + c.Name
+		fault.Fix = rdkafka.SessionTimeoutFix("in Config.Kafka (for a store: under kafka.config)")
 	case isDuplicateGroupInstanceID(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)

@@ -71,6 +71,7 @@ type Delayer struct {
 	// outOfRange marks the partitions whose offset was out of range, until reading resumes.
 	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
+	outside    outside
 }
 
 // New validates cfg and returns a delayer. Call Run to start it.
@@ -147,6 +148,7 @@ func (d *Delayer) run(ctx context.Context) error {
 		files:      files,
 		decoder:    newDecoder(d.cfg.Delay),
 		outOfRange: d.outOfRange,
+		outside:    &d.outside,
 		batch:      newBatch(),
 	}
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{

@@ -23,6 +23,12 @@ func (c Config) explainKafkaError(err error) error {
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
+	case rdkafka.IsCode(err, ck.ErrInvalidSessionTimeout):
+		fault.What = fmt.Sprintf("Kafka refuses the session timeout of %s for the consumer group %s",
+			SessionTimeout(c.Properties), ConsumerGroupName(c.Name, c.Delay))
+		fault.Fix = rdkafka.SessionTimeoutFix("under kafka.config")
+	case rdkafka.IsJoinRefused(err):
+		return c.notJoinedFault(err)
 	default:
 		client := rdkafka.ClientSettings{
 			Brokers:         c.Brokers,
@@ -35,8 +41,23 @@ func (c Config) explainKafkaError(err error) error {
 		}
 	}
 
-	fault.Risk = "delay messages are sent late, but are not lost as long as the topics retain the original messages"
+	fault.Risk = riskOfWaiting
 	return fault
+}
+
+const riskOfWaiting = "delay messages are sent late, but are not lost as long as the topics retain the original messages"
+
+// notJoinedFault returns the Fault for a member that its group does not accept. cause may be nil.
+func (c Config) notJoinedFault(cause error) error {
+	name := ConsumerGroupName(c.Name, c.Delay)
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "kafkasync cannot join the consumer group " + name,
+		Risk:  riskOfWaiting,
+		Fix: "stop any other program that uses the group, and check the brokers' group.max.size and their logs; to see the members: " +
+			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Properties) + " --describe --members --group " + name,
+		Err: cause,
+	}
 }
 
 // leaderlessFault returns a Fault if any of the partitions has no leader, else nil.

@@ -9,15 +9,22 @@ import (
 )
 
 const (
-	// sessionTimeout is how long a member keeps its partitions without a heartbeat. It must exceed
-	// 8 s: brokers on busy machines have been seen to stall for that long, which made all members
-	// lose their partitions.
+	// sessionTimeout is how long a member keeps its partitions without a heartbeat, at the least.
+	// It must exceed 8 s: brokers on busy machines have been seen to stall for that long, which made
+	// all members lose their partitions.
 	sessionTimeout = 15 * time.Second
 	// maxPrefetchedRecords is how many records librdkafka prefetches across all partitions: enough
 	// to keep a node busy, and about 25 MB. The last fetch of each partition may exceed the limit.
 	maxPrefetchedRecords = 16_000
 	maxPrefetchedBytes   = 8 << 20
 )
+
+// SessionTimeout returns the session timeout of a delayer with these librdkafka properties. They can
+// lengthen it for brokers that demand that, but cannot shorten it.
+func SessionTimeout(properties map[string]string) time.Duration {
+	chosen, _ := strconv.ParseInt(properties["session.timeout.ms"], 10, 32) // librdkafka reports a bad value
+	return max(sessionTimeout, time.Duration(chosen)*time.Millisecond)
+}
 
 // joinConsumerGroup joins the consumer group, with buffers sized for about this many partitions.
 func (c Config) joinConsumerGroup(partitions int) (groupClient, error) {
@@ -48,7 +55,7 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 		User:     c.Properties,
 		Token:    c.Token,
 		Fixed: map[string]string{
-			"session.timeout.ms":    strconv.FormatInt(sessionTimeout.Milliseconds(), 10),
+			"session.timeout.ms":    strconv.FormatInt(SessionTimeout(c.Properties).Milliseconds(), 10),
 			"heartbeat.interval.ms": "500", // members learn of a rebalance from heartbeat responses
 			// These values repeat the defaults of package group, so that the user's kafka.config
 			// cannot override them for the delayer.

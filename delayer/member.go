@@ -67,6 +67,8 @@ type groupMember struct {
 	// topic. The timestamp in that acknowledgement reveals the brokers' time.
 	brokerClockProbed bool
 
+	outside *outside // see Delayer
+
 	pollsWithoutReader int // consecutive offset polls that found a partition without a reader
 	pollsWithoutCommit int // consecutive offset polls with work pending but no recent successful commit
 }
@@ -234,6 +236,7 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 
 	m.status.SetError(nil) // Kafka is reachable
 	m.updateFetchErrorStatus()
+	m.updateJoinErrorStatus(s)
 	if err := m.checkForStalledPartitions(s); err != nil {
 		return err
 	}

@@ -38,6 +38,10 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 		return nil
 	}
 	err := m.cfg.explainKafkaError(kafkaErr)
+	if rdkafka.IsJoinRefused(kafkaErr) {
+		m.outside.refused = true
+		m.status.setJoinError(err)
+	}
 	m.status.SetError(err)
 	return m.files.CheckUnchanged(err)
 }

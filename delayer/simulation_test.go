@@ -116,6 +116,7 @@ type node struct {
 	clock *Clock
 	sized []int // the number of partitions that each membership was opened for
 	seats []*grouptest.Member
+	wrap  func(groupClient) groupClient // may be nil
 }
 
 // node starts a process that reads its time from now; nil means an accurate clock.
@@ -161,7 +162,12 @@ func (n *node) open(delay time.Duration, partitions int) (groupClient, error) {
 	defer n.w.mu.Unlock()
 	n.sized = append(n.sized, partitions)
 	n.seats = append(n.seats, x)
-	return &processMember{x, &n.process}, nil
+
+	member := &processMember{x, &n.process}
+	if n.wrap != nil {
+		return n.wrap(member), nil
+	}
+	return member, nil
 }
 
 // running is a delayer that a test has started.

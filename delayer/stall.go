@@ -53,7 +53,7 @@ func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 			unread = i
 		}
 	}
-	m.pollsWithoutReader = countWhile(unread >= 0, m.pollsWithoutReader)
+	m.pollsWithoutReader = countWhile(unread >= 0 && !m.outside.refused, m.pollsWithoutReader)
 	if m.pollsWithoutReader >= unreadPolls {
 		at := found.unclaimed[unread]
 		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the consumer group is reading the partition. "+
@@ -69,6 +69,30 @@ func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 			min(time.Since(m.Confirmed), stallPolls*pollInterval).Round(time.Second))
 	}
 	return nil
+}
+
+// outside describes the time for which a delayer has not been in its group, across its sessions.
+type outside struct {
+	polls   int  // offset polls so far
+	refused bool // the coordinator has said why
+}
+
+// updateJoinErrorStatus shows an error for as long as the member stays outside its group. The
+// offset polls succeed all the same, and librdkafka does not report every cause.
+func (m *groupMember) updateJoinErrorStatus(found offsetPoll) {
+	if m.Joined || len(found.partitions) == 0 { // without topics, librdkafka does not try to join
+		*m.outside = outside{}
+		m.status.setJoinError(nil)
+		return
+	}
+
+	// A rebalance waits for the session of a dead member.
+	patience := stallPolls + int(SessionTimeout(m.cfg.Properties)/pollInterval)
+
+	m.outside.polls++
+	if !m.outside.refused && m.outside.polls >= patience {
+		m.status.setJoinError(m.cfg.notJoinedFault(nil))
+	}
 }
 
 // countWhile returns for how many polls in a row a condition has held, including this poll.

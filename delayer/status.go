@@ -41,6 +41,7 @@ type Status struct {
 	err        error
 	stallErr   error     // why publishing is blocked
 	pollErr    error     // why the last offset poll failed; the counts are stale
+	joinErr    error     // why the member is not in its group
 	leaderless error     // partitions without a leader, as of the last offset poll
 	fetchErr   error     // why fetching a partition fails
 	polledAt   time.Time // when an offset poll last succeeded
@@ -68,7 +69,7 @@ func (s *Status) Snapshot() ([]Counts, error) {
 		counts = append(counts, c)
 	}
 
-	return counts, cmp.Or(s.stallErr, s.err, s.pollErr, s.leaderless, s.fetchErr)
+	return counts, cmp.Or(s.stallErr, s.err, s.pollErr, s.joinErr, s.leaderless, s.fetchErr)
 }
 
 // SetError sets the error that Snapshot returns; nil clears it. A timeout does not replace an
@@ -85,6 +86,13 @@ func (s *Status) SetStallError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stallErr = err
+}
+
+// setJoinError sets why the member is not in its group; nil clears it.
+func (s *Status) setJoinError(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.joinErr = err
 }
 
 // setFetchError sets the current fetch error; nil clears it.

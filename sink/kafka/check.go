@@ -41,7 +41,8 @@ type Topic struct {
 // Check examines Kafka and the topics without changing them. Its findings are K01
 // (reachable), K02 (topics exist, or can be created, and written to), K03
 // (replicas), K04 (compaction), K05 (retention), K06 (timestamp type), K07
-// (partitions), K08 (record size), K09 (other writers), K10 (wide batches) and K11 (group ACLs).
+// (partitions), K08 (record size), K09 (other writers), K10 (wide batches), K11 (group ACLs) and
+// K12 (joining a group).
 func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamily) []kafkasync.Finding {
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
@@ -52,7 +53,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 	if brokers > 0 {
 		findings = append(findings, s.checkWideBatches(ctx)...)
 		findings = append(findings, s.admin.checkTopics(ctx, topics, brokers)...)
-		findings = append(findings, s.admin.checkGroups(ctx, groups)...)
+		findings = append(findings, s.checkGroups(ctx, groups)...)
 		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
 	}
 

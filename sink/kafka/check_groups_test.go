@@ -4,11 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -34,5 +37,39 @@ func TestCheck_WarnsOfGroupsThatMayNotBeDescribed(t *testing.T) {
 	const rest = " --resource-pattern-type prefixed --operation Read"
 	if want := []string{"hidden-" + rest}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCheck_FindsRefusedSessionTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	cfg := settings(t)
+	name := devtest.Topic(t)
+
+	// This waits until the broker has a coordinator.
+	if _, err := newGroups(t, cfg).Topics(t.Context(), name); err != nil {
+		t.Fatal(err)
+	}
+
+	// By default, the brokers allow 30 minutes at most.
+	for session, want := range map[time.Duration]bool{15 * time.Second: false, time.Hour: true} {
+		got, found := find(kafka.Check(t.Context(), cfg, nil, kafka.GroupFamily{Name: name, SessionTimeout: session}), "K12")
+		if found != want || found && (got.Severity != kafkasync.SeverityError || !strings.Contains(got.Fix, "session.timeout.ms")) {
+			t.Errorf("a session of %s: got %+v, want an error with the setting: %t", session, got, want)
+		}
+	}
+}
+
+func TestCheck_FindsGroupThatMayBeDescribedButNotJoined(t *testing.T) {
+	t.Parallel()
+	_, cfg := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret,
+		kfake.ACL{Resource: kmsg.ACLResourceTypeGroup, Name: "*", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationDescribe, Allow: true},
+		kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true},
+	))
+	delayer := kafka.GroupFamily{Name: "shop-delayer-1000", Prefix: "shop-delayer-", SessionTimeout: 15 * time.Second}
+
+	got, _ := find(kafka.Check(t.Context(), withCredentials(cfg), nil, delayer), "K12")
+
+	if got.Severity != kafkasync.SeverityError || !strings.Contains(got.Fix, "--group shop-delayer- ") {
+		t.Errorf("got %+v, want an error with the ACL", got)
 	}
 }

@@ -178,6 +178,10 @@ func (d *Runner) snapshotDelayers() (found []snapshot) {
 // Status returns the state of each delayed topic for the status API.
 func (d *Runner) Status() (all []api.Delay) {
 	for _, s := range d.snapshotDelayers() {
+		if len(s.counts) == 0 && s.err != nil { // it has never reached its group
+			s.counts = d.unknownCounts(s.delay)
+		}
+
 		for _, c := range s.counts {
 			entry := api.Delay{
 				Topic:        c.Topic,
@@ -195,6 +199,17 @@ func (d *Runner) Status() (all []api.Delay) {
 		}
 	}
 	return all
+}
+
+// unknownCounts returns empty counts for each topic with a delay.
+func (d *Runner) unknownCounts(delay time.Duration) (counts []delayer.Counts) {
+	pairs, _ := d.registry.DelayedTopics()
+	for _, p := range pairs {
+		if p.Delay == delay {
+			counts = append(counts, delayer.Counts{Topic: p.Topic, Waiting: -1})
+		}
+	}
+	return counts
 }
 
 // Metrics returns the delay metrics for each combination of topic and delay.

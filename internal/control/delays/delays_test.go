@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
@@ -89,9 +91,9 @@ type runnerFixture struct {
 	seq    int64
 }
 
-func newRunnerFixture(t *testing.T) *runnerFixture {
+func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 	t.Helper()
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
+	cluster, err := kfake.NewCluster(append(options, kfake.NumBrokers(1))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,4 +290,28 @@ func TestRunner_AcknowledgingDoesNotResetLossCount(t *testing.T) {
 	if got := w.delays.Status(); len(got) != 1 || got[0].Lost != 1 || got[0].Acknowledged != 1 {
 		t.Errorf("got %+v, want the loss still counted, and acknowledged", got)
 	}
+}
+
+func TestStatus_ShowsFixForRefusedSessionTimeout(t *testing.T) {
+	t.Parallel()
+	w := newRunnerFixture(t, kfake.GroupMinSessionTimeout(30*time.Second))
+
+	w.book.set(w.pair("products", time.Second))
+
+	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool { return strings.Contains(d.AsFault().Fix, "session.timeout.ms") })
+}
+
+func TestStatus_ShowsErrorOfDelayerThatHasNeverReachedItsGroup(t *testing.T) {
+	t.Parallel()
+	w := newRunnerFixture(t)
+	w.kafka.ControlKey(kmsg.FindCoordinator.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		w.kafka.KeepControl()
+		response := r.ResponseKind().(*kmsg.FindCoordinatorResponse)
+		response.ErrorCode = kerr.GroupAuthorizationFailed.Code
+		return response, nil, true
+	})
+
+	w.book.set(w.pair("products", time.Second))
+
+	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool { return strings.Contains(d.AsFault().Fix, "--group test-delayer-") })
 }

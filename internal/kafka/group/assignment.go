@@ -67,6 +67,7 @@ type Assignment[P any] struct {
 	// other members. See restoreLostOffsets.
 	Last map[rdkafka.PartitionKey]rdkafka.Position
 
+	Joined     bool      // the group has accepted the member, and has not dropped or refused it since
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
 	Committing bool      // a commit is in flight
 	Confirmed  time.Time // when the last accepted commit was sent
@@ -144,14 +145,17 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 
 	switch e := event.(type) {
 	case rdkafka.Assigned:
+		a.Joined = true
 		a.Lost = false
 		a.addPendingPartitions(e.Places)
 	case rdkafka.Revoked:
+		a.Joined = a.Joined && !e.Lost
 		a.Lost = a.Lost || e.Lost
 		a.pendingRevoke = a.beginRevoke(e.Places, e.Lost)
 	case rdkafka.Committed:
 		return nil, a.HandleCommitResult(e.Err)
 	case error:
+		a.Joined = a.Joined && !rdkafka.IsJoinRefused(e)
 		return e, nil
 	default:
 		return nil, nil

@@ -25,6 +25,18 @@ func IsFenced(err error) bool {
 	return IsCode(err, ck.ErrIllegalGeneration, ck.ErrUnknownMemberID)
 }
 
+// IsJoinRefused reports whether the coordinator has refused a member. librdkafka keeps trying.
+func IsJoinRefused(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "JoinGroup failed")
+}
+
+// SessionTimeoutFix returns the advice for INVALID_SESSION_TIMEOUT. place says where the client's
+// properties are.
+func SessionTimeoutFix(place string) string {
+	return "set session.timeout.ms " + place + " to a value between the brokers' group.min.session.timeout.ms and " +
+		"group.max.session.timeout.ms, or change those limits"
+}
+
 // IsTopicMissing reports whether a topic does not exist.
 func IsTopicMissing(err error) bool {
 	return IsCode(err, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrUnknownTopicID)
