@@ -46,16 +46,20 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 				"remove "+columns+" from the rule's ignore list")
 		}
 
+		var scan kafkasync.Finding
 		if d := &trace.Tables[i]; d.Scanned > source.MaxScannedRows {
-			found = append(found, scanFinding(q, d, len(trace.Key)))
+			scan = scanFinding(q, d, len(trace.Key))
+			found = append(found, scan)
 		}
 
 		for _, a := range t.Advice {
-			if a.Kind == source.AdviceIdentity {
+			switch {
+			case a.Fix != "" && a.Fix == scan.Fix: // whoever follows both findings would create two indexes
+			case a.Kind == source.AdviceIdentity:
 				add("S07", warning, a.What,
 					"each change triggers a reconciliation pass, which reads every document and is slower than looking up the affected documents",
 					a.Fix, a.SQL)
-			} else {
+			default:
 				add("S08", warning, a.What,
 					fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are throttled; "+
 						"if loading one document scans a whole table of more than %d rows, the store stops updating", source.MaxScannedRows),

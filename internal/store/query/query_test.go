@@ -34,6 +34,12 @@ func TestFindings_ListSyncModeAndProblemsPerTable(t *testing.T) {
 		{name: "a large scan", want: "repeat that scan; CREATE INDEX", not: "S09 ok", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Advice = 10_001, []source.Advice{index}
 		}},
+		{name: "one index", want: "S09 error", not: "S08", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Scanned, d.Advice = 10_001, []source.Advice{index}
+		}},
+		{name: "two indexes", want: "(sku);", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Scanned, d.Advice = 10_001, []source.Advice{index, {Kind: source.AdviceIndex, Fix: "CREATE INDEX ON variants (sku);"}}
+		}},
 		{name: "a scan despite an index", want: "WHERE product_id IN (42 /*ids*/)", edit: func(d *source.Dependency, _ *source.Trace) { d.Scanned = 10_001 }},
 		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
