@@ -137,6 +137,13 @@ func TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes(t 
 						return r.Table == "public.items" && r.State == api.Healed
 					})
 				})
+
+				isRepair := func(b api.Backfill) bool {
+					return b.Table == "public.items" && b.State == "done" && b.For == "" && !b.FirstFill
+				}
+				if got := s.status().Backfills; !slices.ContainsFunc(got, isRepair) {
+					t.Errorf("got the backfills %+v, want the finished repair among them", got)
+				}
 			})
 		})
 	}

@@ -31,9 +31,15 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				if one.RepairsLostChanges() {
 					notBefore[one.Table] = one.EarliestNextAutoBackfill()
 				}
-				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
+
+				repairs := r.recentlyRepairedGaps(p.Name, one)
+				if len(repairs) > 0 {
+					status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
+				}
+				status.Repairs = append(status.Repairs, repairs...)
 				continue
 			}
+
 			status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 			if one.State == backfill.Done { // a finished backfill does not cover a gap that was recorded again later
 				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
@@ -209,10 +215,13 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		FirstFill: one.IsInitialLoad(),
 	}
 
+	if one.IsCompletionSummary() { // it keeps no estimate
+		b.Total = -1
+	}
 	if one.Recent.Exists() {
 		b.Recent = &api.RecentStage{Rows: one.Recent.Rows, Done: !one.Recent.IsUnfinished()}
 	}
-	if !one.Began.IsZero() && one.Since != 0 {
+	if !one.Began.IsZero() && (one.Since != 0 || one.IsCompletionSummary()) {
 		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))
 	}
 	if !one.Ended.IsZero() {

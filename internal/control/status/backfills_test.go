@@ -68,7 +68,7 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		if len(status.Repairs) > 0 {
 			got = status.Repairs[0].State
 		}
-		if got != tt.want || len(status.Repairs) > 1 || len(status.Backfills) != 0 {
+		if got != tt.want || len(status.Repairs) > 1 || len(status.Backfills) != len(status.Repairs) {
 			t.Errorf("%s: got %+v and the backfills %+v, want %q", name, status.Repairs, status.Backfills, tt.want)
 		}
 	}
