@@ -277,6 +277,15 @@ func (x *Index) CountOf(ctx context.Context, generation string, ids []string) (i
 	return int(result.Count), err
 }
 
+// Existing implements target.Prober. A search would read the stored field _id of each hit, which
+// means decompressing its block of documents. That takes as long as indexing the document.
+func (x *Index) Existing(ctx context.Context, generation string, ids []string) (map[string]bool, error) {
+	const query = "?_source=false&filter_path=docs._id,docs.found,docs.error"
+
+	existing := make(map[string]bool, len(ids))
+	return existing, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, _ json.RawMessage) { existing[id] = true })
+}
+
 // Get implements target.Getter.
 func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
 	query := ""

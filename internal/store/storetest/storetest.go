@@ -140,6 +140,11 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 		t.Fatalf("got a count of %d among the sampled IDs and %v, want %d", count, err, len(some))
 	}
 
+	missing, err := target.NewView(gen.Reader, gen.name).Missing(t.Context(), append(slices.Clone(some), "never written"))
+	if err != nil || !slices.Equal(missing, []string{"never written"}) {
+		t.Fatalf("got the missing IDs %.100q and %v, want only the one that was never written", missing, err)
+	}
+
 	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
 		d := docs[0]
 		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})

@@ -118,6 +118,13 @@ type SampleCounter interface {
 	CountOf(ctx context.Context, generation string, ids []string) (int, error)
 }
 
+// Prober is a Reader for which it is much cheaper to say whether a document exists than to read its
+// hash.
+type Prober interface {
+	// Existing returns the set of the listed documents that exist.
+	Existing(ctx context.Context, generation string, ids []string) (map[string]bool, error)
+}
+
 // Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
 type Getter interface {
 	// Get returns the listed documents that exist, and sees every acknowledged write. A body may

@@ -59,17 +59,31 @@ func (v View) CountOf(ctx context.Context, ids []string) (int, error) {
 	return len(hashes), err
 }
 
-// Missing returns the listed documents that do not exist, as of the last refresh.
+// Missing returns the listed documents that do not exist. It may miss the changes since the last
+// refresh.
 func (v View) Missing(ctx context.Context, ids []string) ([]string, error) {
-	if present, err := v.CountOf(ctx, ids); err != nil || present == len(ids) {
+	switch present, err := v.CountOf(ctx, ids); {
+	case err != nil, present == len(ids):
 		return nil, err
+	case present == 0:
+		return ids, nil
+	}
+
+	existing, err := v.existing(ctx, ids)
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return existing[id] }), err
+}
+
+func (v View) existing(ctx context.Context, ids []string) (map[string]bool, error) {
+	if prober, ok := v.reader.(Prober); ok {
+		return prober.Existing(ctx, v.generation, ids)
 	}
 
 	hashes, err := v.reader.DocumentHashes(ctx, v.generation, ids)
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
-		_, exists := hashes[id]
-		return exists
-	}), err
+	existing := make(map[string]bool, len(hashes))
+	for id := range hashes {
+		existing[id] = true
+	}
+	return existing, err
 }
 
 // Refresh refreshes the index, if the target has such an operation.
