@@ -129,6 +129,10 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 		return target.ErrDataLost
 	}
 
+	if index.Settings.Index.DisableSequenceNumbers == "true" {
+		return x.noSequenceNumbersError()
+	}
+
 	if err := x.postponeTemplateAliases(ctx, index); err != nil {
 		return err
 	}
@@ -191,7 +195,8 @@ type indexInfo struct {
 	} `json:"mappings"`
 	Settings struct {
 		Index struct {
-			UUID string `json:"uuid"`
+			UUID                   string `json:"uuid"`
+			DisableSequenceNumbers string `json:"disable_sequence_numbers"`
 		} `json:"index"`
 	} `json:"settings"`
 }

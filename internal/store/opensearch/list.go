@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/kafkasync/kafkasync"
 )
 
 // listPageSize is the most IDs that List returns at once.
@@ -64,6 +66,17 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 		next = fmt.Sprintf(listCursorFormat, at.from, at.width, at.last)
 	}
 	return ids, next, nil
+}
+
+// noSequenceNumbersError refuses an index that cannot be listed: elastic/elasticsearch issue 136305.
+func (x *Index) noSequenceNumbersError() error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "the search engine creates the indexes of " + x.alias + " with index.disable_sequence_numbers",
+		Risk:  "kafkasync could not list the documents, so no load, TRUNCATE or pass would end",
+		Fix: "remove that setting from the store's settings file; if it comes from an index template, " +
+			"set it to false in the settings file",
+	}
 }
 
 // beginListing returns the cursor before the first document.

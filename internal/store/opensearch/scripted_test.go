@@ -163,6 +163,36 @@ func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 	}
 }
 
+func TestCreate_RefusesIndexWithoutSequenceNumbers(t *testing.T) {
+	for disabled, want := range map[string]string{"true": "index.disable_sequence_numbers", "false": ""} {
+		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
+			return http.StatusOK, `{"p-1":{"settings":{"index":{"disable_sequence_numbers":"` + disabled + `"}}}}`
+		}).Create(t.Context(), "1", target.Owner{})
+
+		if !errorMatches(err, want) {
+			t.Errorf("with the setting %s: got %v, want %q", disabled, err, want)
+		}
+	}
+}
+
+func TestMissing_ReadsNoStoredFields(t *testing.T) {
+	for present, want := range map[int]string{0: "[1 2] after 1 requests", 1: "[2] after 2 requests", 2: "[] after 1 requests"} {
+		requests := 0
+		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
+			requests++
+			if strings.Contains(request, "/_mget?_source=false") {
+				return http.StatusOK, `{"docs":[{"_id":"1","found":true},{"_id":"2","found":false}]}`
+			}
+			return http.StatusOK, fmt.Sprintf(`{"count":%d}`, present)
+		})
+
+		missing, err := target.NewView(x, "1").Missing(t.Context(), []string{"1", "2"})
+		if got := fmt.Sprintf("%v after %d requests", missing, requests); err != nil || got != want {
+			t.Errorf("with %d documents: got %s and %v, want %s", present, got, err, want)
+		}
+	}
+}
+
 func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing.T) {
 	err := newScriptedIndex(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
 		t.Error("got a request, want none")
