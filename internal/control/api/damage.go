@@ -34,7 +34,8 @@ const (
 type SpotChecks struct {
 	AgeSeconds float64 `json:"age_seconds"` // since the last spot check; -1 before the first
 	Sampled    int     `json:"sampled"`     // the size of the sample
-	// Inconclusive is set while there is no sample yet, or missing documents are not confirmed yet.
+	// Inconclusive is set while there is no sample yet, missing documents are not confirmed yet, or
+	// the repair of a deletion that went on for a while is not confirmed yet.
 	Inconclusive bool `json:"inconclusive,omitempty"`
 	// DamageFound counts how often damage was found since the initial load or the last reindex.
 	DamageFound int `json:"damage_found"`
@@ -48,9 +49,11 @@ func NewDamageStatus(gen *record.Generation, check *record.SpotCheck, now time.T
 	}
 
 	switch {
-	case gen.Damage.IsOpen():
+	case gen.Damage.IsOpen() && !gen.Damage.IsConfirming():
+		isPending := gen.IsRepairingDamage() || gen.Passes.PassFor(gen.Damage.Need()) != 0
+
 		d := describe(&gen.Damage.Worst, gen.Damage.Since, DamageRepairing)
-		if next := gen.NextRepairTime(); gen.Passes.ReasonForRequestedRun() == "" && next.After(now) {
+		if next := gen.NextRepairTime(); !isPending && next.After(now) {
 			d.State = DamageWaiting
 			d.RepairAt = &next
 		}
@@ -71,7 +74,7 @@ func NewSpotCheckStatus(gen *record.Generation, r *record.Report, now time.Time)
 	checks := &SpotChecks{
 		AgeSeconds:   -1,
 		Sampled:      r.SpotCheck.Sampled,
-		Inconclusive: r.SpotCheck.Inconclusive,
+		Inconclusive: r.SpotCheck.Inconclusive || gen.Damage.IsConfirming(),
 		DamageFound:  gen.Damage.Count,
 	}
 	if !r.SpotChecked.IsZero() {

@@ -28,6 +28,7 @@ type Reconciliation struct {
 
 	HeldDeletes int64    `json:"held_deletes"`           // deletes that await an operator's approval
 	HeldTenants []string `json:"held_tenants,omitempty"` // whose own guard withholds some of them
+	HeldAfter   string   `json:"held_after,omitempty"`   // the change that has caused them, if it is known
 }
 
 // NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
@@ -43,6 +44,7 @@ func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reco
 		AgeSeconds:  -1,
 		HeldDeletes: p.DeletesAwaitingApproval(),
 		HeldTenants: p.TenantsAwaitingApproval(),
+		HeldAfter:   p.CauseOfHold(),
 	}
 	if p.RegularOnly != nil {
 		r.Regular = "only in " + human.DescribeTenants(p.RegularOnly) + ": " + p.Regular

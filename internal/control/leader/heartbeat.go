@@ -153,6 +153,9 @@ func (s *Leader) applyReport(
 		if slices.ContainsFunc(live, func(r record.Report) bool { return !r.KnowsTenants }) {
 			known.RequireWholePasses()
 		}
+		if gen := known.Served; gen != nil {
+			gen.Passes.SuspendBackgroundPassIfNeeded(answer.Now, s.waiter.Hurry(name, gen))
+		}
 	})
 }
 

@@ -75,7 +75,7 @@ func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 	if !loading && d.canCompare(gen) {
 		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
 			gen.ForgetUnlistedRejections()
-			gen.RequestReconciliation("more documents were rejected than can be retried one by one", source.Commit{})
+			gen.RequestReconciliation(record.WhyRejections, source.Commit{})
 		})
 	}
 

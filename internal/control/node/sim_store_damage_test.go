@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -85,7 +86,7 @@ func (s *simStoreCluster) foundDamage(times int) {
 // recovers waits until the damage has ended. The same index must then be whole, without drift.
 func (s *simStoreCluster) recovers(timeout time.Duration, generation string) {
 	s.t.Helper()
-	one := s.shows(timeout, "no damage", func(one api.Store) bool { return one.Damage == nil })
+	one := s.shows(timeout, "no damage", func(one api.Store) bool { return one.Damage == nil && !one.MayBeDamaged() })
 	s.equals(0, allItems)
 
 	if one.Generation != generation || one.Drift != nil {
@@ -163,6 +164,30 @@ func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
 
 		s.recovers(5*time.Minute, generation)
 	})
+}
+
+func TestDamage_IsNoProblemOnceDocumentsAreBack(t *testing.T) {
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		for range 2 { // the second finding may be part of a deletion that goes on
+			s.deleteDocuments(fifth("oldest", 0)...)
+			s.equals(time.Minute, allItems)
+		}
+
+		one := s.shows(2*time.Second, "no damage", func(one api.Store) bool { return one.Damage == nil })
+		if !one.MayBeDamaged() {
+			t.Errorf("got %+v, want spot checks that do not vouch for the target yet", one.SpotChecks)
+		}
+
+		s.deleteDocuments(unsampledID()) // the last delete of that deletion
+		s.waits(api.WaitForStore{Strict: true})
+		s.equals(0, allItems)
+		s.await(2*time.Second, "all to be well", healthy)
+	})
+}
+
+// unsampledID returns a row whose document no spot check looks for.
+func unsampledID() int {
+	return slices.MaxFunc(fifth("oldest", 0), func(a, b int) int { return record.CompareRanks(strconv.Itoa(a), strconv.Itoa(b)) })
 }
 
 func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {

@@ -118,6 +118,19 @@ func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 	})
 }
 
+func TestDeleteGuard_NamesTruncatedTable(t *testing.T) {
+	simulateStore(t, storeSetup{kind: cache, query: itemsAndLine}, func(s *simStoreCluster) {
+		s.db.commitUnlogged(steps(sourcetest.Delete, 2, storeRows, "")) // as if the query needed a line
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.OrderLineRow(0, 0, "")}})
+		sleep(time.Minute) // the pass repeats
+
+		got := s.command("stores/search/wait", api.WaitForStore{})
+		if !strings.Contains(got, "no longer returns 199 documents") || !strings.Contains(got, "public.order_lines") {
+			t.Errorf("got %q, want the delete guard's message, with the table", got)
+		}
+	})
+}
+
 func TestStoreWait_ReportsPausedPipelineDuringInitialLoad(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *simStoreCluster) {
 		s.order("pipelines/shop/pause", api.Pause{})

@@ -39,6 +39,26 @@ func TestRestore_LoadsOnlyMissingDocuments(t *testing.T) {
 	})
 }
 
+func TestRestore_TakesNoLongerThanLoad(t *testing.T) {
+	const rows, rate = 40_000, 1000
+	const load = rows / rate * time.Second
+
+	withFixture(t, rows, func(t *testing.T, r *fixture) {
+		r.cfg.Pacers = NewBudgets(0, rate).NewPacers(record.DefaultReconcileShare)
+		r.Loading = 500 * time.Millisecond // reconcile_share would allow a page every ten seconds
+
+		r.deleteEveryFifth(rows)
+		r.Record.ApplyStoreEvent(&record.Event{Generation: r.cfg.Generation, Damage: &record.Finding{Missing: 13}}, time.Now())
+		r.Record.RepairDamage(time.Now(), false)
+		r.reconcile()
+
+		got := r.Record.Served.Passes.Partial
+		if took := got.Ended.Sub(got.Began); got.Written != rows/5 || took < load/10 || took > load/3 {
+			t.Errorf("got %d documents restored in %s, want %d in about a fifth of %s", got.Written, took, rows/5, load)
+		}
+	})
+}
+
 // slowWriter is a target that takes a while for each write.
 type slowWriter struct {
 	*memtest.World

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // getBatchSize is how many whole documents are read from the target at once.
@@ -30,6 +31,8 @@ type drift struct {
 // The result triggers a warning, so it omits doubtful documents: a wrong warning costs more than a
 // missing warning. The omitted documents are still repaired.
 func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err error) {
+	p.leaveToTenantPasses(found)
+
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
 		return found, err
@@ -63,7 +66,11 @@ func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err err
 			// ends.
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
-		} else if versions == nil {
+			return nil
+		}
+
+		p.leaveToTenantPasses(found)
+		if versions == nil {
 			var deleted []string
 			versions, deleted, err = p.readVersions(ctx, found.documents)
 			p.forgetDeleted(found, deleted)
@@ -95,7 +102,20 @@ func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err err
 // differ from the query, such as during a reindex or after a schema change. Such differences must
 // not raise an alarm.
 func (p *reconciliation) staleDocumentsAreExpected() bool {
-	return !p.cfg.Leader.CachedState().Record.IsSettled() || p.progress.Held > 0
+	return !p.cfg.Leader.CachedState().Record.IsSettledApartFromTenants() || p.progress.Held > 0
+}
+
+// leaveToTenantPasses drops the documents of the tenants that await a pass, which explains their
+// differences.
+func (p *reconciliation) leaveToTenantPasses(found drift) {
+	awaiting := p.cfg.state().Passes.TenantsAwaitingPass()
+	isExplained := func(id string, _ comparison) bool {
+		_, awaits := slices.BinarySearch(awaiting, tenant.Of(id))
+		return awaits
+	}
+
+	maps.DeleteFunc(p.suspects, isExplained)
+	maps.DeleteFunc(found.documents, isExplained)
 }
 
 // readVersions returns the version that each document has in the target, and the IDs of those that

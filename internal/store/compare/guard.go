@@ -33,12 +33,13 @@ func (p *reconciliation) writeWithinDeleteLimit(
 ) error {
 	isDelete := func(d *target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 
-	var deletes, drops, inserts int64
+	var deletes, inserts int64
+	drops := map[string]bool{}
 	for i := range docs {
 		switch d := &docs[i]; {
-		case isDelete(d) && p.tenants.isWithheld(d):
 		case isDelete(d) && p.isDrop(d.ID):
-			drops++
+			drops[d.ID] = true
+		case isDelete(d) && p.tenants.isWithheld(d):
 		case isDelete(d):
 			deletes++
 		case !stored[d.ID].exists:
@@ -55,21 +56,23 @@ func (p *reconciliation) writeWithinDeleteLimit(
 	}
 
 	docs = p.withhold(docs, func(d *target.Document) bool {
-		return isDelete(d) && (p.tenants.isWithheld(d) || !allowed && !p.isDrop(d.ID))
+		return isDelete(d) && !drops[d.ID] && (p.tenants.isWithheld(d) || !allowed)
 	})
 	if !allowed {
 		deletes = 0
 		p.guard.hasWithheld = true
 	}
 
-	if err := p.writeRepairs(ctx, docs, rejected); err != nil {
+	written, err := p.writeRepairs(ctx, docs, rejected)
+	if err != nil {
 		return err
 	}
 
+	p.progress.Written += written
 	p.progress.Deleted += deletes
-	p.progress.Dropped += drops
+	p.progress.Dropped += int64(len(drops))
 	p.guard.Deleted += deletes
-	p.guard.documents += inserts - deletes - drops
+	p.guard.documents += inserts - deletes - int64(len(drops))
 	return nil
 }
 

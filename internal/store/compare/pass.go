@@ -44,6 +44,8 @@ type reconciliation struct {
 type Reconciler struct {
 	cfg            *Config
 	reconciliation *reconciliation // nil between passes
+	// suspended is further than the record's copy, which is saved only every saveInterval.
+	suspended *reconciliation
 }
 
 // NewReconciler returns a reconciler; it starts nothing.
@@ -67,16 +69,21 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 	if justStarted && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
 		return nil
 	}
-	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !r.mayStartBackgroundReconcile(ctx, answer) {
+
+	background := passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now)
+	if background && (!passes.NeedsOnlySomeTenants() || !r.mayStartBackgroundReconcile(ctx, answer)) {
 		return nil
 	}
 
-	err := r.startOrResumeReconciliation(ctx, passes)
-	if errors.Is(err, errScanSuperseded) {
-		r.reconciliation = nil
-	} else if err != nil {
+	err := r.startOrResumeReconciliation(ctx, passes, background)
+	if err != nil && !errors.Is(err, errScanSuperseded) {
 		return fmt.Errorf("reconciling: %w", err)
 	}
+
+	if p := r.reconciliation; p != nil && p.isSuspended() {
+		r.suspended = p
+	}
+	r.reconciliation = nil
 	return nil
 }
 
@@ -92,20 +99,7 @@ func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
 }
 
-// replacesBackgroundPass reports whether the next regular pass over some tenants should cover all.
-// It keeps the store's pace, because those tenants wait for it, and so pays its background share
-// with a longer pause.
-func (r *Reconciler) replacesBackgroundPass(ctx context.Context, passes *record.ReconciliationState) bool {
-	answer := r.cfg.Leader.CachedState()
-	if passes.RegularOnly == nil || passes.Requested != nil || !r.mayStartBackgroundReconcile(ctx, answer) {
-		return false
-	}
-
-	last := passes.Last
-	return last == nil || answer.Now.Sub(last.Began).Seconds()*r.cfg.Pacers.routine.account.Share() >= last.Work.Seconds()
-}
-
-func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
+func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState, background bool) error {
 	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
 		// Background passes were switched off while this one was running.
 		abort := &record.ReconciliationEvent{
@@ -119,20 +113,21 @@ func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 	}
 
 	if passes.Current == nil || r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
-		if err := r.begin(ctx, passes); err != nil {
+		if err := r.begin(ctx, passes, background); err != nil {
 			return err
 		}
 	}
 
-	if err := runScan(ctx, r.cfg.Leader, r.reconciliation.run, r.reconciliation.isAbortedOrReassigned); err != nil {
-		return err
-	}
-	r.reconciliation = nil
-	return nil
+	return runScan(ctx, r.cfg.Leader, r.reconciliation.run, r.reconciliation.isAbortedOrReassigned)
 }
 
 // begin takes up the current pass in this process, or starts the next one.
-func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationState) error {
+func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationState, background bool) error {
+	r.reconciliation = nil
+	if p := r.suspended; p != nil && background && passes.IsSuspended(p.stored.Began) {
+		return r.resumeSuspended(ctx, passes)
+	}
+
 	began := time.Now()
 	count, err := r.cfg.Target.Reader.Count(ctx, r.cfg.Generation)
 	if err != nil {
@@ -141,20 +136,49 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 	counting := time.Since(began)
 
 	if passes.Current == nil {
-		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}
-		start.Whole = r.replacesBackgroundPass(ctx, passes)
-		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: start}); err != nil {
+		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count, Background: background}
+		if passes, err = r.start(ctx, start); err != nil {
 			return err
-		}
-		passes = &r.cfg.state().Passes
-		if passes.Current == nil { // the leader runs an earlier release
-			return errScanSuperseded
 		}
 	}
 
 	r.reconciliation = newReconciliation(r.cfg, passes, count)
 	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
 	return nil
+}
+
+// resumeSuspended continues the background pass where this process has left it. It does not count
+// the target again, which could use up the pass's share each time.
+func (r *Reconciler) resumeSuspended(ctx context.Context, passes *record.ReconciliationState) error {
+	passes, err := r.start(ctx, &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Background: true})
+	if err != nil {
+		return err
+	}
+
+	p := r.suspended
+	if !passes.Current.Began.Equal(p.stored.Began) { // the next call takes up the other pass
+		return errScanSuperseded
+	}
+
+	p.stored.ID = passes.Current.ID
+	p.guard.DeleteGuard = passes.Guard
+	p.guard.Deleted += max(0, p.progress.Deleted-passes.Current.Deleted)
+	r.reconciliation = p
+	r.suspended = nil
+	return nil
+}
+
+// start asks the leader to start a pass, and returns the state in which one is running.
+func (r *Reconciler) start(ctx context.Context, e *record.ReconciliationEvent) (*record.ReconciliationState, error) {
+	if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: e}); err != nil {
+		return nil, err
+	}
+
+	passes := &r.cfg.state().Passes
+	if passes.Current == nil { // another pass has become due, or the leader runs an earlier release
+		return nil, errScanSuperseded
+	}
+	return passes, nil
 }
 
 func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
@@ -175,6 +199,9 @@ func newReconciliation(cfg *Config, passes *record.ReconciliationState, count in
 
 	p.guard.Peak = max(p.guard.Peak, count)
 	p.pacer = p.currentPacer
+	if current.IsRoutineDriftCheck() {
+		p.givesWay = p.isSuspended
+	}
 	p.work.Store(int64(current.Work))
 	p.replica.mayWait = func() bool { return p.policy().AwaitsReplica }
 	return p
@@ -201,9 +228,14 @@ func (p *reconciliation) currentPacer() *pacer {
 // isAbortedOrReassigned reports whether this process must stop the reconciliation, because the
 // leader has aborted it or has assigned the store's singleton tasks to another process.
 func (p *reconciliation) isAbortedOrReassigned() bool {
-	current := p.cfg.state().Passes.Current
-	return !p.cfg.Leader.CachedState().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
+	answer := p.cfg.Leader.CachedState()
+	passes := &answer.StateOf(p.cfg.Generation).Passes
+
+	isCurrent := passes.Current != nil && passes.Current.ID == p.stored.ID && passes.Current.Began.Equal(p.stored.Began)
+	return !answer.InCharge || !isCurrent && !passes.IsSuspended(p.stored.Began)
 }
+
+func (p *reconciliation) isSuspended() bool { return p.cfg.state().Passes.IsSuspended(p.stored.Began) }
 
 func (p *reconciliation) run(ctx context.Context) error {
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background

@@ -45,6 +45,10 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 		return err
 	}
 
+	if p.stored.OnlyMissing {
+		return p.restoreSuspects(ctx, version)
+	}
+
 	p.guard.isCounted = false
 	p.guard.isProbed = false
 	if err := p.guardTenants(ctx); err != nil {
@@ -65,14 +69,9 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 // repairChunk repairs some of the suspects. If the delete guard needs a count, it loads them again
 // afterwards, because a count can take longer than a loaded document may wait.
 func (p *reconciliation) repairChunk(ctx context.Context, ids []string, version int64) error {
-	repair := p.repair
-	if p.stored.OnlyMissing {
-		repair = p.restore
-	}
-
 	for {
 		err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
-			return len(ids), repair(ctx, target.NewDocuments(ids, version))
+			return len(ids), p.repair(ctx, target.NewDocuments(ids, version))
 		})
 
 		needed, ok := errors.AsType[countNeededError](err)
@@ -152,20 +151,20 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 	})
 }
 
-// writeRepairs writes loaded documents, and counts them.
-func (p *reconciliation) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+// writeRepairs writes loaded documents, and returns how many of them the target has now.
+func (p *reconciliation) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) (written int64, _ error) {
 	err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected)
 	if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
-		return write.ErrSlowTarget
+		return 0, write.ErrSlowTarget
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
 
 	for _, d := range docs {
 		if d.Body != nil && rejected[d.ID] == nil {
-			p.progress.Written++
+			written++
 		}
 	}
-	return nil
+	return written, nil
 }

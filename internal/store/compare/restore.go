@@ -1,11 +1,16 @@
 package compare
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
 // restoreMissing is the pass that repairs damage. It reads only the table's keys, and loads only
@@ -50,15 +55,67 @@ func (p *reconciliation) collectMissing(ctx context.Context, keys []string, next
 	return nil
 }
 
-// restore writes those of the missing documents that the query returns. It deletes nothing.
-func (p *reconciliation) restore(ctx context.Context, docs []target.Document) error {
-	return p.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
-		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil })
-		if err := p.writeRepairs(ctx, loaded, rejected); err != nil {
-			return err
+// restoreSuspects restores the missing documents with as many writers as a load has. After an
+// error, the suspects that are left are those of the failed requests.
+func (p *reconciliation) restoreSuspects(ctx context.Context, version int64) (failure error) {
+	chunks := slices.Collect(slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), write.MaxKeys))
+
+	var mu sync.Mutex // guards chunks, failure and p
+	take := func() (ids []string) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		if len(chunks) > 0 && failure == nil {
+			ids, chunks = chunks[0], chunks[1:]
+		}
+		return ids
+	}
+
+	finish := func(ids []string, done record.PassProgress, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		if err != nil {
+			failure = cmp.Or(failure, err)
+			return
 		}
 
-		p.progress.Checked += int64(len(loaded))
-		return nil
+		p.progress.Checked += done.Checked
+		p.progress.Written += done.Written
+		for _, id := range ids {
+			delete(p.suspects, id)
+		}
+	}
+
+	var writers sync.WaitGroup
+	for range write.MaxWriters {
+		writers.Go(func() {
+			for ids := take(); ids != nil; ids = take() {
+				done, err := p.restore(ctx, target.NewDocuments(ids, version))
+				finish(ids, done, err)
+			}
+		})
+	}
+
+	writers.Wait()
+	return failure
+}
+
+// restore writes those of the missing documents that the query returns. It deletes nothing.
+func (p *reconciliation) restore(ctx context.Context, docs []target.Document) (done record.PassProgress, err error) {
+	writeLoaded := func(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
+		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil })
+		written, err := p.writeRepairs(ctx, loaded, rejected)
+
+		done.Checked += int64(len(loaded))
+		done.Written += written
+		return err
+	}
+
+	err = p.runThrottledQuery(ctx, func(ctx context.Context) (int, error) {
+		return len(docs), p.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
+			return writeLoaded(ctx, loaded, rejected)
+		})
 	})
+	return done, err
 }

@@ -26,6 +26,9 @@ type scan struct {
 	work  atomic.Int64  // see record.PassProgress.Work
 	scope source.TenantScope
 	at    record.ScanPosition
+	// givesWay reports whether the scan must stop before its next page. It may be nil.
+	givesWay    func() bool
+	isRefreshed bool // see scanTable
 
 	replica replicaScan
 }
@@ -52,6 +55,22 @@ func (s *scan) awaitTurn(ctx context.Context) (*pacer, error) {
 		cancel()
 	}
 	return nil, context.Cause(ctx)
+}
+
+// awaitNextPage returns errScanSuperseded if the scan must give way to another. The pages that were
+// read before are still compared and repaired, so a scan gets on however often it gives way.
+func (s *scan) awaitNextPage(ctx context.Context) error {
+	if s.givesWay == nil {
+		return nil
+	}
+
+	if _, err := s.awaitTurn(ctx); err != nil {
+		return err
+	}
+	if s.givesWay() {
+		return errScanSuperseded
+	}
+	return nil
 }
 
 // runThrottledQuery runs a database query, throttled to the scan's rate.
@@ -177,8 +196,13 @@ func (s *scan) scanTable(ctx context.Context, collect collector) error {
 	if s.at.Walked {
 		return nil
 	}
-	if err := s.refreshTarget(ctx); err != nil {
-		return err
+
+	// Once is enough: a write that the scan does not see only costs a recheck.
+	if !s.isRefreshed {
+		if err := s.refreshTarget(ctx); err != nil {
+			return err
+		}
+		s.isRefreshed = true
 	}
 
 	pages := 0
@@ -207,6 +231,10 @@ func (s *scan) scanTable(ctx context.Context, collect collector) error {
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (pairs map[string]comparison, next string, err error) {
+	if err := s.awaitNextPage(ctx); err != nil {
+		return nil, "", err
+	}
+
 	err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
 		pairs, next, err = loadPageFrom(ctx, from, cursor)
 		return len(pairs), err
@@ -228,11 +256,15 @@ func loadPageFrom(ctx context.Context, from *write.Loader, cursor string) (_ map
 // keyPageSize is how many keys a scan reads at once if it loads few of their documents.
 const keyPageSize = 5 * write.MaxKeys
 
+// keysPerRow is how many keys count as one row towards a rate. Without that, finding a few missing
+// documents would take as long as loading all.
+const keysPerRow = 20
+
 // readKeys returns the table's keys after a cursor.
 func (s *scan) readKeys(ctx context.Context, cursor string) (keys []string, next string, err error) {
 	err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
 		keys, next, err = from.Keys(ctx, cursor, keyPageSize)
-		return len(keys), err
+		return len(keys) / keysPerRow, err
 	})
 	return keys, next, err
 }
@@ -256,6 +288,10 @@ func (s *scan) listTarget(ctx context.Context, cursor string) (ids []string, nex
 func (s *scan) listTargetForProbes(ctx context.Context, cursor string) (ids []string, next string, err error) {
 	const maxPages, maxBytes = 20, 256 << 10
 
+	if err := s.awaitNextPage(ctx); err != nil {
+		return nil, "", err
+	}
+
 	size := 0
 	for pages := range maxPages {
 		page, after, err := s.listTarget(ctx, cursor)
@@ -271,7 +307,7 @@ func (s *scan) listTargetForProbes(ctx context.Context, cursor string) (ids []st
 			size += len(id)
 		}
 
-		if cursor == "" || size >= maxBytes || s.pacer().background {
+		if cursor == "" || size >= maxBytes || s.pacer().background || s.givesWay != nil && s.givesWay() {
 			break
 		}
 	}

@@ -44,8 +44,27 @@ func (s *scan) inScope(ids []string) []string {
 }
 
 // isDrop reports whether a delete is for an emptied tenant, which no guard withholds.
-func (p *reconciliation) isDrop(id string) bool {
-	return p.scope.Emptied != nil && p.scope.Empties(tenant.Of(id))
+func (p *reconciliation) isDrop(id string) bool { return p.isEmptied(tenant.Of(id)) }
+
+// isEmptied reports whether a tenant was emptied before the pass began, or since.
+func (p *reconciliation) isEmptied(name string) bool {
+	next := p.cfg.state().Passes.Requested
+	return p.scope.Empties(name) || next != nil && next.Empties(name)
+}
+
+// learnOfDrops waits for a census and for the pipeline, if the suspects have so many deletes that a
+// guard may withhold them. The pass can notice a drop or a truncate before either has.
+func (p *reconciliation) learnOfDrops(ctx context.Context) {
+	var deletes int64
+	for id, one := range p.suspects {
+		if !one.want.exists && !p.isDrop(id) && !p.tenants.withheld[tenant.Of(id)] {
+			deletes++
+		}
+	}
+
+	if deletes > 0 && p.tenants.total+deletes > harmlessDeletes {
+		_ = p.cfg.CatchUp(ctx) // without the news, the guard only withholds more
+	}
 }
 
 // guardTenants decides for each tenant with deletes among the suspects whether they are withheld.
@@ -59,6 +78,7 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 		g.withheld = map[string]bool{}
 	}
 
+	p.learnOfDrops(ctx)
 	for id, one := range p.suspects {
 		if !one.want.exists && !p.isDrop(id) {
 			g.deletes[tenant.Of(id)]++
@@ -73,7 +93,7 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 	}
 
 	for name, deletes := range g.deletes {
-		if _, decided := g.withheld[name]; decided || deletes <= harmlessDeletes || name == "" {
+		if _, decided := g.withheld[name]; decided || deletes <= harmlessDeletes || name == "" || p.isEmptied(name) {
 			continue
 		}
 
@@ -126,7 +146,7 @@ func (p *reconciliation) orphansOfTenants() int64 {
 
 	var scanned int64
 	for name, documents := range p.tenants.had {
-		if !p.scope.Empties(name) && !known.IsFailing(name) {
+		if !p.isEmptied(name) && !known.IsFailing(name) {
 			scanned += documents
 		}
 	}

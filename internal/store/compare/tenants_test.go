@@ -3,9 +3,8 @@ package compare
 import (
 	"context"
 	"testing"
-	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/tenant"
@@ -44,6 +43,8 @@ func (r *fixture) loadTenant(rows int) {
 	r.cfg.Loader = write.NewLoader(r.WriteConfig(), reader)
 	r.cfg.Writer = write.NewWriter(r.WriteConfig(), r.cfg.Loader)
 
+	r.catchUp = func() error { return nil }
+
 	r.SetRows(0, rows, "name")
 	r.Record.Served.RequestReconciliation("the load", source.Commit{})
 	r.reconcile()
@@ -67,25 +68,30 @@ func TestDeleteGuard_HoldsIfTenantIsSwappedInMidScan(t *testing.T) {
 	}
 }
 
-func TestReconcile_WidensRegularPassWithinBackgroundShare(t *testing.T) {
-	withFixture(t, 0, func(t *testing.T, r *fixture) {
-		r.backgroundShare = 0.01
-		r.restart()
-		r.loadTenant(10)
-
-		r.Record.Served.Passes.Regular = "a cascade"
-		r.Record.Served.Passes.RegularOnly = []string{"t"}
-		r.Record.Served.Passes.Last.Work = time.Minute
-
-		for hour, want := range []bool{false, true} {
-			wait.For(t.Context(), time.Hour)
-			if err := r.run(t.Context(), r.reconciler.RunDue); err != nil {
-				t.Fatal(err)
+func TestDeleteGuard_SparesTenantThatIsDroppedDuringPass(t *testing.T) {
+	const rows = 6000
+	for name, test := range map[string]struct {
+		census      record.TenantEvent
+		wantDropped int64
+	}{
+		"a drop":         {record.TenantEvent{Emptied: []string{"t"}}, rows},
+		"another's drop": {record.TenantEvent{Emptied: []string{"other"}}, 0},
+		"no drop":        {record.TenantEvent{Compare: []string{"t"}}, 0},
+	} {
+		withFixture(t, 0, func(t *testing.T, r *fixture) {
+			r.loadTenant(rows)
+			r.swapAfter(rows/4, rows, 0)
+			r.catchUp = func() error {
+				return r.Send(t.Context(), record.Event{Generation: r.cfg.Generation, Tenants: &test.census})
 			}
 
-			if got := r.Record.Served.Passes.Latest(); got.Why != "a cascade" || got.Widened != want {
-				t.Errorf("after %d h: got %+v, want a regular pass with Widened = %t", hour+1, got, want)
+			r.Record.Served.RequestReconciliation("a test", source.Commit{})
+			got := r.reconcile()
+
+			wantHeld := rows - test.wantDropped
+			if got.Dropped != test.wantDropped || got.Held != wantHeld || int64(len(r.ExistingIDs())) != wantHeld {
+				t.Errorf("%s: got %+v, want %d documents dropped, and %d withheld", name, got.PassProgress, test.wantDropped, wantHeld)
 			}
-		}
-	})
+		})
+	}
 }

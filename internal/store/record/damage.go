@@ -39,7 +39,7 @@ type Damage struct {
 	Count int       `json:"count,omitempty"` // how often damage began in this generation
 	Since time.Time `json:"since,omitzero"`  // zero once the damage is repaired
 	Found time.Time `json:"found,omitzero"`  // the time of the last finding
-	Worst Finding   `json:"worst,omitzero"`  // the largest finding since Since
+	Worst Finding   `json:"worst,omitzero"`  // the largest finding that no pass has made up for
 	// Growing is set if the last finding has closely followed another. The deletion may then still
 	// go on behind the pass, and its last few documents would escape the sample.
 	Growing bool `json:"growing,omitempty"`
@@ -50,8 +50,12 @@ type Damage struct {
 	Requested time.Time `json:"requested,omitzero"`
 }
 
-// IsOpen reports whether the damage still awaits its repair.
+// IsOpen reports whether the damage still awaits a pass: its repair, or the one that confirms it.
 func (d *Damage) IsOpen() bool { return !d.Since.IsZero() }
+
+// IsConfirming reports whether all that was found missing is back, and the damage is open only
+// because it was Growing.
+func (d *Damage) IsConfirming() bool { return d.IsOpen() && d.Worst.Missing == 0 }
 
 // IsRecent reports whether damage was found within the last hour.
 func (d *Damage) IsRecent(now time.Time) bool {
@@ -77,6 +81,14 @@ func (d *Damage) record(f *Finding, now time.Time) {
 	d.Found = now
 }
 
+// Need returns what the next pass for the damage must do.
+func (d *Damage) Need() Need {
+	if d.IsConfirming() {
+		return Need{OnlyMissing: true, Since: d.settledAt()}
+	}
+	return Need{OnlyMissing: true, Since: d.Found}
+}
+
 // settledAt returns the time from which a pass ends the damage.
 func (d *Damage) settledAt() time.Time {
 	if d.Growing {
@@ -100,12 +112,25 @@ func (p *ReconciliationState) hasRepairedSince(at time.Time) bool {
 func (gen *Generation) NextRepairTime() time.Time {
 	d := &gen.Damage
 	switch {
-	case gen.Passes.hasRepairedSince(d.Found):
+	case d.IsConfirming():
 		return d.settledAt()
 	case d.Repairs == 0:
 		return d.Found
 	}
 	return d.Requested.Add(repairBackoff(d.Repairs))
+}
+
+// IsRepairingDamage reports whether the pass that RepairDamage has last asked for is running or due.
+// It may be part of a pass with another reason. Passes that run while a repair backs off do not
+// count, or their pace would undo the backoff.
+func (gen *Generation) IsRepairingDamage() bool {
+	d := &gen.Damage
+
+	need := d.Need()
+	if !d.IsConfirming() && d.Requested.Before(need.Since) {
+		need.Since = d.Requested
+	}
+	return d.IsOpen() && !gen.Passes.hasRepairedSince(need.Since) && gen.Passes.PassFor(need) != 0
 }
 
 // RepairDamage requests the pass that the live generation's damage needs, once that is due, and
@@ -122,17 +147,25 @@ func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
 		d.Growing = false
 	}
 
-	switch {
-	case gen.Passes.hasRepairedSince(d.settledAt()):
+	if gen.Passes.hasRepairedSince(d.Found) {
+		d.Worst = Finding{} // the next pass over some tenants replaces that evidence
+	}
+
+	if gen.Passes.hasRepairedSince(d.settledAt()) || d.IsConfirming() && !d.Growing {
 		d.Since = time.Time{}
-		d.Worst = Finding{}
 		d.Growing = false
-	case gen.Passes.ReasonForRequestedRun() == "" && !now.Before(gen.NextRepairTime()):
+		return
+	}
+	if gen.IsRepairingDamage() || now.Before(gen.NextRepairTime()) {
+		return
+	}
+
+	if gen.Passes.PassFor(d.Need()) == 0 {
 		gen.RequestMissingDocuments()
-		if !gen.Passes.hasRepairedSince(d.Found) {
-			d.Repairs = d.Repairs + 1
-			d.Requested = now
-		}
+	}
+	if !d.IsConfirming() {
+		d.Repairs++
+		d.Requested = now
 	}
 }
 

@@ -84,3 +84,92 @@ func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
 		}
 	}
 }
+
+// damagedStore is a store whose passes take a second.
+type damagedStore struct {
+	Record
+
+	now time.Time
+}
+
+func newDamagedStore() *damagedStore {
+	return &damagedStore{Record{Served: &Generation{Name: "fill", Stage: Sent}}, time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)}
+}
+
+func (s *damagedStore) report(e Event) {
+	e.Generation = "fill"
+	s.now = s.now.Add(time.Second)
+	s.ApplyStoreEvent(&e, s.now)
+	s.RepairDamage(s.now, false)
+}
+
+func (s *damagedStore) find() { s.report(Event{Damage: &Finding{Missing: 3}}) }
+
+func (s *damagedStore) start() {
+	s.report(Event{Pass: &ReconciliationEvent{ID: s.Served.Passes.CurrentOrNextRunID()}})
+}
+
+func (s *damagedStore) end() {
+	s.report(Event{Pass: &ReconciliationEvent{ID: s.Served.Passes.CurrentOrNextRunID(), Progress: &PassProgress{}, Ended: true}})
+}
+
+func (s *damagedStore) changeTenant() {
+	s.Served.RequestPass("a child row was deleted", source.Commit{Xid: 7}, source.ScopeOf("busy", false))
+}
+
+func (s *damagedStore) pace() Pace {
+	return (&Answer{Now: s.now}).PolicyOf(s.Served, s.Served.Passes.Current).Pace
+}
+
+func TestDamage_IsRepairedBesideBusyTenant(t *testing.T) {
+	s := newDamagedStore()
+	s.changeTenant()
+	s.find()
+
+	s.changeTenant()
+	s.start()
+	if got := s.Served.Passes.Current; got.Only != nil || s.pace() != PaceRepair {
+		t.Errorf("got the pass %+v at pace %d, want one over all tenants at the pace of a load", got, s.pace())
+	}
+
+	s.changeTenant()
+	s.end()
+	s.start()
+	if got := s.Served.Passes.Current; s.Served.Damage.IsOpen() || got.Only == nil || s.pace() != PaceStore {
+		t.Errorf("got %+v and the pass %+v, want no damage, and the tenant's usual pass", s.Served.Damage, got)
+	}
+}
+
+func TestDamage_StaysRepairedWhileItIsConfirmed(t *testing.T) {
+	s := newDamagedStore()
+	s.find()
+	s.find()
+	s.start()
+	s.end()
+
+	s.changeTenant()
+	s.start()
+	s.end()
+	if d := &s.Served.Damage; !d.IsConfirming() || d.Repairs != 1 {
+		t.Errorf("got %+v, want one repair that awaits its confirmation", d)
+	}
+
+	s.find()
+	if d := &s.Served.Damage; !d.IsOpen() || d.IsConfirming() {
+		t.Errorf("after another finding: got %+v, want missing documents", d)
+	}
+}
+
+func TestDamage_DoesNotHurryRegularPassesWhileItBacksOff(t *testing.T) {
+	s := newDamagedStore()
+	s.Served.Passes.Regular = "now()"
+
+	for _, want := range []Pace{PaceRepair, PaceStore} {
+		s.find()
+		s.start()
+		if got := s.pace(); got != want {
+			t.Errorf("got the pace %d, want %d", got, want)
+		}
+		s.end()
+	}
+}

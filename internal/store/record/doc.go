@@ -18,10 +18,11 @@
 //
 // # Reading order
 //
-// Read record.go, report.go and phase.go first. The other files have one subject each:
+// Read record.go, invariants.go, report.go and phase.go first. The other files have one subject
+// each:
 //
-//   - Passes: pass.go, and resend.go for a write-only target. dependencies.go and tenants.go
-//     request passes when tables or tenants change.
+//   - Passes: pass.go, need.go, background.go, and resend.go for a write-only target.
+//     dependencies.go and tenants.go request passes when tables or tenants change.
 //   - Checks of the target: sample.go and damage.go for spot checks, drift.go, verification.go and
 //     explain.go.
 //   - Losses: rejection.go, loss.go for the target's data, and broker.go for the embedded broker's.

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -89,11 +90,32 @@ func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64)
 	return g
 }
 
+// CauseOfHold returns the change after which deletes were first withheld; "" if it is unknown. Each
+// repeat of that pass inherits it as its reason.
+func (p *ReconciliationState) CauseOfHold() string {
+	for _, pass := range p.recentRuns() {
+		switch {
+		case pass == nil || pass.Held == 0:
+		case p.namesChange(pass.Why):
+			return pass.Why
+		case pass.Why == WhyHeld: // a later request has nothing to do with the hold
+			return ""
+		case p.Requested != nil && p.namesChange(p.Requested.Why): // the change came during the pass
+			return p.Requested.Why
+		}
+	}
+	return ""
+}
+
+func (p *ReconciliationState) namesChange(why string) bool {
+	return !slices.Contains([]string{"", p.Regular, WhyWait, WhyRejections, WhyHeld, WhyDamage}, why)
+}
+
 // resetDeleteGuard restarts the 24-hour count for the delete guard, and
 // forgets the deletes that the limit has blocked.
 func (p *ReconciliationState) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
-	for _, one := range []*ReconciliationRun{p.Last, p.Partial, p.Current} {
+	for _, one := range []*ReconciliationRun{p.Last, p.Partial, p.Suspended, p.Current} {
 		if one != nil {
 			one.Held = 0
 		}

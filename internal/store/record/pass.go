@@ -30,6 +30,8 @@ type ReconciliationState struct {
 	// Partial is the last pass over only some tenants, or only the missing documents. It says
 	// nothing about the others.
 	Partial *ReconciliationRun `json:"partial,omitempty"`
+	// Suspended is a background pass that has given way to other passes. Its ID means nothing.
+	Suspended *ReconciliationRun `json:"suspended,omitempty"`
 	// Rewritten is the start time of the last completed reconciliation that rewrote
 	// nondeterministic documents, such as those that contain now(). See ReconciliationRun.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
@@ -71,9 +73,6 @@ type ReconciliationRun struct {
 	// Rewrite is set if this reconciliation also writes the documents that differ on every load,
 	// such as those that contain now().
 	Rewrite bool `json:"rewrite,omitempty"`
-	// Widened is set if a regular pass covers all tenants only because of
-	// ReconciliationEvent.Whole.
-	Widened bool `json:"widened,omitempty"`
 	// Backfill is set only for a write-only target, such as an HTTP endpoint. Its documents cannot
 	// be compared with the query, so the backfill with this ID resends all rows instead.
 	Backfill uint64 `json:"backfill,omitempty"`
@@ -124,9 +123,9 @@ type ReconciliationEvent struct {
 	// the next one, so the start time is needed to tell their events apart. Earlier releases leave
 	// the field zero.
 	Began time.Time `json:"began,omitzero"`
-	// Whole is set at the start if a background pass is due. Regular passes over some tenants leave
-	// no time for one, so the next of them takes its place.
-	Whole bool `json:"whole,omitempty"`
+	// Background is set at the start of a background pass, which may use the pause before a pass
+	// over some tenants. A leader of an earlier release starts that pass instead.
+	Background bool `json:"background,omitempty"`
 	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
 }
@@ -140,6 +139,14 @@ const (
 	// DefaultReconcileShare is the default fraction of one database connection's time that
 	// reconciliation may use.
 	DefaultReconcileShare = 0.05
+)
+
+// The reasons for a pass that name no change in the database. They are stored and compared, so they
+// must never be reworded. See also WhyDamage.
+const (
+	WhyWait       = "'kafkasync store wait' needs all changes"
+	WhyRejections = "more documents were rejected than can be retried one by one"
+	WhyHeld       = "the delete guard is withholding deletes"
 )
 
 // RequestReconciliation requests a new full comparison of the generation with the query. If commit
@@ -164,10 +171,11 @@ func (gen *Generation) request(r Request) {
 		return
 	}
 
-	if gen.Passes.runsForDriftOnly() { // it could take hours
-		gen.Passes.AbortCurrentRun()
+	p := &gen.Passes
+	p.Requested = mergeRequests(p.Requested, r)
+	if p.runsInBackground() && p.NextRunRepeatsCurrent() {
+		p.AbortCurrentRun()
 	}
-	gen.Passes.Requested = mergeRequests(gen.Passes.Requested, r)
 }
 
 // mergeRequests returns a request whose pass serves both. earlier may be nil.
@@ -182,6 +190,9 @@ func mergeRequests(earlier *Request, later Request) *Request {
 	}
 	merged.TenantScope = earlier.Union(later.TenantScope)
 	merged.OnlyMissing = earlier.OnlyMissing && later.OnlyMissing
+	if earlier.Why == WhyRejections || later.Why == WhyRejections { // it decides the pace
+		merged.Why = WhyRejections
+	}
 	return &merged
 }
 
@@ -189,30 +200,17 @@ func mergeRequests(earlier *Request, later Request) *Request {
 // (drift).
 func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
 
-// runsForDriftOnly reports whether a background pass is running, or a regular one in its place.
-func (p *ReconciliationState) runsForDriftOnly() bool {
-	return p.Current != nil && (p.Current.IsRoutineDriftCheck() || p.Current.Widened)
-}
-
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
 func (p *ReconciliationState) AbortCurrentRun() {
 	switch aborted := p.Current.Request; {
-	case p.runsForDriftOnly():
+	case p.runsInBackground():
 	case p.Requested == nil:
 		p.Requested = &aborted
 	default:
 		p.Requested = mergeRequests(&aborted, *p.Requested)
 	}
 	p.Current = nil
-}
-
-// NextRunRepeatsCurrent reports whether the requested pass does all that the running one does.
-func (p *ReconciliationState) NextRunRepeatsCurrent() bool {
-	if p.Current == nil || p.Requested == nil {
-		return false
-	}
-	return p.Requested.Only == nil && (!p.Requested.OnlyMissing || p.Current.OnlyMissing)
 }
 
 // ReasonForRequestedRun returns the reason for the requested reconciliation that is running or
@@ -230,10 +228,18 @@ func (p *ReconciliationState) ReasonForRequestedRun() string {
 // IsRunDue reports whether a reconciliation should start now. While the delete
 // guard is blocking deletes, reconciliation repeats, because the missing rows may come back.
 func (p *ReconciliationState) IsRunDue(now time.Time) bool {
-	wanted := p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
+	return p.isRunWanted() && p.Current == nil && p.hasPaused(now)
+}
+
+func (p *ReconciliationState) isRunWanted() bool {
+	return p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
+}
+
+// hasPaused reports whether the pause after the last pass is over.
+func (p *ReconciliationState) hasPaused(now time.Time) bool {
 	last := p.Latest()
-	if !wanted || p.Current != nil || last == nil || p.Repair {
-		return wanted && p.Current == nil
+	if last == nil || p.Repair {
+		return true
 	}
 
 	pause := MinReconciliationPause
@@ -261,7 +267,7 @@ func (p *ReconciliationState) NeedsOnlySomeTenants() bool {
 	if p.needsWholePass() || p.Requested != nil && p.Requested.Only == nil {
 		return false
 	}
-	return p.Current == nil || p.Current.Only != nil || p.runsForDriftOnly()
+	return p.Current == nil || p.Current.Only != nil || p.runsInBackground()
 }
 
 // CurrentOrNextRunID returns the ID of the running reconciliation, or of the next one if none is
@@ -273,10 +279,15 @@ func (p *ReconciliationState) CurrentOrNextRunID() int {
 	return 1
 }
 
+// recentRuns returns the passes whose withheld deletes still count, oldest first. Any may be nil.
+func (p *ReconciliationState) recentRuns() [3]*ReconciliationRun {
+	return [...]*ReconciliationRun{p.Latest(), p.Suspended, p.Current}
+}
+
 // DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
 // delete guard requires an operator's confirmation.
 func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
-	for _, one := range []*ReconciliationRun{p.Latest(), p.Current} {
+	for _, one := range p.recentRuns() {
 		if one != nil {
 			n = max(n, one.Held)
 		}
@@ -286,7 +297,7 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 
 // TenantsAwaitingApproval returns the tenants whose own guard withholds deletes.
 func (p *ReconciliationState) TenantsAwaitingApproval() (tenants []string) {
-	for _, one := range []*ReconciliationRun{p.Latest(), p.Current} {
+	for _, one := range p.recentRuns() {
 		if one != nil && one.Held > 0 {
 			tenants = slicesx.SortedSet(tenants, one.HeldTenants)
 		}
@@ -303,9 +314,11 @@ func (p *ReconciliationState) MustPostponeSweep() bool {
 }
 
 // Apply records that a reconciliation has started, made progress or ended. It ignores a duplicate
-// event, and an event of any reconciliation but the current one.
+// event, and an event of any reconciliation but the current or the suspended one.
 func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	switch {
+	case e.Progress != nil && p.IsSuspended(e.Began): // it ends only once it has an ID again
+		p.Suspended = p.advanced(p.Suspended, e.Progress, now)
 	case e.ID != p.CurrentOrNextRunID():
 	case e.Progress == nil && p.Current == nil:
 		p.startRun(e, now)
@@ -313,26 +326,27 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	case e.Aborted:
 		p.AbortCurrentRun()
 	default:
-		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
-
-		pass := *p.Current
-		pass.advance(e.Progress, now)
-		p.Current = &pass
+		p.Current = p.advanced(p.Current, e.Progress, now)
 		if e.Ended {
-			p.endRun(&pass, now)
+			p.endRun(p.Current, now)
 		}
 	}
 }
 
-func (p *ReconciliationRun) advance(to *PassProgress, now time.Time) {
-	checked := to.Checked - p.Checked
-	took := now.Sub(cmp.Or(p.Advanced, p.Began))
-	if checked > 0 && took > 0 {
-		p.Advanced = now
-		p.Rate = float64(checked) / took.Seconds()
-	}
+// advanced returns a copy of a pass with more progress, and counts its deletes for the guard.
+func (p *ReconciliationState) advanced(from *ReconciliationRun, to *PassProgress, now time.Time) *ReconciliationRun {
+	p.Guard.Deleted += max(0, to.Deleted-from.Deleted)
 
-	p.PassProgress = *to
+	pass := *from
+	pass.PassProgress = *to
+
+	checked := to.Checked - from.Checked
+	took := now.Sub(cmp.Or(from.Advanced, from.Began))
+	if checked > 0 && took > 0 {
+		pass.Advanced = now
+		pass.Rate = float64(checked) / took.Seconds()
+	}
+	return &pass
 }
 
 func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
@@ -351,6 +365,7 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 	}
 
 	p.Last = pass
+	p.Suspended = nil
 	p.Repair = false
 	if pass.Rewrite {
 		p.Rewritten = pass.Began
@@ -358,6 +373,13 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 }
 
 func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
+	p.Guard = p.CurrentDeleteGuard(now, e.Documents)
+
+	if !p.isRunWanted() || e.Background && p.NeedsOnlySomeTenants() {
+		p.startBackgroundPass(e.ID, now)
+		return
+	}
+
 	pass := &ReconciliationRun{
 		ID:      e.ID,
 		Request: Request{Why: p.Regular},
@@ -368,23 +390,22 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	if p.Requested != nil {
 		pass.Request = *p.Requested
 		pass.Rewrite = true
-	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
-		pass.Why = "the delete guard is withholding deletes"
+	}
+	if p.DeletesAwaitingApproval() > 0 {
+		pass.Why = cmp.Or(p.CauseOfHold(), WhyHeld)
 	}
 
-	switch {
-	case p.needsWholePass():
+	if p.needsWholePass() {
 		pass.Only = nil
 		pass.OnlyMissing = false
-	case p.RegularOnly == nil:
-	case e.Whole && p.Requested == nil:
-		pass.Only = nil
-		pass.Widened = true
-	default:
+	} else if p.RegularOnly != nil {
 		pass.TenantScope = pass.Union(source.TenantScope{Only: p.RegularOnly})
 	}
 
-	p.Guard = p.CurrentDeleteGuard(now, e.Documents)
+	if p.IsSuspended(now) { // it has done nothing, and events could not tell the two apart
+		p.Suspended = nil
+	}
+
 	p.Current = pass
 	p.Requested = nil
 }

@@ -40,9 +40,18 @@ func (p Phase) AllowsPasses() bool { return p == Repairing || p == Following }
 
 // IsSettled reports whether nothing in the record explains a document that differs from the query.
 func (r *Record) IsSettled() bool {
+	return r.IsSettledApartFromTenants() && r.Served.Passes.Regular == "" && r.Served.Passes.Requested == nil
+}
+
+// IsSettledApartFromTenants is IsSettled for the documents outside TenantsAwaitingPass.
+func (r *Record) IsSettledApartFromTenants() bool {
 	gen := r.Served
-	return gen.Phase() == Following && r.Next == nil && !gen.MoreRefused && !gen.Damage.IsOpen() &&
-		!gen.HasUnhandledSchemaChange() && gen.Passes.Regular == "" && gen.Passes.Requested == nil
+	if gen.Phase() != Following || r.Next != nil || gen.MoreRefused || gen.Damage.IsOpen() || gen.HasUnhandledSchemaChange() {
+		return false
+	}
+
+	p := &gen.Passes
+	return (p.Regular == "" || p.RegularOnly != nil) && (p.Requested == nil || p.Requested.Only != nil)
 }
 
 // Pace names the budget that throttles a pass.
@@ -62,7 +71,8 @@ const (
 //   - Regular passes repeat while the query's result can change without any message, as with now().
 //   - Background passes are a routine check every 1 to 10 minutes. After one has repaired stale
 //     documents, they run as fast as the others for an hour.
-//   - A repair pass follows an unclean restart.
+//   - A repair pass follows an unclean restart. It runs at the pace of a load, and so does any pass
+//     that missing or rejected documents wait for.
 type Policy struct {
 	Pace Pace
 	// Routine is set if no difference is expected. The pass reports one as drift, and leaves alone
@@ -78,11 +88,12 @@ type Policy struct {
 func (a *Answer) PolicyOf(gen *Generation, pass *ReconciliationRun) Policy {
 	routine := pass.IsRoutineDriftCheck()
 	hurried := a.Hurry >= pass.ID
+	othersWait := gen.Passes.IsSuspended(pass.Began) || gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil
 	p := Policy{
 		Pace:          PaceStore,
 		Routine:       routine,
 		AwaitsWrites:  !routine && pass.Why != gen.Passes.Regular,
-		AwaitsReplica: routine && !hurried && gen.Passes.Regular == "",
+		AwaitsReplica: routine && !hurried && !othersWait,
 	}
 
 	switch {
@@ -90,6 +101,8 @@ func (a *Answer) PolicyOf(gen *Generation, pass *ReconciliationRun) Policy {
 		p.Pace = PaceRepair
 	case hurried:
 		p.Pace = PaceWait
+	case pass.Why == WhyRejections, !routine && gen.IsRepairingDamage():
+		p.Pace = PaceRepair
 	case p.AwaitsReplica && !gen.RepairedStaleDocsRecently(a.Now):
 		p.Pace = PaceBackground
 	}

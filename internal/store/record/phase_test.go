@@ -87,6 +87,11 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 		"before regular ones": {gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, Routine: true}},
 		"regular":             {why: "now()", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore}},
 		"requested":           {why: "DDL", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, AwaitsWrites: true}},
+		"between tenants' regular ones": {
+			gen:  record.Generation{Passes: record.ReconciliationState{Regular: "a cascade", RegularOnly: []string{"a"}}},
+			want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true},
+		},
+		"rejected documents": {why: record.WhyRejections, want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true}},
 		"an awaited repair": {
 			why: record.WhyRepair, gen: record.Generation{Passes: record.ReconciliationState{Repair: true}}, hurry: 1,
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},

@@ -220,10 +220,7 @@ func (gen *Generation) RequestPassForSkipped(scope source.TenantScope) {
 }
 
 func (gen *Generation) awaitRequestedPass() {
-	gen.Tenants.Awaited = gen.Passes.CurrentOrNextRunID()
-	if gen.Passes.Current != nil {
-		gen.Tenants.Awaited++
-	}
+	gen.Tenants.Awaited = gen.Passes.requestedRunID()
 }
 
 // ReindexAwaitsPass reports whether the new generation needs a pass before it replaces the live

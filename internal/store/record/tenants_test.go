@@ -118,9 +118,6 @@ func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 	r := newTenantRecord()
 	r.Served.Trace = &source.Trace{Fingerprint: "1"}
 	r.Served.Followed = "1"
-	startWhole := func() {
-		r.Served.Passes.Apply(&record.ReconciliationEvent{ID: r.Served.Passes.CurrentOrNextRunID(), Whole: true}, noon)
-	}
 
 	for _, step := range []struct {
 		name string
@@ -131,8 +128,7 @@ func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 		{"a request", func() { r.send(&record.TenantEvent{Compare: []string{"c"}}) }, "[a b c]"},
 		{"b loses the cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a") }, "[a b]"},
 		{"the next pass", func() {}, "[a]"},
-		{"a background pass", startWhole, "[]"},
-		{"a request during one", func() { startWhole(); r.send(&record.TenantEvent{Compare: []string{"c"}}); startWhole() }, "[a c]"},
+		{"a background pass", func() { r.startBackgroundPass(noon) }, "[]"},
 		{"a loses the cascade", func() { r.Served.MarkDependenciesTracked("") }, "[a]"},
 	} {
 		step.do()

@@ -58,7 +58,7 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 			return false, nil // an operator has confirmed the deletes
 		}
 
-		id = cmp.Or(id, w.requestedReconciliationID())
+		id = cmp.Or(id, w.requestedReconciliationID(gen))
 		if id == 0 {
 			why, always := w.whyReconciliationIsNeeded(gen, m)
 			w.skipped = ""
@@ -66,7 +66,7 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 				return true, nil
 			}
 			if w.request.Strict || w.expectsQuickReconciliation(known) {
-				id, err = w.requestReconciliation(ctx, why, always)
+				id, err = w.requestReconciliation(ctx, always)
 				return false, err
 			}
 			w.skipped = why
@@ -79,8 +79,8 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 }
 
 // whyReconciliationIsNeeded returns why documents may still be stale after the store has applied
-// all Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
-// Otherwise the one that is already requested or running is enough.
+// all Kafka messages, or "". If needsNewRun is set, the caller must request a new pass over all
+// documents.
 func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
 	w.state.mu.Lock()
 	traced := w.state.traced
@@ -98,7 +98,7 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 	case gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil:
 		return gen.Passes.Regular, true
 	case gen.Passes.DeletesAwaitingApproval() > 0: // the rows may be back
-		return "the delete guard is withholding deletes", true
+		return record.WhyHeld, true
 	case gen.RepairedStaleDocsRecently(time.Now()):
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
@@ -109,14 +109,30 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 		return "a table that the query reads is not captured", true
 	}
 
-	if gen.Damage.IsOpen() {
-		current := gen.Passes.Current
-		return record.WhyDamage, current != nil && current.Began.Before(gen.Damage.Found)
+	if _, damaged := w.needOfDamage(gen); damaged {
+		return record.WhyDamage, false
 	}
 	if volatileTenants(gen) != nil {
 		return whyVolatileTenants, false
 	}
 	return gen.Passes.ReasonForRequestedRun(), false
+}
+
+// needOfDamage returns what a pass must do about a generation's damage, if the wait needs one. A
+// deletion that may still have been going on makes a strict wait distrust any older pass.
+func (w *call) needOfDamage(gen *record.Generation) (_ record.Need, damaged bool) {
+	d := &gen.Damage
+	if d.IsOpen() && d.Growing && w.request.Strict {
+		return record.Need{OnlyMissing: true, Since: later(d.Found, w.called)}, true
+	}
+	return d.Need(), d.IsOpen() && !d.IsConfirming()
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 // expectsQuickReconciliation reports whether a reconciliation is expected to take at most
@@ -142,21 +158,46 @@ func (w *call) expectsQuickReconciliation(known *record.Record) bool {
 // requestedReconciliationID returns the ID of an already requested reconciliation that covers
 // everything committed before this 'store wait' began, or 0. The request may come from a concurrent
 // 'store wait', or from this client before it retried.
-func (w *call) requestedReconciliationID() int {
+func (w *call) requestedReconciliationID(gen *record.Generation) int {
+	// No commit causes damage, so that pass may be too early for it.
+	var repair int
+	if need, damaged := w.needOfDamage(gen); damaged {
+		if repair = gen.Passes.PassFor(need); repair == 0 {
+			return 0
+		}
+	}
+
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	for _, g := range w.state.awaitedReconciliations {
-		if g.generation == w.served.Name && g.covers.After(w.called) {
+		if g.generation == w.served.Name && g.covers.After(w.called) && g.id >= repair {
 			return g.id
 		}
 	}
 	return 0
 }
 
-// requestReconciliation requests an unthrottled comparison of all documents with the query, and
-// returns the comparison's ID. The comparison sees all changes that the pipeline has published.
-// Unless needsNewRun is set, a comparison that is already requested or running is reused.
-func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRun bool) (id int, err error) {
+// requestNeededPasses adds to the pending passes what the wait needs beyond them.
+func (w *call) requestNeededPasses(gen *record.Generation, needsNewRun bool) {
+	if needsNewRun {
+		gen.RequestReconciliation(record.WhyWait, source.Commit{})
+	}
+	if only := volatileTenants(gen); only != nil {
+		gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
+	}
+
+	need, damaged := w.needOfDamage(gen)
+	if damaged && gen.Passes.PassFor(need) == 0 {
+		gen.RequestMissingDocuments()
+	}
+	if damaged && w.request.Strict {
+		gen.Damage.Growing = false // the wait's pass takes the place of the one that would confirm
+	}
+}
+
+// requestReconciliation speeds up the passes that the wait needs, and returns the ID of the last; 0
+// if it needs none. Those passes see all changes that the pipeline has published.
+func (w *call) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 
@@ -165,24 +206,15 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
-		covers = w.state.publishPhaseBegan
+		covers = cmp.Or(w.published, w.state.publishPhaseBegan)
 		if len(w.upstream.stores) > 0 {
 			covers = w.called // the upstream stores may lack later commits
 		}
 		w.state.mu.Unlock()
 
+		w.requestNeededPasses(gen, needsNewRun)
+
 		p := &gen.Passes
-		pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck()
-		switch {
-		case pending && !needsNewRun, why == whyVolatileTenants:
-		case why == record.WhyDamage:
-			gen.RequestMissingDocuments()
-		default:
-			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
-		}
-		if only := volatileTenants(gen); only != nil || why == whyVolatileTenants {
-			gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
-		}
 
 		// The running pass only speeds up, unless the next one would repeat its work. The passes of
 		// a write-only target are backfills, which cannot be aborted.
@@ -191,16 +223,16 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 			p.AbortCurrentRun()
 		}
 
-		id = p.CurrentOrNextRunID()
-		if p.Current != nil && p.Requested != nil {
-			id++
+		if id = p.LastPendingRunID(); id == 0 { // the pass has just ended
+			return
 		}
+		p.SuspendBackgroundPassIfNeeded(time.Now(), id)
 
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
 		// could see the request first, and start the reconciliation throttled.
 		w.trackAwaitedReconciliation(awaitedReconciliation{generation: gen.Name, id: id})
 	})
-	if err != nil {
+	if err != nil || id == 0 {
 		return 0, err
 	}
 

@@ -60,6 +60,14 @@ func (s *Waiter) AskToDrain(name string) int64 {
 	return s.ask(name, state, &state.drain)
 }
 
+// Hurry returns the record.Answer.Hurry of a store's live generation.
+func (s *Waiter) Hurry(name string, gen *record.Generation) int {
+	state := s.shared.Of(name)
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	return state.lastAwaitedReconciliationID(gen)
+}
+
 // Exchange notes a process's report, whose event is stored, and adds the requests to the answer.
 // before is the live generation's trace before that event, or nil.
 func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, answer *record.Answer) {

@@ -91,6 +91,10 @@ type call struct {
 	state   *shared
 	called  time.Time // the time of the client's first attempt
 
+	// published is a time before which all commits had reached Kafka when the call looked for the
+	// passes that their messages request. It is zero unless the store has tenants.
+	published time.Time
+
 	served  *record.Generation
 	step    string // what the call is waiting for; "" while another call runs a phase
 	skipped string // the reason for a reconciliation that the call did not wait for
@@ -117,6 +121,10 @@ func (w *call) run(ctx context.Context) error {
 	}
 
 	if err == nil && w.served.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
+		w.state.mu.Lock()
+		w.published = w.state.publishPhaseBegan
+		w.state.mu.Unlock()
+
 		err = w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 	}
 	if err == nil {

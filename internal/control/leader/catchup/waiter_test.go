@@ -145,22 +145,38 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 	missing := (*record.Generation).RequestMissingDocuments
 	nothing := func(*record.Generation) {}
 
+	// The running pass begins now.
+	damaged := func(after time.Duration) func(*record.Generation) {
+		return func(gen *record.Generation) {
+			found := time.Now().Add(after)
+			gen.Damage = record.Damage{Count: 1, Since: found, Found: found, Worst: record.Finding{Missing: 3}}
+		}
+	}
+	oldDamage, newDamage := damaged(-time.Minute), damaged(time.Minute)
+	oldDamageAnd := func(request func(*record.Generation)) func(*record.Generation) {
+		return func(gen *record.Generation) {
+			oldDamage(gen)
+			request(gen)
+		}
+	}
+
 	for name, test := range map[string]struct {
 		running, requested func(*record.Generation)
-		why                string
 		needsNewRun        bool
 		wantID             int
 		wantAbort          bool
 	}{
-		"a sufficient pass":        {running: whole, requested: nothing, why: altered, wantID: 1},
-		"a repair of damage":       {running: missing, requested: nothing, why: record.WhyDamage, wantID: 1},
-		"a later change":           {running: whole, requested: whole, why: altered, wantID: 1, wantAbort: true},
-		"a volatile query":         {running: whole, requested: nothing, why: "now()", needsNewRun: true, wantID: 1, wantAbort: true},
-		"a tenant's later change":  {running: whole, requested: oneTenant, why: altered, wantID: 2},
-		"damage behind a pass":     {running: whole, requested: nothing, why: record.WhyDamage, needsNewRun: true, wantID: 2},
-		"damage behind its repair": {running: missing, requested: nothing, why: record.WhyDamage, needsNewRun: true, wantID: 1, wantAbort: true},
-		"damage beside routine":    {running: nothing, requested: nothing, why: record.WhyDamage, wantID: 1, wantAbort: true},
-		"a change during a repair": {running: missing, requested: whole, why: record.WhyDamage, wantID: 1, wantAbort: true},
+		"a sufficient pass":        {running: whole, requested: nothing, wantID: 1},
+		"a repair of damage":       {running: missing, requested: oldDamage, wantID: 1},
+		"a later change":           {running: whole, requested: whole, wantID: 1, wantAbort: true},
+		"a volatile query":         {running: whole, requested: nothing, needsNewRun: true, wantID: 1, wantAbort: true},
+		"a tenant's later change":  {running: whole, requested: oneTenant, wantID: 2},
+		"a tenant beside routine":  {running: nothing, requested: oneTenant, wantID: 1, wantAbort: true},
+		"damage behind a pass":     {running: whole, requested: newDamage, wantID: 2},
+		"damage behind its repair": {running: missing, requested: newDamage, wantID: 1, wantAbort: true},
+		"damage beside routine":    {running: nothing, requested: oldDamage, wantID: 1, wantAbort: true},
+		"damage beside a tenant":   {running: oneTenant, requested: oldDamage, wantID: 2},
+		"a change during a repair": {running: missing, requested: oldDamageAnd(whole), wantID: 1, wantAbort: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
@@ -178,7 +194,7 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 			})
 
 			waiter := &call{Waiter: w.Waiter, name: "search", state: w.shared.Of("search"), served: w.sendReport(report).Record.Served}
-			id, err := waiter.requestReconciliation(t.Context(), test.why, test.needsNewRun)
+			id, err := waiter.requestReconciliation(t.Context(), test.needsNewRun)
 
 			answer := w.sendReport(report)
 			aborted := answer.Record.Served.Passes.Current == nil
@@ -187,7 +203,7 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 			}
 
 			w.editRecord(startPass)
-			if _, err := waiter.requestReconciliation(t.Context(), altered, true); err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
+			if _, err := waiter.requestReconciliation(t.Context(), true); err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
 				t.Errorf("got %v and an abort, want that a second wait leaves the hurried pass running", err)
 			}
 		})

@@ -77,7 +77,11 @@ func heldDeletes(s *api.Store) condition.Set {
 	}
 
 	cause := "the query no longer returns " + count
-	return condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, cause, s.Reconciliation.HeldTenants...))
+	held := condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, cause, s.Reconciliation.HeldTenants...))
+	if change := s.Reconciliation.HeldAfter; change != "" {
+		held[0].Detail = "the pass that found this ran because " + change
+	}
+	return held
 }
 
 func differs(s *api.Store) condition.Set {
