@@ -3,6 +3,7 @@ package sourcetest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,6 +89,30 @@ func (m *Memory) WithSchemaPrefix(schema string) *Memory {
 		table.Name = m.prefix + name
 	}
 	return m
+}
+
+// WithTenants adds a schema with both tables for each tenant. A Row names such a table in full, as
+// in "a.items". It has to be called before any other method but WithSchemaPrefix.
+func (m *Memory) WithTenants(tenants ...string) *Memory {
+	for _, tenant := range tenants {
+		for _, name := range []string{Items, Lines} {
+			table := *m.tables[name]
+			table.Name = source.FullName(tenant, name)
+			m.tables[table.Name] = &table
+		}
+	}
+	return m
+}
+
+// capturedTables returns all tables, in the order of their names.
+func (m *Memory) capturedTables() (captured []source.Coverage) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for i, name := range slices.Sorted(maps.Keys(m.tables)) {
+		captured = append(captured, source.Coverage{Table: m.tables[name].Name, ID: strconv.Itoa(i + 1)})
+	}
+	return captured
 }
 
 // Commit appends a transaction to the log.
@@ -209,8 +234,7 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 
-	captured := []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}
-	if err := memory.SaveCapturedTables(ctx, captured, nil); err != nil {
+	if err := memory.SaveCapturedTables(ctx, m.capturedTables(), nil); err != nil {
 		return "", err
 	}
 

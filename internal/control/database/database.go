@@ -105,7 +105,12 @@ func NewLoader(
 	if pool, ok := loader.(source.Pool); ok && p.StoreConnections > 0 {
 		pool.SetMaxConns(p.StoreConnections)
 	}
-	return Loader{Loader: loader, Tracer: db, tenants: newDirectories(p)}, nil
+	return LoaderOf(p, loader, db), nil
+}
+
+// LoaderOf joins the parts of a pipeline's Loader.
+func LoaderOf(p config.Pipeline, loader source.Loader, tracer source.Tracer) Loader {
+	return Loader{Loader: loader, Tracer: tracer, tenants: newDirectories(p)}
 }
 
 // configuredSlotNames returns the slot names of all configured pipelines.

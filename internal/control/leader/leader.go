@@ -68,6 +68,7 @@ func New(cfg *config.Config, records Records, groups Groups, pipelines superviso
 		starting:  make(chan struct{}, maxStarting),
 	}
 
+	s.stores.Logger = log
 	s.Meter = staleness.New(s.stores, records, log)
 	s.Reporter = reporting.New(s.stores, s.Meter, s.mayOverwriteForeignTarget)
 	s.waiter = catchup.New(s.stores, s.Reporter)

@@ -29,20 +29,25 @@ func TestFaultLoop_StoresConverge(t *testing.T) {
 
 func TestFaultLoop_StoresConvergeWithFreshSeeds(t *testing.T) {
 	tier.Set(t, tier.Simulation)
+	runFaultLoops(t, freshSeeds(t, 18)...)
+}
+
+// freshSeeds returns so many random seeds, or the one in seedVariable.
+func freshSeeds(t *testing.T, count int) (seeds []uint64) {
+	t.Helper()
 
 	if text := os.Getenv(seedVariable); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			t.Fatalf("%s: %v", seedVariable, err)
 		}
-		runFaultLoops(t, seed)
-		return
+		return []uint64{seed}
 	}
 
-	const freshSeeds = 18
-	for range freshSeeds {
-		runFaultLoops(t, rand.Uint64N(1e9))
+	for range count {
+		seeds = append(seeds, rand.Uint64N(1e9))
 	}
+	return seeds
 }
 
 // The random faults seldom kill a leader whose checkpoint is due while a lookup still runs.

@@ -32,6 +32,7 @@ type simStoreCluster struct {
 
 	target    *simTarget
 	plain     string // the config file without stores
+	table     string // the keys that select the store's table; "": public.items
 	processes []*storeProcess
 
 	// otherEntries lists further stores in the config file, each after a comma.
@@ -99,7 +100,8 @@ func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *simStoreClu
 
 func (s *simStoreCluster) configWith(query string) string {
 	kind := s.target.kind
-	return s.plain + fmt.Sprintf("\nstores: [{name: search, table: public.items, query: %q, %s: %s}%s]", query, kind.name, kind.settings, s.otherEntries)
+	table := cmp.Or(s.table, "table: public.items")
+	return s.plain + fmt.Sprintf("\nstores: [{name: search, %s, query: %q, %s: %s}%s]", table, query, kind.name, kind.settings, s.otherEntries)
 }
 
 // storeProcess is a running 'kafkasync stores'.

@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -181,6 +182,14 @@ func (s *simCluster) close() {
 		}
 	}
 	sleep(time.Minute) // the connections of Raft end with their timeouts
+
+	// The leader validates each record that it stores.
+	for line := range strings.Lines(s.log.String()) {
+		if strings.Contains(line, registry.InvalidRecordMessage) {
+			s.t.Errorf("got %s, want every record to keep its invariants", line)
+		}
+	}
+
 	if s.t.Failed() {
 		s.t.Log(s.log.String())
 	}

@@ -89,7 +89,8 @@ const (
 )
 
 // Generation is one complete set of a store's documents, built by an initial load or a reindex,
-// with its own consumer group that keeps the documents up to date.
+// with its own consumer group that keeps the documents up to date. invariants.go says which
+// combinations of its fields are legal.
 type Generation struct {
 	// Name is the start time, such as "20261121-103000", so later generations sort higher.
 	Name       string     `json:"name"`

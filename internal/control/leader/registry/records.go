@@ -117,7 +117,24 @@ func (r *Registry) UpdateLocked(ctx context.Context, name string, edit func(*rec
 	err = r.Raft.UpdateStoreState(ctx, name, edited)
 	r.changed.Broadcast() // also after an error: the change may have been stored
 	r.Wake(name)
+	r.reportIfNewlyInvalid(ctx, name, before, &known)
 	return known, cluster.RefusalIfNoLeader(err)
+}
+
+// InvalidRecordMessage is logged for a change that breaks an invariant of a record.
+const InvalidRecordMessage = "a store's state is inconsistent; please report this as a bug"
+
+// reportIfNewlyInvalid logs the change that breaks an invariant. The change is stored anyway,
+// because refusing it would stop the store.
+func (r *Registry) reportIfNewlyInvalid(ctx context.Context, name, before string, after *record.Record) {
+	broken := after.Validate()
+	if broken == nil {
+		return
+	}
+
+	if former, err := Decode(before); err == nil && former.Validate() == nil {
+		r.Logger.ErrorContext(ctx, InvalidRecordMessage, "store", name, "err", broken)
+	}
 }
 
 // Changed returns a channel that is closed when this node has changed a record or a throttle.

@@ -6,6 +6,7 @@ package registry
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,6 +35,7 @@ type Registry struct {
 	Config    *config.Config // as at the start; Configured has the current stores
 	Raft      Raft
 	Pipelines supervisor.Pipelines
+	Logger    *slog.Logger
 
 	reloaded atomic.Pointer[config.Config] // the stores of the latest reload; nil before the first
 	decoded  recordCache
@@ -63,6 +65,7 @@ func New(cfg *config.Config, raft Raft, pipelines supervisor.Pipelines) *Registr
 		Config:    cfg,
 		Raft:      raft,
 		Pipelines: pipelines,
+		Logger:    slog.New(slog.DiscardHandler),
 		stores:    map[string]*entry{},
 		throttles: map[string]api.Throttle{},
 	}
