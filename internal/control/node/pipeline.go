@@ -75,6 +75,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		RunBackfills:    withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
 		QueueTouchQuery: newQueueTouchFunc(stored, router, wake),
 		Dependents:      tracker,
+		SkipsOddRows:    heals,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err

@@ -9,7 +9,7 @@
 //   - Even after a failure, the positions satisfy confirmed <= committed <= acknowledged <= read.
 //   - The publishing of a batch begins only while this node holds the pipeline's lease.
 //   - At most two batches are in memory.
-//   - No change is skipped.
+//   - No change is skipped without a gap.
 //   - Nothing is retried. The caller restarts the pipeline from its checkpoint, with a new sink.
 package pipeline
 
@@ -76,6 +76,9 @@ type Config struct {
 	// instead. After a Fault, it is not called again until the next checkpoint.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
+
+	// SkipsOddRows makes a route.RowError a gap of the row's table, instead of the end of the run.
+	SkipsOddRows bool
 
 	CommitEvery time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1

@@ -27,6 +27,7 @@ func (p *Pipeline) streamChanges(
 	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+	skipped := newSkippedRows(p.cfg.SkipsOddRows, lease, p.log)
 
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
@@ -41,6 +42,7 @@ func (p *Pipeline) streamChanges(
 		tombstones:      newRecentTombstones(),
 		recentlyChanged: newRecentlyChangedRows(),
 		touch:           touched,
+		skipped:         skipped,
 		truncates:       newTruncateLog(lease),
 	}
 	commit := &committer{
@@ -51,6 +53,7 @@ func (p *Pipeline) streamChanges(
 		acked:         acked,
 		status:        p.status,
 		touch:         touched,
+		skipped:       skipped,
 		dependents:    p.cfg.Dependents,
 
 		// Opening the stream has already confirmed the start position to the database.
@@ -195,6 +198,7 @@ type publisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
+	skipped         *skippedRows
 	truncates       *truncateLog
 
 	msgs []kafkasync.Message
@@ -281,7 +285,9 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 	var err error
 	for i := range b.Changes {
 		c := &b.Changes[i]
-		if p.msgs, err = p.router.Append(p.msgs, &p.buf, c); err != nil {
+
+		p.msgs, err = p.router.Append(p.msgs, &p.buf, c)
+		if err != nil && !p.skipped.skip(c, err) {
 			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
 		}
 		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)
@@ -300,6 +306,7 @@ type committer struct {
 	acked         *ackedPosition
 	status        *Status
 	touch         *touchQueue
+	skipped       *skippedRows
 
 	dependents Dependents
 	held       heldPosition
@@ -373,6 +380,10 @@ func (c *committer) checkpoint(ctx context.Context) error {
 	// a single blocked store.
 	newest := c.releaseHeldPosition()
 	if published := c.acked.newest(); published != "" {
+		if err := c.skipped.recordGaps(ctx, published); err != nil {
+			return err
+		}
+
 		c.status.recordStoringTouches()
 		if err := c.touch.queueBackfills(ctx, published); err != nil {
 			return err

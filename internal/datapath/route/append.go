@@ -17,7 +17,8 @@ import (
 // identify those rows, a query for them is added to buf.TouchQueries instead.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
-// returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
+// returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table,
+// or with a RowError, that it does not fit this row.
 func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.messageLayoutFor(r, c.Table)
 	if err != nil {

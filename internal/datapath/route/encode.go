@@ -221,25 +221,32 @@ func appendUnquotedKeyValue(dst []byte, v *source.Value, enc Encoding) (out []by
 	}
 }
 
-// unusableKeyError returns the error for an unusable key column, which stops the pipeline. The
-// suggested remedy is to change the rule, because altering the table would not help the rows that
-// are already in the WAL or binlog.
+// RowError is a Fault that concerns only the values of one row, so the table's other rows may still
+// be published.
+type RowError struct{ *kafkasync.Fault }
+
+// Unwrap returns the Fault.
+func (e RowError) Unwrap() error { return e.Fault }
+
+// unusableKeyError returns the error for an unusable key column. The suggested remedy is to change
+// the rule, because altering the table would not help the rows that are already in the WAL or
+// binlog.
 func (p *tableMessageLayout) unusableKeyError(column int, what, want string) error {
-	return &kafkasync.Fault{
+	return RowError{&kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
 		Risk:  "the row's change cannot be published",
 		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, p.table.Name),
-	}
+	}}
 }
 
-// unencodableValueError returns the error for a value that cannot be encoded, which stops the
-// pipeline. The error omits the value, which may contain anything.
+// unencodableValueError returns the error for a value that cannot be encoded. The error omits the
+// value, which may contain anything.
 func (p *tableMessageLayout) unencodableValueError(column int, problem string) error {
-	return &kafkasync.Fault{
+	return RowError{&kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),
 		Risk:  "the row's change cannot be published",
 		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", p.table.Name),
-	}
+	}}
 }

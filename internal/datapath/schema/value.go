@@ -114,12 +114,12 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 	}
 
 	if v := &row[failed.column]; v.Kind == source.Text && !utf8.Valid(v.Bytes) {
-		return dst, &kafkasync.Fault{
+		return dst, route.RowError{Fault: &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("field %q of a changed row of %s contains text that is not UTF-8", failed.name, w.table),
 			Risk:  "the row's change cannot be published",
 			Fix:   "remove the column from the payload setting of the table rule for " + w.table,
-		}
+		}}
 	}
 	return dst, &valueSchemaMismatchError{failed.name}
 }
