@@ -29,7 +29,7 @@ func redactionClassOf(key string) redactionClass {
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
-		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones", "shared",
+		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones", "shared", "notices",
 		"pipeline", "table", "query_file", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
 		"store_connections", "bulk_loads", "replica_lag",
 		"format", "subject", "schema_id", "avro_unions", "key_format", "size", "max":

@@ -8,6 +8,7 @@ import (
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // maxDelays limits the number of distinct delays in a config file, because each delay
@@ -58,7 +59,7 @@ func (r *reader) readTableRules(
 
 func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRules) parsedRule {
 	unlessSkipped := []string{
-		"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish",
+		"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish", "notices",
 		"format", "subject", "schema_id", "avro_unions", "key_format",
 	}
 	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
@@ -80,6 +81,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	if f, ok := o.get("ignore"); ok {
 		one.rule.Ignore = r.readColumnNames(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
+	one.rule.Notices = o.readNoticePolicy()
 	if r.readPublishDisabled(o, &one) {
 		return one
 	}
@@ -103,6 +105,17 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	r.readDelayAndTombstoneSettings(o, &one, routes)
 	r.readShared(o, &one)
 	return one
+}
+
+func (o *yamlMapping) readNoticePolicy() source.NoticePolicy {
+	switch o.readEnum("notices", "show", "resend", "off") {
+	case "resend":
+		return source.ResendOnNotice
+	case "off":
+		return source.OmitNotices
+	default:
+		return source.ShowNotices
+	}
 }
 
 // rejectKeys reports each of the keys that the mapping has. when says under which condition they

@@ -52,6 +52,10 @@ func unhealthy() api.Status {
 			{Pipeline: "shop", Table: "public.products", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "kafkasync backfill start shop"},
 			{Pipeline: "shop", Table: "public.t", From: "0/1", Cause: "covered late"},
 		},
+		Notices: []api.Notice{{
+			Pipeline: "shop", Table: "public.visits", Cause: "a partition with rows was detached or dropped", Since: fixedNow().Add(-time.Hour),
+			Fix: "kafkasync backfill start shop --table public.visits",
+		}},
 		Repairs: []api.Repair{
 			{Pipeline: "shop", Table: "public.orders", To: "0/3", Cause: "a lost slot", Rows: 1200, Ended: fixedNow().Add(-time.Hour), State: api.SentAgain},
 			{Pipeline: "shop", Table: "public.orders", To: "0/4", Cause: "a lost slot", Rows: 1200, Ended: fixedNow().Add(-time.Hour), State: api.SentAgain},

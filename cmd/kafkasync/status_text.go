@@ -43,6 +43,7 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 		return g.IsInitialSnapshot() || g.ShouldListAsProblem()
 	})))
 	appendTableIfNotEmpty(&text, repairTableRows(s.Repairs))
+	appendTableIfNotEmpty(&text, noticeTableRows(s.Notices))
 
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
@@ -303,6 +304,15 @@ func repairTableRows(repairs []api.Repair) [][]string {
 			s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State,
 			s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72),
 		})
+	}
+	return rows
+}
+
+func noticeTableRows(notices []api.Notice) [][]string {
+	rows := [][]string{{"NOTICE IN", "TABLE", "SINCE", "CAUSE"}}
+	for _, n := range notices {
+		cause := wrapText(n.Cause+", and consumers may still hold the rows", 72) + "\n" + withLabel("to fix", n.Fix)
+		rows = append(rows, []string{n.Pipeline, api.TableLabel(n.Table, n.Count), n.Since.UTC().Format("2006-01-02 15:04 UTC"), cause})
 	}
 	return rows
 }

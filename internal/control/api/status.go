@@ -21,6 +21,7 @@ type Status struct {
 	Pipelines []Pipeline `json:"pipelines"`
 	Delays    []Delay    `json:"delays"`
 	Gaps      []Gap      `json:"gaps"`
+	Notices   []Notice   `json:"notices"`
 	Backfills []Backfill `json:"backfills"`
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
@@ -280,6 +281,7 @@ func (s Status) MarshalJSON() ([]byte, error) {
 	s.Stores = ReplaceNilListsInStores(s.Stores)
 	s.Delays = EmptyIfNil(s.Delays)
 	s.Gaps = EmptyIfNil(s.Gaps)
+	s.Notices = EmptyIfNil(s.Notices)
 	s.Backfills = EmptyIfNil(s.Backfills)
 	s.Consumers = EmptyIfNil(s.Consumers)
 	s.Repairs = EmptyIfNil(s.Repairs)

@@ -23,6 +23,7 @@ const maxListedSchemas = 20
 func (s Status) Summarized() Status {
 	s.Pipelines = slicesx.Map(s.Pipelines, summarizePipeline)
 	s.Gaps = summarizeGaps(s.Gaps)
+	s.Notices = summarizeNotices(s.Notices)
 	s.Backfills = summarizeBackfills(s.Backfills)
 	s.Repairs = summarizeRepairs(s.Repairs)
 	return s

@@ -88,6 +88,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Peers:          n.raft,
 		CheckReady:     n.raft.Ready,
 		Pairs:          n.raft.DelayedTopics,
+		Notices:        n.raft.Notices,
 		Address:        ownHTTPAddress(cfg),
 		Addresses:      httpAddresses(cfg),
 		ListedPeers:    settings.Peers,

@@ -28,6 +28,7 @@ type Config struct {
 	Peers      cluster.Peers
 	CheckReady func() error
 	Pairs      func() (pairs []kafkasync.Pair, changed <-chan struct{})
+	Notices    func(pipeline string) []source.Notice // may be nil
 
 	Address     string            // HTTP address of this node
 	Addresses   map[string]string // HTTP address of each node in the config file, by ID
@@ -183,6 +184,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		remembered[p.Name] = p
 	}
 	r.addBackfills(&status, state)
+	r.addNotices(&status, state)
 
 	var published []route.PipelineTopics
 	for i, s := range r.PipelineSnapshots() {

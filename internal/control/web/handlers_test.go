@@ -56,6 +56,10 @@ func exampleStatus() api.Status {
 			Pipeline: "billing", Table: "public.invoices", From: "7301/1/0/16B3748", To: "7301/1/0/20A0000",
 			Cause: "the slot was lost", Fix: "kafkasync backfill start billing --table public.invoices",
 		}},
+		Notices: []api.Notice{{
+			Pipeline: "shop", Table: "public.visits", Cause: "a partition with rows was detached or dropped", Since: due,
+			Fix: "kafkasync backfill start shop --table public.visits",
+		}},
 		Repairs: []api.Repair{
 			{Pipeline: "shop", Table: "public.orders", To: "7301/1/0/20A0000", Cause: "the slot was lost", Rows: 1200, Began: due, Ended: due.Add(time.Minute), State: api.Healed},
 		},

@@ -27,6 +27,7 @@ type overview struct {
 	Nodes     []nodeView
 	Gaps      []health.GapSum
 	Repairs   []health.RepairSum
+	Notices   []api.Notice
 
 	ConsumersKnown bool
 	ConsumersNote  string // what the list of consumers lacks
@@ -99,6 +100,7 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 
 	o.Gaps = health.SummarizeGaps(s.Gaps)
 	o.Repairs = health.SummarizeRepairs(s.Repairs)
+	o.Notices = s.Notices
 	return o
 }
 

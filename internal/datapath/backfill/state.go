@@ -200,6 +200,9 @@ func (b *Backfill) completionSummary(ended time.Time) Backfill {
 // completionSummary.
 func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == GapRepair }
 
+// HasResentTable reports whether the backfill has sent all rows and its sweep to all consumers.
+func (b *Backfill) HasResentTable() bool { return b.State == Done && b.canRepairGaps() }
+
 // RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
 // false for an initial load, although the rows that predate the pipeline are also recorded as a
 // Gap.
