@@ -293,11 +293,6 @@ func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
 		{"a rule with a key of its own", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)", []string{"public.t id id", "public.* - -"}, false},
 	} {
 		for _, down := range []bool{false, true} {
-			if down && strings.Contains(c.name, "old name") {
-				// Cannot be detected: the names are the same, and the attribute numbers of before
-				// are not stored.
-				continue
-			}
 			t.Run(c.name+map[bool]string{true: " while nobody reads"}[down], func(t *testing.T) {
 				db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)", "ALTER TABLE t REPLICA IDENTITY FULL")
 				p := db.begin(t, selectorFromRules(t, c.rules...))
@@ -305,12 +300,11 @@ func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
 				if down {
 					db.closeRecorder(t, p)
 				}
-				db.run(t, c.work, "CREATE TABLE another (id int PRIMARY KEY)")
+				db.run(t, c.work)
 				if down {
 					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.AfterPipelineRestart())
 				}
-				// When the new table is covered, the key of public.t has been checked.
-				eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.another") })
+				awaitVerdicts(t, db, p)
 				gaps := p.memory.Gaps()
 				if found := slices.ContainsFunc(gaps, func(g source.Gap) bool {
 					return g.Table == "public.t" && strings.Contains(g.Cause, "new ids") && g.To != ""

@@ -31,8 +31,9 @@
 //     that no standby has. A gate holds the feedback back (confirm.go).
 //   - A standby is promoted, and lacks changes that were already published (failover.go).
 //   - The slot is dropped or invalidated, and its WAL is gone (recover.go).
-//   - A table joins the publication late, DDL changes rows without logging them, or the server
-//     keeps sending a table's old name (package capture).
+//   - A table joins the publication late, or the server keeps sending a table's old name (package
+//     capture).
+//   - DDL changes rows without logging them (package migration).
 //
 // The source never creates, alters or writes a table, and never drops a usable slot. It publishes
 // no table whose UPDATE and DELETE would then fail for the application.
@@ -47,6 +48,7 @@
 //   - slot: the replication slot, and whether reading can resume from it
 //   - backfill: the existing rows of tables
 //   - query: the queries of stores
+//   - migration: what DDL does to the rows of captured tables
 //   - capture: which tables are captured, and the publication
 //   - check: kafkasync check
 package postgres

@@ -142,6 +142,10 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.RefreshTook)))
 		}
 
+		if err := m.judgeMigrations(ctx, conn, at()); err != nil {
+			return err
+		}
+
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
 			if err := m.checkSlot(ctx, conn); err != nil {
 				return m.abortUnlessRetryable(ctx, err)
@@ -190,6 +194,13 @@ func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) err
 		return err
 	}
 	return m.abortUnlessRetryable(ctx, err)
+}
+
+// judgeMigrations records the gaps and notices of the DDL that the stream has passed.
+func (m *monitor) judgeMigrations(ctx context.Context, conn *pgx.Conn, reached pglogrepl.LSN) error {
+	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
+	defer cancel()
+	return m.tracker.Migrations.Judge(ctx, conn, reached)
 }
 
 // abortUnlessRetryable ends the stream unless the error is transient. Errors of the classes

@@ -46,7 +46,6 @@ type stream struct {
 	wire     *messageReader
 	decoder  pgoutput.Decoder
 	skipped  *capture.SkippedTables
-	names    *capture.TableNames
 	monitor  *monitor
 	watchdog *watchdog
 	watchers sync.WaitGroup // all goroutines but run
@@ -54,6 +53,8 @@ type stream struct {
 	feedbackEvery time.Duration
 	serverVersion int           // server_version_num
 	promotedAt    pglogrepl.LSN // see history.promotedAt
+	// positionLimit returns the LSN that the position must not pass until the next catalog poll.
+	positionLimit func() pglogrepl.LSN
 	// isDecoding asks the server whether our walsender is busy.
 	isDecoding func(context.Context) (bool, error)
 
@@ -230,7 +231,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		until := g.Deadline()
 		switch {
 		case !until.IsZero() || s.decoder.End <= s.at.LSN:
-		case s.names.PositionLimit() <= s.at.LSN:
+		case s.positionLimit() <= s.at.LSN:
 			until = time.Now().Add(limitPollInterval)
 		default:
 			until = s.skipped.NextGapSaveTime()

@@ -13,25 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// gapFinder works out the gaps that DDL causes, because it changes rows without logging them.
+// gapFinder works out the gaps that renames cause.
 type gapFinder struct {
 	start server.Position // of the stream; its gaps are on the same server and timeline
 	log   *slog.Logger
-}
-
-// appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by DDL, which
-// writes no row changes to the WAL. An empty table needs no gap: if it ever had rows, their
-// deletion is in the WAL.
-func (g gapFinder) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
-	if c.Until != "" {
-		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
-	}
-
-	empty, err := catalog.IsEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
-	if err != nil || empty {
-		return gaps, err
-	}
-	return g.appendGapToEndOfWAL(ctx, conn, gaps, c, cause)
 }
 
 // appendGapToEndOfWAL appends a gap for a table, up to the current end of the WAL.

@@ -17,7 +17,8 @@ import (
 type tableInventory struct {
 	publication *Publication // nil: there is none
 	entries     []inventoryEntry
-	version     string // see queryCatalogVersion; read before all the rest
+	version     string           // see queryCatalogVersion; read before all the rest
+	storage     map[uint32]int64 // see migration.Catalog.Storage
 	// unsettled makes the next poll examine all tables again.
 	unsettled bool
 
@@ -55,7 +56,8 @@ const (
 	// and drop them all the time.
 	shapesSQL = `SELECT coalesce(CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid END, c.oid),
 		hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
-		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)
+		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0),
+		hashtextextended(concat_ws(' ', c.oid, c.xmin, i.indexrelid, i.indisprimary), 0)
 	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
@@ -112,7 +114,7 @@ func readInventoryUnlessCurrent(ctx context.Context, conn *pgx.Conn, publication
 	}
 
 	// Read before the entries, so that DDL between the two queries is not missed.
-	shapes, err := queryShapes(ctx, conn)
+	shapes, storage, err := queryShapes(ctx, conn)
 	if err != nil {
 		return tableInventory{}, err
 	}
@@ -123,7 +125,7 @@ func readInventoryUnlessCurrent(ctx context.Context, conn *pgx.Conn, publication
 	}
 
 	inv := tableInventory{
-		publication: p, entries: entries, version: version,
+		publication: p, entries: entries, version: version, storage: storage,
 		names: make(map[string]*inventoryEntry, len(entries)), memberships: map[string]*inventoryEntry{},
 	}
 	for i, e := range entries {
@@ -136,17 +138,20 @@ func readInventoryUnlessCurrent(ctx context.Context, conn *pgx.Conn, publication
 	return inv, nil
 }
 
-func queryShapes(ctx context.Context, conn *pgx.Conn) (map[uint32]int64, error) {
+// queryShapes returns inventoryEntry.Shape and tableInventory.storage, by OID.
+func queryShapes(ctx context.Context, conn *pgx.Conn) (shapes, storage map[uint32]int64, _ error) {
 	rows, _ := conn.Query(ctx, shapesSQL) // ForEachRow returns the error
 
-	shapes := map[uint32]int64{}
+	shapes = map[uint32]int64{}
+	storage = map[uint32]int64{}
 	var table uint32
-	var hash int64
-	_, err := pgx.ForEachRow(rows, []any{&table, &hash}, func() error {
-		shapes[table] += hash
+	var shapeHash, storageHash int64
+	_, err := pgx.ForEachRow(rows, []any{&table, &shapeHash, &storageHash}, func() error {
+		shapes[table] += shapeHash
+		storage[table] += storageHash
 		return nil
 	})
-	return shapes, server.Classify(err, "checking for schema changes")
+	return shapes, storage, server.Classify(err, "checking for schema changes")
 }
 
 func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) ([]inventoryEntry, error) {

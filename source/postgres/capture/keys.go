@@ -56,7 +56,6 @@ type primaryKeyHistory struct {
 	mu sync.Mutex
 	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
 	byTable map[uint32][][]string
-	attnums map[uint32]string // keyColumns.Numbers by table
 }
 
 func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
@@ -104,21 +103,17 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 }
 
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
-// tables. It also forgets the cached attribute numbers of the key columns, because a key may have
-// changed while another node ran the pipeline.
+// tables.
 func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
-	o.forgetKeyColumnNumbers()
 	for _, c := range captured {
 		_, key := decodeCapturedTableID(c.ID)
 		o.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
 
-// storePrimaryKeys stores the tables' current primary keys. If a key change alters a table's Kafka
-// message keys, it also records a gap, so that a backfill resends the rows that consumers hold
-// under the old keys.
+// storePrimaryKeys stores the tables' current primary keys.
 func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
-	keys, err := queryKeyColumns(ctx, conn, found)
+	originalKeys, err := queryOriginalKeys(ctx, conn, found)
 	if err != nil {
 		return server.Classify(err, "checking for changed primary keys")
 	}
@@ -129,13 +124,12 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 		byOID[t.OID] = t
 
 		// If a key column was renamed, older rows in the WAL still use its original name.
-		ct.keys.addIfUnknown(t.OID, keys[t.OID].Names)
+		ct.keys.addIfUnknown(t.OID, originalKeys[t.OID])
 		ct.keys.setCurrentKey(t.OID, t.PrimaryKey())
 	}
 
 	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
-	var gaps []source.Gap
 
 	for i := range after {
 		c := &after[i]
@@ -144,101 +138,31 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 			continue // the table, or its key, is gone
 		}
 
-		membership, old := decodeCapturedTableID(c.ID)
-		if c.ID, err = encodeCapturedTableID(membership, t.PrimaryKey()); err != nil {
-			return err
-		}
-		if ct.keys.keyColumnsChanged(t, old, keys[t.OID]) && doesNewKeyAlterMessages(ct.selector, t, old) {
-			if gaps, err = ct.gaps.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
-				return err
-			}
-		}
-	}
-
-	if len(gaps) > 0 || !slices.Equal(before, after) {
-		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
+		if c.ID, err = encodeCapturedTableID(membershipOf(c.ID), t.PrimaryKey()); err != nil {
 			return err
 		}
 	}
 
-	ct.keys.cacheKeyColumnNumbers(keys)
-	return nil
+	if slices.Equal(before, after) {
+		return nil
+	}
+	return ct.memory.SaveCapturedTables(ctx, after, nil)
 }
 
-// causeKeyChanged tells the user why a table must be resent after its primary key changed.
-const causeKeyChanged = "the table's primary key moved to another column, so its rows have new ids"
-
-// keyColumns identifies the columns of a table's primary key.
-type keyColumns struct {
-	Numbers string // attribute numbers of the columns, which never change
-	// Names are the column names at the time the key was created, in key order. The index keeps
-	// these names when a column is renamed.
-	Names []string
-}
-
-func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []catalog.Table) (map[uint32]keyColumns, error) {
-	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
+// queryOriginalKeys returns the names that the primary key's columns had when the key was created,
+// in key order. The index keeps these names when a column is renamed.
+func queryOriginalKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) (map[uint32][]string, error) {
+	rows, _ := conn.Query(ctx, `SELECT i.indrelid, array_agg(a.attname::text ORDER BY a.attnum)
 		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
 		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, catalog.OIDs(found)) // ForEachRow returns the error
 
-	keys := make(map[uint32]keyColumns, len(found))
+	keys := make(map[uint32][]string, len(found))
 	var oid uint32
-	var at keyColumns
-	_, err := pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
-		keys[oid] = at
-		at.Names = nil // so that the next Scan does not overwrite the stored slice
+	var names []string
+	_, err := pgx.ForEachRow(rows, []any{&oid, &names}, func() error {
+		keys[oid] = names
+		names = nil // so that the next Scan does not overwrite the stored slice
 		return nil
 	})
 	return keys, err
-}
-
-// keyColumnsChanged reports whether the table's primary key now consists of different columns.
-// Renaming a key column does not count as a change. It compares attribute numbers if
-// cacheKeyColumnNumbers has stored them, and otherwise column names.
-func (o *primaryKeyHistory) keyColumnsChanged(t *catalog.Table, oldNames []string, currentKey keyColumns) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if was, known := o.attnums[t.OID]; known {
-		return was != currentKey.Numbers
-	}
-	return len(oldNames) > 0 && !slicesx.SameElements(oldNames, t.PrimaryKey()) && !slicesx.SameElements(oldNames, currentKey.Names)
-}
-
-// cacheKeyColumnNumbers remembers the attribute numbers of each table's primary key columns, for
-// the next call to keyColumnsChanged. The argument is keyed by table OID.
-func (o *primaryKeyHistory) cacheKeyColumnNumbers(keys map[uint32]keyColumns) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	if o.attnums == nil {
-		o.attnums = map[uint32]string{}
-	}
-	for oid, at := range keys {
-		o.attnums[oid] = at.Numbers
-	}
-}
-
-func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.attnums = nil
-}
-
-// doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
-// that its primary key is no longer oldKey.
-func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []string) bool {
-	columns := t.ColumnNames()
-	now := t.PrimaryKey()
-
-	is, err := sel.WantedColumns(t.Name, columns, now)
-	if err != nil {
-		return false // nothing of the table is published
-	}
-
-	if slicesx.SameElements(oldKey, now) { // a different column now has the old key column's name
-		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
-	}
-
-	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
-	return err == nil && !slicesx.SameElements(was, is)
 }

@@ -110,7 +110,7 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 	if err != nil {
 		return err
 	}
-	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.startPosition.WithLSN(end).Encode()); err != nil {
+	if err := ct.addToCapturedTableList(ctx, conn, covered, ready, empty, ct.startPosition.WithLSN(end).Encode()); err != nil {
 		return err
 	}
 
@@ -239,7 +239,9 @@ func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryE
 
 // addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table
 // may have changed before captureStart, its changes up to that position are recorded as missed.
-func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
+func (ct *Tracker) addToCapturedTableList(
+	ctx context.Context, conn *pgx.Conn, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position,
+) error {
 	gaps := make(map[string]source.Gap, len(ready))
 	oidByName := make(map[string]uint32, len(ready))
 
@@ -271,6 +273,10 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 			return err
 		}
 		covered = append(covered, source.Coverage{Table: e.Name, ID: id})
+	}
+
+	if err := ct.trackDefinitions(ctx, conn, covered); err != nil {
+		return err
 	}
 
 	var missing []source.Gap

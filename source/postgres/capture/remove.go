@@ -2,6 +2,7 @@ package capture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -91,13 +92,31 @@ func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *
 	}
 	inv.publication.AllowPublishedGeneratedColumns(all)
 
+	partitions, err := inv.publication.ListPartitionsAmongMembers(ctx, conn, inv.hasTable)
+	if err != nil {
+		return nil, err
+	}
+
 	clear(ct.problems)
-	failing := slicesx.Filter(all, func(t catalog.Table) bool {
+	failing := slicesx.Filter(slices.Concat(all, partitions), func(t catalog.Table) bool {
 		return inv.publication != nil && inv.publication.IncludesTable(&t) && !t.HasUsableReplicaIdentity()
 	})
 	err = ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing)
 
 	return slicesx.Filter(all, func(t catalog.Table) bool { return ct.selector.Captures(t.Name) }), err
+}
+
+// ListPartitionsAmongMembers returns the members that are partitions, such as a captured table that
+// a migration has attached to another. isTable rules the other members out. p may be nil.
+func (p *Publication) ListPartitionsAmongMembers(ctx context.Context, conn *pgx.Conn, isTable func(name string) bool) ([]catalog.Table, error) {
+	if p == nil {
+		return nil, nil
+	}
+
+	others := slicesx.Filter(p.Members, func(m Member) bool { return !isTable(m.Name) })
+	partitions, err := catalog.ListPartitionsByOID(ctx, conn, slicesx.Map(others, func(m Member) uint32 { return m.Table }))
+	p.AllowPublishedGeneratedColumns(partitions)
+	return partitions, err
 }
 
 // unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
@@ -146,7 +165,18 @@ func (pb *Publisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx
 	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !pb.selector.Captures(t.Name) {
 		return pb.UpdatesAndDeletesFailFault(p, t)
 	}
-	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.QuotedName()))
+
+	err := execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.QuotedName()))
+	if !server.HasSQLState(err, "55P03") {
+		return err
+	}
+
+	// The statement needs the lock that an index build, VACUUM or VALIDATE CONSTRAINT holds.
+	fault := pb.UpdatesAndDeletesFailFault(p, t)
+	fault.Fix = "wait for the statement that holds a lock on the table, such as an index build, or cancel it (see pg_stat_activity); " +
+		"kafkasync then removes the table from the publication"
+	fault.Err = errors.Unwrap(err)
+	return fault
 }
 
 // UpdatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/migration"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -36,7 +37,6 @@ type State struct {
 	reconnectAt map[string]pglogrepl.LSN
 	// originalNames holds, by OID, the names under which renamed tables were first captured.
 	originalNames map[uint32]string
-	rewrites      atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
 	keys          primaryKeyHistory
 	report        captureReport
 }
@@ -63,8 +63,8 @@ func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	return &Tracker{
 		pipeline: s.pipeline, memory: shared, Skipped: skipped, ConfirmedLSN: func() pglogrepl.LSN { return 0 },
 		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
-		rewrites: rewriteWatch{memory: shared, kept: &s.rewrites},
-		keys:     &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
+		writes: migration.NewWrites(),
+		keys:   &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
 	}
 }
 

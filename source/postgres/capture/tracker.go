@@ -3,9 +3,10 @@
 // package polls the catalog, and records a gap wherever changes may have been missed.
 //
 // A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker
-// (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go,
-// keys.go and rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to
-// leave out, and names.go what tables are called.
+// (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go
+// finds the gaps of renames, and definitions.go hands all other DDL to package migration.
+// skipped.go tells the decoder which rows to leave out, names.go what tables are called, and
+// keys.go which keys they had.
 package capture
 
 import (
@@ -26,6 +27,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/migration"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -54,7 +56,9 @@ type Tracker struct {
 	// timeline.
 	startPosition server.Position
 
-	lastInventory tableInventory // result of the last catalog poll
+	lastInventory tableInventory  // result of the last catalog poll
+	lastSnapshot  server.Snapshot // taken before that poll
+	versionTook   time.Duration   // by the last query for the catalog's version
 	// comparedTables is a snapshot of the catalog, taken when the list of captured tables was last
 	// updated. Each poll detects changes by comparing against it. If it is nil, all tables count as
 	// changed.
@@ -66,9 +70,10 @@ type Tracker struct {
 	problems     map[string]error
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	retryAt      time.Time       // when to try again to publish the remaining tables
-	rewrites     rewriteWatch
 	gaps         gapFinder
+	writes       *migration.Writes
 
+	Migrations  *migration.Watch // nil before Start
 	Skipped     *SkippedTables
 	Names       TableNames
 	RefreshTook time.Duration // the cost of the last poll; see pollInventory
@@ -91,7 +96,14 @@ func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
 	client := &catalogClient{conn: settings, keys: ct.keys}
 	ct.Skipped.client = client
 
-	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.Skipped, Names: &ct.Names}
+	d := pgoutput.Decoder{
+		Selector:     ct.selector,
+		Catalog:      client,
+		Transactions: client,
+		Skipped:      ct.Skipped,
+		Names:        &ct.Names,
+		Observer:     ct.writes,
+	}
 	if sendsNullForDefaults(ct.ServerVersion) {
 		d.DefaultedColumns = client.defaultedColumns
 	}
@@ -126,19 +138,18 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // Start brings the publication and the list of captured tables up to date
 // when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
 // the pipeline is supposed to capture.
-func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
+func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) (_ []catalog.Table, err error) {
 	ct.startPosition = at
 	ct.comparedTables = nil // the result must have all published tables
 	ct.gaps = gapFinder{at, ct.log}
-	ct.rewrites.restoreRewriteState(at, ct.gaps)
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
 	ct.Names.load(ct.memory.CapturedTables())
 
-	oldest, err := server.OldestOpenXID(ctx, conn)
-	if err != nil {
+	if ct.Migrations, err = migration.NewWatch(ct.selector, ct.memory, ct.writes, at, ct.log); err != nil {
 		return nil, err
 	}
-	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest, ""); err != nil {
+	// This comes before storePrimaryKeys, which replaces the keys that an earlier release has seen.
+	if err := ct.trackDefinitions(ctx, conn, ct.memory.CapturedTables()); err != nil {
 		return nil, err
 	}
 
@@ -202,30 +213,33 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
 	doubtsNames := ct.Names.beginPoll()
 
-	oldest, err := server.OldestOpenXID(ctx, conn)
+	snapshot, err := server.QuerySnapshot(ctx, conn)
 	if err != nil {
 		return err
 	}
 
 	retry := ct.shouldRetryAddingToPublication(&ct.lastInventory, began)
-	inv, err := ct.pollInventory(ctx, conn, retry)
+	inv, err := ct.pollInventory(ctx, conn, snapshot, retry)
 	if err != nil {
 		return err
 	}
-	version := inv.version // inv may be read again below
 
-	if retry || doubtsNames || ct.tablesOrPublicationChanged(&inv) {
+	// The entries do not show that an operator has removed a partition from the publication.
+	mayBeFixed := len(ct.problems) > 0 && inv.version != ct.lastInventory.version
+
+	if retry || doubtsNames || mayBeFixed || ct.tablesOrPublicationChanged(&inv) {
 		ct.retryAt = time.Now().Add(publishRetryInterval)
 		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
 	}
 
-	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest, version); err != nil {
+	if err := ct.readDefinitions(ctx, conn, snapshot, &inv); err != nil {
 		return err
 	}
 
 	ct.setInventory(inv)
+	ct.lastSnapshot = snapshot
 	ct.report.polledAt.Store(&began)
 
 	err = ct.startCapturingNewTables(ctx, conn)
@@ -233,19 +247,23 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
+// The pause after a poll is a multiple of its cost. The steps count only in part, or a new tenant
+// among thousands would wait for a long time.
+const versionDiscount, readingDiscount = 2, 5
+
 // pollInventory returns the current inventory, and sets RefreshTook. It reads the inventory only if
 // the catalog has changed, or before a retry, because the version does not cover privileges.
-func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn, retry bool) (tableInventory, error) {
-	// The pause after a poll is a multiple of its cost. Both steps count only in part, or a new
-	// tenant among thousands would wait for a long time.
-	const versionDiscount, readingDiscount = 2, 5
-
+func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn, snapshot server.Snapshot, retry bool) (_ tableInventory, err error) {
 	began := time.Now()
-	version, err := queryCatalogVersion(ctx, conn)
-	ct.RefreshTook = time.Since(began) / versionDiscount
-	if err != nil {
-		return tableInventory{}, err
+	version := ct.lastInventory.version
+
+	if snapshot != ct.lastSnapshot { // or else nothing has been committed
+		if version, err = queryCatalogVersion(ctx, conn); err != nil {
+			return tableInventory{}, err
+		}
+		ct.versionTook = time.Since(began)
 	}
+	ct.RefreshTook = ct.versionTook / versionDiscount
 
 	began = time.Now()
 	known := &ct.lastInventory
@@ -288,6 +306,10 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 
 	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
 	if err != nil {
+		return nil, err
+	}
+
+	if err := ct.trackDefinitions(ctx, conn, ct.memory.CapturedTables()); err != nil {
 		return nil, err
 	}
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -67,6 +69,11 @@ func (ct *trackerFixture) run(t *testing.T, statements ...string) {
 func (ct *trackerFixture) refreshOnce(t *testing.T) {
 	t.Helper()
 	if err := ct.Poll(t.Context(), ct.conn); err != nil {
+		t.Fatal(err)
+	}
+
+	const reached = math.MaxUint64 // there is no stream to wait for
+	if err := ct.Migrations.Judge(t.Context(), ct.conn, reached); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -314,59 +321,25 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Wait until all earlier transactions have ended.
-	ct.refreshUntil(t, func() bool { return ct.rewrites.last.oldestXID > own })
+	ct.refreshUntil(t, func() bool {
+		horizon, err := strconv.ParseInt(string(ct.notes.DefinitionsHorizon()), 10, 64)
+		return err == nil && horizon > own
+	})
 	ct.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
-		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",
+		"ALTER TABLE guarded ALTER v TYPE int USING v * 2", "ALTER TABLE hidden ALTER v TYPE int USING v * 2",
 		"SET ROLE pg_read_all_data") // which no policy lets pass
 	ct.refreshOnce(t)
 	var rewritten []string
 	for _, g := range ct.notes.Gaps() {
 		rewritten = append(rewritten, g.Table)
-		if g.From != "" || g.To == "" || !strings.Contains(g.Cause, "rewrote the table's rows") {
+		if g.From != "" || g.To == "" || !strings.HasPrefix(g.Cause, source.CauseMigration) {
 			t.Errorf("got the gap %+v, want one of the whole table that ends", g)
 		}
 	}
 	want := []string{"public.guarded", "public.hidden", "public.parts", "public.t"}
 	if slices.Sort(rewritten); !slices.Equal(rewritten, want) {
 		t.Errorf("got gaps of %q, want those of %q", rewritten, want)
-	}
-}
-
-// The server sends TRUNCATE of a partitioned table, but not that of a partition.
-func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
-		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
-		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
-	seen := 0
-	for _, c := range []struct {
-		statements []string
-		gaps       int
-	}{
-		{[]string{"TRUNCATE a"}, 1},
-		{[]string{"TRUNCATE b"}, 1}, // truncates c
-		{[]string{"DELETE FROM c", "TRUNCATE a"}, 1},
-		{[]string{"BEGIN; TRUNCATE a; INSERT INTO t VALUES (1); COMMIT"}, 1},
-		{[]string{"TRUNCATE a", "TRUNCATE c"}, 1},
-		{[]string{"TRUNCATE t"}, 0},
-		{[]string{"TRUNCATE t", "INSERT INTO t VALUES (1), (11)"}, 0},
-		{[]string{"VACUUM FULL a"}, 0},
-		{[]string{"CLUSTER a USING a_pkey"}, 0},
-		{[]string{"TRUNCATE plain"}, 0},
-		{[]string{"TRUNCATE a", "INSERT INTO t VALUES (1)", "ANALYZE a"}, 1},
-	} {
-		ct.run(t, "INSERT INTO t VALUES (2), (12) ON CONFLICT DO NOTHING")
-		ct.run(t, c.statements...)
-		if slices.Contains(c.statements, "ANALYZE a") { // Postgres 14 shows statistics with a delay
-			await(t, ct.conn, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
-		}
-		ct.refreshOnce(t)
-		found := ct.notes.Gaps()[seen:]
-		seen += len(found)
-		if len(found) != c.gaps || c.gaps > 0 && (found[0].Table != "public.t" || found[0].To == "") {
-			t.Errorf("%q: got the gaps %+v, want %d of public.t", c.statements, found, c.gaps)
-		}
 	}
 }
 

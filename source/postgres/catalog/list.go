@@ -50,6 +50,19 @@ func ListByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]Table, err
 	return found, loadDefinitions(ctx, conn, found)
 }
 
+// ListPartitionsByOID returns those of the relations that are partitions, as if they were tables.
+func ListPartitionsByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]Table, error) {
+	if len(oids) == 0 {
+		return nil, nil
+	}
+
+	found, err := queryTables(ctx, conn, partitionsSQL, oids)
+	if err != nil {
+		return nil, err
+	}
+	return found, loadDefinitions(ctx, conn, found)
+}
+
 // byNameSQL uses subqueries, so that the server looks up each table by schema and name. With a
 // join it might read all tables of that name, of which each tenant has one.
 const byNameSQL = ` AND c.oid = ANY(ARRAY(
@@ -207,6 +220,8 @@ const (
 	namesSQL          = `SELECT c.oid, n.nspname, c.relname` + fromUserTablesSQL + ` ORDER BY 2, 3`
 	tablesSQL         = `SELECT c.oid, ` + relationColumnsSQL + anyColumnListSQL + fromUserTablesSQL
 	findTablesSQL     = `SELECT c.oid, ` + relationColumnsSQL + `false` + fromUserTablesSQL + byNameSQL
+	partitionsSQL     = `SELECT c.oid, ` + relationColumnsSQL + anyColumnListSQL + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relispartition AND c.oid = ANY($1::oid[])`
 )
 
 // leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock

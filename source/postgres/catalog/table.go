@@ -49,8 +49,8 @@ type Index struct {
 	Generated  bool // a column is generated
 }
 
-// Table is an ordinary or partitioned table, which a table rule in the config file can match. It is
-// never a partition.
+// Table is an ordinary or partitioned table, which a table rule in the config file can match. Only
+// ListPartitionsByOID returns a partition as a Table.
 type Table struct {
 	Relation
 	Columns []Column

@@ -78,8 +78,10 @@ type checker struct {
 	serverPosition server.Position // of the server, with the end of its WAL
 	tables         []catalog.Table // all tables in the database
 	captured       []catalog.Table
-	pub            *capture.Publication // nil: none
-	slot           *slot.State          // nil if missing, or if there is a slotConflict
+	// publishedPartitions are the partitions that the publication lists by name.
+	publishedPartitions []catalog.Table
+	pub                 *capture.Publication // nil: none
+	slot                *slot.State          // nil if missing, or if there is a slotConflict
 	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
 	slotConflict  *kafkasync.Fault
 	adoptsSlot    bool // the first start will adopt the slot that Patroni has created
@@ -141,6 +143,12 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 		return false
 	}
 	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed("P07", err) {
+		return false
+	}
+
+	isTable := slicesx.Set(catalog.Names(c.tables))
+	c.publishedPartitions, err = c.pub.ListPartitionsAmongMembers(ctx, c.conn, func(name string) bool { return isTable[name] })
+	if c.failed("P07", err) {
 		return false
 	}
 

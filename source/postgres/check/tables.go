@@ -66,10 +66,11 @@ func checkTables(c *checker) {
 		checkPartitionedTableHasKey(c, t)
 	}
 
-	for i := range c.tables {
-		// The publication may contain tables that no table rule captures.
-		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.HasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.UpdatesAndDeletesFailFault(c.pub, t)))
+	// The publication may contain tables that no table rule captures.
+	uncaptured := slicesx.Filter(c.tables, func(t catalog.Table) bool { return !c.sel.Captures(t.Name) })
+	for _, t := range slices.Concat(uncaptured, c.publishedPartitions) {
+		if c.isInPublication(&t) && !t.HasUsableReplicaIdentity() {
+			c.reportFaultIfAny("P11", c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
 		}
 	}
 

@@ -56,6 +56,15 @@ type Names interface {
 	NameAt(oid uint32, sent string, sentAt, commit pglogrepl.LSN) string
 }
 
+// Observer is told of the writes that explain a change of a table's files. xid is that of the
+// top-level transaction.
+type Observer interface {
+	// PartitionWritten is called for a partition's first row on the connection, and for its first
+	// row after DDL. A call may also name two tables that are not related.
+	PartitionWritten(table, partition, xid uint32, commit pglogrepl.LSN)
+	TableTruncated(table, xid uint32)
+}
+
 // Transactions reports the outcome of transactions.
 type Transactions interface {
 	// AnyRolledBack reports whether any of these transactions was rolled back, or is so old that
@@ -70,6 +79,7 @@ type Decoder struct {
 	Catalog  Catalog
 	Skipped  SkipPolicy // nil: no rows are skipped
 	Names    Names      // nil: tables have the names that the server has sent
+	Observer Observer   // may be nil
 	// Transactions is used to check whether savepoints of a streamed transaction were rolled back.
 	// If it is nil, they are not checked.
 	Transactions Transactions
@@ -263,8 +273,13 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 		if err != nil || r.broken {
 			return err
 		}
-		if rel != nil {
-			d.appendChange(b, rel, kafkasync.Truncated, nil, nil)
+		if rel == nil {
+			continue
+		}
+
+		d.appendChange(b, rel, kafkasync.Truncated, nil, nil)
+		if d.Observer != nil {
+			d.Observer.TableTruncated(rel.message.oid, d.xid)
 		}
 	}
 	return nil
@@ -309,8 +324,11 @@ func (d *Decoder) readOIDAndFindRelation(ctx context.Context, r *reader) (*relat
 	}
 
 	rel.root = oid // also for a TRUNCATE, which has no Relation messages for partitions
-	for _, heap := range d.describedOIDs {
+	for i, heap := range d.describedOIDs {
 		d.relations[heap].root = oid
+		if i > 0 && d.Observer != nil {
+			d.Observer.PartitionWritten(d.describedOIDs[i-1], heap, d.xid, d.CommitLSN)
+		}
 	}
 
 	rel.addPartitions(d.Selector, d.describedOIDs)

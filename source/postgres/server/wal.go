@@ -16,6 +16,23 @@ func EndOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 	return QueryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
 }
 
+// Snapshot says which transactions had ended at one moment. If two are equal, no transaction has
+// committed between them.
+type Snapshot struct {
+	OldestOpen int64 // see OldestOpenXID
+	text       string
+}
+
+// QuerySnapshot returns the server's current snapshot.
+func QuerySnapshot(ctx context.Context, conn *pgx.Conn) (s Snapshot, _ error) {
+	const sql = "SELECT pg_snapshot_xmin(s)::text::bigint, s::text FROM pg_current_snapshot() s"
+	err := conn.QueryRow(ctx, sql).Scan(&s.OldestOpen, &s.text)
+	return s, Classify(err, "checking for open transactions")
+}
+
+// HasEnded reports whether a recent transaction is older than all that were open.
+func (s Snapshot) HasEnded(xid uint32) bool { return int32(xid-uint32(s.OldestOpen)) < 0 }
+
 // WriteHeartbeat commits a transaction that contains only a logical message. This advances the
 // position of an idle database, so that the server can remove WAL written by other databases and by
 // maintenance. The message must be transactional: the slot does not advance for a non-transactional

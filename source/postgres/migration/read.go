@@ -1,0 +1,220 @@
+package migration
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/definition"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// tableVersion changes whenever a table's definition may have. DDL gives each catalog row that it
+// writes a new xmin, whereas VACUUM and ANALYZE keep it.
+type tableVersion struct {
+	storage, columns int64
+	types            int64 // of all enums and composite types; 0 if the table has only built-in ones
+}
+
+const (
+	// columnsVersionSQL aggregates a table's rows in pg_attribute a, dropped columns included.
+	columnsVersionSQL = `sum(hashtext(a.xmin::text))`
+
+	// The lateral join keeps the server from reading all of pg_attribute, most of which describes
+	// system columns and indexes.
+	tableVersionsSQL = `SELECT t.oid, v.columns, v.has_user_types FROM unnest($1::oid[]) t (oid)
+	CROSS JOIN LATERAL (SELECT ` + columnsVersionSQL + ` AS columns, bool_or(a.atttypid >= 16384) AS has_user_types
+		FROM pg_attribute a WHERE a.attrelid = t.oid AND a.attnum > 0) v
+	WHERE v.columns IS NOT NULL`
+
+	typesVersionSQL = `SELECT ((SELECT coalesce(sum(hashtext(xmin::text)), 0) FROM pg_enum) + (SELECT coalesce(` + columnsVersionSQL + `, 0)
+		FROM pg_attribute a WHERE a.attrelid = ANY(ARRAY(SELECT oid FROM pg_class WHERE relkind = 'c'))))::bigint`
+)
+
+// queryTableVersions returns the versions of the tables that exist. storage is Catalog.Storage.
+func queryTableVersions(ctx context.Context, conn *pgx.Conn, oids []uint32, storage map[uint32]int64) (map[uint32]tableVersion, error) {
+	const operation = "checking for changed columns"
+
+	versions := make(map[uint32]tableVersion, len(oids))
+	var withUserTypes []uint32
+
+	var oid uint32
+	var columns int64
+	var hasUserTypes bool
+	rows, _ := conn.Query(ctx, tableVersionsSQL, oids) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&oid, &columns, &hasUserTypes}, func() error {
+		versions[oid] = tableVersion{storage: storage[oid], columns: columns}
+		if hasUserTypes {
+			withUserTypes = append(withUserTypes, oid)
+		}
+		return nil
+	})
+	if err != nil || len(withUserTypes) == 0 {
+		return versions, server.Classify(err, operation)
+	}
+
+	types, err := server.QueryValue[int64](ctx, conn, operation, typesVersionSQL)
+	for _, oid := range withUserTypes {
+		version := versions[oid]
+		version.types = types
+		versions[oid] = version
+	}
+	return versions, err
+}
+
+// observed is a table as the catalog shows it. It has no history yet, and no file is Filled.
+type observed struct {
+	definition.Table
+
+	primaryKey []string
+	origins    map[uint32]origin // by the OID of a file's relation
+}
+
+// origin is what the catalog says of how a file came into its table.
+type origin struct {
+	writtenBy  uint32 // the transaction that wrote the relation's row in pg_class last
+	attachedBy uint32 // the newest transaction that attached the partition or one above it
+	// isBorn is set if the partition and all above it were created with PARTITION OF, and so have
+	// never been outside the table.
+	isBorn bool
+}
+
+// succeed returns the definition that follows before. A partition that only the WAL has shown stays
+// in it while the catalog's snapshot may have been too old to see that partition.
+func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *definition.Table {
+	after := o.Clone()
+	after.Inherit(before)
+
+	filled := map[uint32]bool{}
+	for _, was := range before.Files {
+		filled[was.Relation] = was.Filled
+
+		_, exists := o.origins[was.Relation]
+		if was.Node == 0 && !exists && !snapshot.HasEnded(was.Writer) {
+			after.Files = append(after.Files, was)
+		}
+	}
+
+	for i := range after.Files {
+		after.Files[i].Filled = filled[after.Files[i].Relation]
+	}
+	sortFiles(after.Files)
+	return after
+}
+
+// readTables returns those of the tables that exist, all as of one moment. It locks none of them.
+func readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (found map[uint32]*observed, _ error) {
+	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
+
+	err := pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) (err error) {
+		if found, err = readKeys(ctx, tx, oids); err != nil {
+			return err
+		}
+		if err := readColumns(ctx, tx, oids, found); err != nil {
+			return err
+		}
+		return readFiles(ctx, tx, oids, found)
+	})
+	return found, server.Classify(err, "reading the definitions of tables")
+}
+
+const keysSQL = `SELECT c.oid, (SELECT coalesce(` + columnsVersionSQL + `, 0) FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0),
+		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
+			JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+			WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)
+	FROM pg_class c WHERE c.oid = ANY($1::oid[])`
+
+// readKeys returns the tables with their primary keys, and without columns and files.
+func readKeys(ctx context.Context, tx pgx.Tx, oids []uint32) (map[uint32]*observed, error) {
+	found := make(map[uint32]*observed, len(oids))
+
+	var oid uint32
+	var version int64
+	var key []string
+	rows, _ := tx.Query(ctx, keysSQL, oids) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&oid, &version, &key}, func() error {
+		found[oid] = &observed{
+			Table:      definition.Table{ColumnsVersion: version},
+			primaryKey: slices.Clone(key),
+			origins:    map[uint32]origin{},
+		}
+		return nil
+	})
+	return found, err
+}
+
+// columnsSQL hashes an expression's stored tree, which refers to columns by number. pg_get_expr
+// would print their names, and wait for a lock on the table.
+const columnsSQL = `SELECT a.attrelid, a.attname, a.attnum, a.atttypid, format_type(a.atttypid, a.atttypmod),
+		CASE WHEN a.attgenerated = '' THEN '' ELSE (SELECT hashtextextended(d.adbin::text, 0)::text
+			FROM pg_attrdef d WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum) END
+	FROM unnest($1::oid[]) t (oid)
+	CROSS JOIN LATERAL (SELECT * FROM pg_attribute WHERE attrelid = t.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum) a
+	ORDER BY a.attrelid, a.attnum`
+
+func readColumns(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32]*observed) error {
+	// The columns that have each user type, as the table's OID and the column's id.
+	type columnRef struct {
+		table uint32
+		id    int
+	}
+	users := map[uint32][]columnRef{}
+
+	var oid, typeOID uint32
+	var c definition.Column
+	rows, _ := tx.Query(ctx, columnsSQL, oids) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&oid, &c.Name, &c.ID, &typeOID, &c.Type, &c.Expression}, func() error {
+		found[oid].Columns = append(found[oid].Columns, c)
+		if typeOID >= firstUserOID {
+			users[typeOID] = append(users[typeOID], columnRef{oid, c.ID})
+		}
+		return nil
+	})
+	if err != nil || len(users) == 0 {
+		return err
+	}
+
+	types, err := readUserTypes(ctx, tx, slices.Collect(maps.Keys(users)))
+	for _, t := range types {
+		for _, ref := range users[t.OID] {
+			column := found[ref.table].ColumnWithID(ref.id)
+			column.Type = t.Name
+			column.Labels = t.Labels
+		}
+	}
+	return err
+}
+
+// filesSQL lists the files of tables. A partition whose DETACH CONCURRENTLY has begun has left.
+//
+// ATTACH PARTITION writes the row of every column, to count its parent. So if an inherited column's
+// row is still from the command that wrote those of the system columns, PARTITION OF has made it.
+const filesSQL = `WITH RECURSIVE tree (root, oid, attachment, attached_by, is_born) AS (
+		SELECT oid, oid, 0::bigint, '0'::xid, true FROM unnest($1::oid[]) asked (oid)
+		UNION ALL
+		SELECT t.root, i.inhrelid, t.attachment + hashtext(i.xmin::text),
+			CASE WHEN age(t.attached_by) < age(i.xmin) THEN t.attached_by ELSE i.xmin END,
+			t.is_born AND EXISTS (SELECT FROM pg_attribute a JOIN pg_attribute ctid ON ctid.attrelid = a.attrelid AND ctid.attnum = -1
+				WHERE a.attrelid = i.inhrelid AND a.attinhcount > 0 AND a.xmin = ctid.xmin AND a.cmin = ctid.cmin)
+		FROM tree t JOIN pg_class parent ON parent.oid = t.oid AND parent.relkind = 'p'
+		JOIN pg_inherits i ON i.inhparent = t.oid AND NOT i.inhdetachpending)
+	SELECT t.root, c.oid, c.relfilenode, t.attachment, c.relpersistence = 'u', c.xmin, t.attached_by, t.is_born
+	FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r'
+	ORDER BY c.oid`
+
+func readFiles(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32]*observed) error {
+	var oid uint32
+	var f definition.File
+	var from origin
+	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.attachedBy, &from.isBorn}
+
+	rows, _ := tx.Query(ctx, filesSQL, oids) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, into, func() error {
+		found[oid].Files = append(found[oid].Files, f)
+		found[oid].origins[f.Relation] = from
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,90 @@
+package migration
+
+import (
+	"context"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/definition"
+)
+
+// firstUserOID exceeds the OIDs of all that initdb has created.
+const firstUserOID = 16384
+
+// userType is a type that is not built in. Neither field depends on what the type is called.
+type userType struct {
+	OID  uint32
+	Name string // of a domain's base type; for an enum, an array and the like, just that word
+	// Labels has one entry for each enum label and each composite type inside the type.
+	Labels []string
+}
+
+// userTypesSQL describes types. A label is the OID and xmin of its row, which also reveals labels
+// that were swapped, or renamed and renamed back.
+const userTypesSQL = `WITH RECURSIVE part (root, oid, is_outermost) AS (
+		SELECT oid, oid, true FROM unnest($1::oid[]) asked (oid)
+		UNION
+		SELECT p.root, inside.oid, p.is_outermost AND t.typtype = 'd'
+		FROM part p JOIN pg_type t ON t.oid = p.oid CROSS JOIN LATERAL (
+			SELECT t.typbasetype UNION ALL SELECT t.typelem
+			UNION ALL SELECT rngsubtype FROM pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
+			UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0) inside (oid)
+		WHERE inside.oid <> 0)
+	SELECT p.root,
+		max(CASE WHEN t.oid < 16384 THEN format_type(t.oid, -1) WHEN t.typcategory = 'A' THEN 'array'
+			WHEN t.typtype = 'b' THEN t.typname::text WHEN t.typtype = 'e' THEN 'enum' WHEN t.typtype = 'c' THEN 'composite'
+			ELSE 'range' END) FILTER (WHERE p.is_outermost AND t.typtype <> 'd'),
+		array_agg(DISTINCT l.label ORDER BY l.label) FILTER (WHERE l.label IS NOT NULL)
+	FROM part p JOIN pg_type t ON t.oid = p.oid LEFT JOIN LATERAL (
+		SELECT concat(e.oid, '/', e.xmin) FROM pg_enum e WHERE e.enumtypid = t.oid
+		UNION ALL
+		SELECT string_agg(concat(attnum, ' ', attname), ',' ORDER BY attnum)
+		FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped) l (label) ON true
+	GROUP BY p.root`
+
+func readUserTypes(ctx context.Context, tx pgx.Tx, oids []uint32) ([]userType, error) {
+	rows, _ := tx.Query(ctx, userTypesSQL, oids) // CollectRows returns the error
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[userType])
+}
+
+// typeModifier matches the length or precision in what format_type prints, and a numeric's scale.
+var typeModifier = regexp.MustCompile(`\((\d+)(,-?\d+)?\)`)
+
+// sizedType is a type, taken apart.
+type sizedType struct {
+	family string
+	size   int    // the length or precision; math.MaxInt if there is no limit
+	scale  string // "" without a size
+}
+
+func parseType(name string) sizedType {
+	t := sizedType{family: typeModifier.ReplaceAllString(name, ""), size: math.MaxInt}
+	if modifier := typeModifier.FindStringSubmatch(name); modifier != nil {
+		t.size, _ = strconv.Atoi(modifier[1]) // the server limits it to 32 bits
+		t.scale = modifier[2]
+	}
+
+	if t.family == "character varying" || t.family == "citext" {
+		t.family = "text"
+	}
+	return t
+}
+
+// convert implements definition.Converter. It knows only what Postgres does without rewriting the
+// table, because a rewrite is a gap in any case.
+func convert(from, to string) definition.Conversion {
+	was, is := parseType(from), parseType(to)
+
+	element := strings.TrimSuffix(is.family, "[]")
+	isPadded := element == "character" || element == "bit"
+	keepsScale := is.scale == was.scale || is.size == math.MaxInt
+
+	if was.family == is.family && is.size >= was.size && keepsScale && !isPadded {
+		return definition.KeepsText
+	}
+	return definition.ChangesValues
+}

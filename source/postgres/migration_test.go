@@ -1,0 +1,277 @@
+package postgres_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// awaitVerdicts reads the stream until all DDL so far has its gaps and notices.
+func awaitVerdicts(t *testing.T, db *database, p *streamRecorder) {
+	t.Helper()
+
+	var newest int64
+	if err := db.conn.QueryRow(t.Context(), "SELECT pg_current_xact_id()::text::bigint").Scan(&newest); err != nil {
+		t.Fatal(err)
+	}
+
+	ctx, stopReading := context.WithCancel(t.Context())
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer stopReading()
+
+	reader.Go(func() {
+		var b source.Batch
+		for p.stream.Next(ctx, &b) == nil {
+			if b.Pos != "" {
+				p.pos = b.Pos
+			}
+		}
+	})
+
+	eventually(t, func() bool {
+		horizon, err := strconv.ParseInt(string(p.memory.DefinitionsHorizon()), 10, 64)
+		return err == nil && horizon > newest
+	})
+}
+
+// outcomeOf returns what the pipeline has recorded of a table.
+func outcomeOf(memory *sourcetest.FakeState, table string) outcome {
+	switch {
+	case slices.ContainsFunc(memory.Gaps(), func(g source.Gap) bool { return g.Table == table }):
+		return gap
+	case slices.ContainsFunc(memory.Notices(), func(n source.Notice) bool { return n.Table == table }):
+		return notice
+	default:
+		return nothing
+	}
+}
+
+func schemaOfCase(i int) string { return fmt.Sprint("case_", i) }
+
+// runInSchema runs statements with only one schema in the search path.
+func runInSchema(t *testing.T, db *database, schema, statements string) {
+	t.Helper()
+	db.run(t, "SET search_path = "+schema, statements)
+}
+
+// runStep runs the given step of each case that has it, and reports whether any has.
+func runStep(t *testing.T, db *database, cases []migrationCase, step int) (ran bool) {
+	t.Helper()
+
+	for i, c := range cases {
+		if step < len(c.steps) {
+			runInSchema(t, db, schemaOfCase(i), c.steps[step])
+			ran = true
+		}
+	}
+	return ran
+}
+
+func TestMigration_HasSameOutcomeWhetherRunningOrDown(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+
+	cases := slices.Concat(columnMigrations(), partitionMigrations())
+	selector, err := route.New("shop", []route.Rule{{Match: "*.t", Topic: "{schema}"}}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, mode := range []string{"running", "restarted after each step", "down"} {
+		t.Run(mode, func(t *testing.T) {
+			db := newDatabase(t)
+			for i, c := range cases {
+				runInSchema(t, db, schemaOfCase(i), "CREATE SCHEMA "+schemaOfCase(i)+"; "+c.schema)
+			}
+
+			p := db.begin(t, selector)
+			awaitVerdicts(t, db, p)
+
+			stop := func() { db.closeRecorder(t, p) }
+			start := func() { p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart()) }
+
+			if mode == "down" {
+				stop()
+			}
+			for step := 0; runStep(t, db, cases, step); step++ {
+				if mode != "down" {
+					awaitVerdicts(t, db, p)
+				}
+				if mode == "restarted after each step" {
+					stop()
+					start()
+				}
+			}
+			if mode == "down" {
+				start()
+			}
+			awaitVerdicts(t, db, p)
+
+			for i, c := range cases {
+				if got := outcomeOf(p.memory, schemaOfCase(i)+".t"); got != c.want {
+					t.Errorf("%s (%s): got %s, want %s", c.name, schemaOfCase(i), got, c.want)
+				}
+			}
+			if t.Failed() {
+				t.Logf("the gaps: %+v", p.memory.Gaps())
+			}
+		})
+	}
+}
+
+// After the checkpoint has passed a partition's rows, nothing else would show that it had any.
+func TestMigration_FirstRowOfPartitionIsStoredBeforePositionPassesIt(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil}
+	db := newDatabase(t, partitionedTable)
+	p := db.begin(t, selector)
+	awaitVerdicts(t, db, p)
+
+	db.run(t, "INSERT INTO t VALUES (21)")
+	p.wants(t, "public.t c id=21")
+	db.closeRecorder(t, p)
+
+	db.run(t, "TRUNCATE high")
+	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	awaitVerdicts(t, db, p)
+
+	if got := outcomeOf(p.memory, "public.t"); got != gap {
+		t.Errorf("got %s, want %s", got, gap)
+	}
+}
+
+func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil, "public.rekeyed": nil}
+	db := newDatabase(t, plainTable, "CREATE TABLE rekeyed (LIKE t INCLUDING ALL); INSERT INTO rekeyed SELECT * FROM t")
+	p := db.begin(t, selector)
+	db.closeRecorder(t, p)
+
+	// An earlier release leaves no definitions, but the keys in the list of captured tables.
+	if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
+		t.Fatal(err)
+	}
+	db.run(t, "ALTER TABLE t ALTER code TYPE bigint", "ALTER TABLE rekeyed DROP CONSTRAINT rekeyed_pkey, ADD PRIMARY KEY (code)")
+
+	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	awaitVerdicts(t, db, p)
+
+	if gaps := p.memory.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.rekeyed" {
+		t.Errorf("got the gaps %+v, want one of public.rekeyed", gaps)
+	}
+}
+
+func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil, "public.other": nil}
+	db := newDatabase(t, partitionedTable, "CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
+	p := db.begin(t, selector)
+	awaitVerdicts(t, db, p)
+	db.closeRecorder(t, p)
+
+	db.run(t, "VACUUM FULL low", "ALTER TABLE other ALTER code TYPE text")
+	locker := connectTo(t, db.url, "BEGIN", "LOCK low")
+	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+
+	eventually(t, func() bool {
+		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
+		p.read(t, len(p.lines)+1)
+		return outcomeOf(p.memory, "public.other") == gap
+	})
+
+	locker.run(t, "COMMIT")
+	awaitVerdicts(t, db, p)
+
+	if got := outcomeOf(p.memory, "public.t"); got != nothing {
+		t.Errorf("got %s after VACUUM FULL, want %s", got, nothing)
+	}
+}
+
+// keyRecipesInManual returns the statements of each recipe for changing a primary key.
+func keyRecipesInManual(t *testing.T) (recipes [][]string) {
+	t.Helper()
+
+	page, err := os.ReadFile("../../docs/reference/postgres.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "## Changing a primary key\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+
+	for _, block := range regexp.MustCompile("(?s)```sql\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
+		recipes = append(recipes, strings.Split(block[1], "\n"))
+	}
+	if len(recipes) != 2 {
+		t.Fatalf("got %d recipes, want 2", len(recipes))
+	}
+	return recipes
+}
+
+func TestMigration_ManualsKeyRecipesFailNoUpdate(t *testing.T) {
+	tier.Set(t, tier.Integration)
+
+	for i, recipe := range keyRecipesInManual(t) {
+		t.Run(fmt.Sprint("recipe ", i+1), func(t *testing.T) {
+			db := newDatabase(t, "CREATE TABLE members (team int, email text, visits int, PRIMARY KEY (team, email))",
+				"INSERT INTO members VALUES (1, 'A@example.com', 0), (1, 'b@example.com', 0)")
+			p := db.begin(t, columns{"public.members": nil})
+
+			for _, statement := range recipe {
+				db.run(t, statement, "UPDATE members SET visits = visits + 1")
+			}
+			awaitVerdicts(t, db, p)
+
+			gaps := p.memory.Gaps()
+			if len(gaps) != 1 || !strings.Contains(gaps[0].Cause, "new ids") {
+				t.Errorf("got the gaps %+v, want one for the new ids", gaps)
+			}
+		})
+	}
+}
+
+func TestUnpublish_RemovesKeylessTableThatBecamePartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, "CREATE TABLE visits (id int PRIMARY KEY, day int NOT NULL)", "CREATE TABLE other (id int PRIMARY KEY)")
+	db.begin(t, columns{"public.visits": nil, "public.other": nil})
+
+	db.run(t, `ALTER TABLE visits RENAME TO visits_old; ALTER TABLE visits_old DROP CONSTRAINT visits_pkey;
+		CREATE TABLE visits (LIKE visits_old) PARTITION BY RANGE (day);
+		ALTER TABLE visits ATTACH PARTITION visits_old FOR VALUES FROM (0) TO (100);
+		INSERT INTO visits VALUES (1, 1)`)
+
+	db.execUntilSuccess(t, "UPDATE visits SET day = 2")
+	if got := db.published(t); got != "other" {
+		t.Errorf("got %s published, want other", got)
+	}
+}
+
+func TestUnpublish_SaysThatUpdatesFailWhileTableIsLocked(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE other (id int PRIMARY KEY)")
+	s, memory, head := db.prepared(t, columns{"public.t": nil, "public.other": nil})
+
+	// This is the lock of CREATE INDEX CONCURRENTLY.
+	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
+	builder := connectTo(t, db.url, "BEGIN", "LOCK t IN SHARE UPDATE EXCLUSIVE MODE")
+	openRecorder(t, s, head, memory.AfterPipelineRestart())
+
+	const want = "the application's UPDATE and DELETE on public.t fail"
+	if got := fmt.Sprint(s.CaptureProblems()["public.t"]); !strings.Contains(got, want) || !strings.Contains(got, "index build") {
+		t.Errorf("got %q, want %q and the advice to wait for an index build", got, want)
+	}
+
+	builder.run(t, "COMMIT")
+	db.execUntilSuccess(t, "UPDATE t SET v = 1")
+}
