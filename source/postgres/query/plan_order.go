@@ -31,12 +31,12 @@ func canReplacePlan(ctx context.Context, conn *pgx.Conn, query string, ordinary,
 
 // rowOrder finds the parts of a plan whose result depends on the order in which they read rows.
 type rowOrder struct {
-	aggregates []string            // the names of the plan's functions that are aggregates
+	scalars    []string            // the names of the plan's functions that are no aggregates
 	keys       map[string][]string // the primary keys of its tables: see planNode.table
 	mayCollect bool                // see mayCollectSubquery
 }
 
-const orderFactsSQL = `SELECT ARRAY(SELECT DISTINCT proname::text FROM pg_proc WHERE proname = ANY($1::name[]) AND prokind = 'a'),
+const orderFactsSQL = `SELECT ARRAY(SELECT proname::text FROM pg_proc WHERE proname = ANY($1::name[]) GROUP BY proname HAVING every(prokind = 'f')),
 	(SELECT json_object_agg(t, ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = i.indrelid AND attnum = ANY(i.indkey)))
 		FROM unnest($2::text[], $3::name[], $4::name[]) asked (t, nspname, relname)
 		CROSS JOIN LATERAL (SELECT i.* FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid JOIN pg_index i ON i.indrelid = c.oid
@@ -59,7 +59,7 @@ func (o *rowOrder) readCatalog(ctx context.Context, conn *pgx.Conn, plan planNod
 		}
 	}
 
-	return conn.QueryRow(ctx, orderFactsSQL, functions, tables, schemas, names).Scan(&o.aggregates, &o.keys)
+	return conn.QueryRow(ctx, orderFactsSQL, functions, tables, schemas, names).Scan(&o.scalars, &o.keys)
 }
 
 // mayCollectSubquery reports whether a query may contain ARRAY(SELECT ...), itself or in a view. A
@@ -107,7 +107,7 @@ func (o *rowOrder) aggregatesIgnoreOrder(n planNode) bool {
 	calls, ok := n.calls()
 
 	return ok && !slices.ContainsFunc(calls, func(c call) bool {
-		if !slices.Contains(o.aggregates, c.name) || slices.Contains([]string{"count", "min", "max", "bool_and", "bool_or", "every"}, c.name) {
+		if !o.mayAggregate(c) || slices.Contains([]string{"count", "min", "max", "bool_and", "bool_or", "every"}, c.name) {
 			return false
 		}
 		if len(c.arguments) > 0 && c.arguments[0].Is("distinct") { // the server sorts the values
@@ -117,6 +117,15 @@ func (o *rowOrder) aggregatesIgnoreOrder(n planNode) bool {
 		by := slices.IndexFunc(c.arguments, func(t sqltree.Token) bool { return t.Is("order") })
 		return by < 0 || !o.leavesNoTies(n, sqltree.SplitAtCommas(c.arguments[by+2:]), c.arguments[:by])
 	})
+}
+
+// mayAggregate reports whether a call is not known to be a plain function or other syntax. The
+// catalog does not list all aggregates: JSON_ARRAYAGG, for example, is syntax.
+func (o *rowOrder) mayAggregate(c call) bool {
+	return !slices.Contains(o.scalars, c.name) && !slices.Contains([]string{
+		"all", "and", "any", "array", "by", "case", "character", "coalesce", "distinct", "else", "filter", "from", "greatest",
+		"json_array", "least", "not", "nullif", "or", "row", "then", "trim", "varying", "when", "where", "zone",
+	}, c.name)
 }
 
 // isFullySorted reports whether the node returns its rows in an order that no plan can change.
@@ -136,7 +145,7 @@ func (o *rowOrder) isFullySorted(n planNode) bool {
 func (o *rowOrder) leavesNoTies(n planNode, sortKeys [][]sqltree.Token, values []sqltree.Token) bool {
 	sorted := map[[2]string]bool{}
 	for _, key := range sortKeys {
-		if len(key) > 0 && len(key[0].Path) == 2 && (len(key) == 1 || key[1].Is("desc", "nulls", "collate")) {
+		if len(key) > 0 && len(key[0].Path) == 2 && (len(key) == 1 || key[1].Is("desc", "nulls", "collate", "null", "absent", "returning")) {
 			sorted[[2]string(key[0].Path)] = true
 		}
 	}

@@ -43,6 +43,11 @@ const shopSQL = `CREATE SCHEMA IF NOT EXISTS %[1]s; SET search_path = %[1]s;
 
 func newShopLoader(t *testing.T, schemas ...string) *documents.Loader[*documentConn] {
 	t.Helper()
+	return newShopLoaderAt(t, devtest.Database(t), schemas...)
+}
+
+func newShopLoaderAt(t *testing.T, url string, schemas ...string) *documents.Loader[*documentConn] {
+	t.Helper()
 	var statements []string
 	for _, schema := range schemas {
 		statements = append(statements, fmt.Sprintf(shopSQL, schema))
@@ -53,7 +58,7 @@ func newShopLoader(t *testing.T, schemas ...string) *documents.Loader[*documentC
 		t.Fatal(err)
 	}
 
-	db := &Database{Dialer: &server.Dialer{Settings: pgtest.Connect(t, statements...).Config()}, Selector: router}
+	db := &Database{Dialer: &server.Dialer{Settings: pgtest.ConnectTo(t, url, statements...).Config()}, Selector: router}
 	l := db.NewLoader(documents.NoCheckpoint)
 	t.Cleanup(func() { l.Close(context.Background()) })
 	return l
@@ -74,13 +79,13 @@ func runForAllProducts(ctx context.Context, s documents.Statement) ([]string, er
 	})
 }
 
+const tags = " FROM tags t WHERE t.category = p.category"
+
 func TestIndexPlan_IsOfferedOnlyIfNoDocumentCanDiffer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	l := newShopLoader(t, "public")
 
-	const tags = " FROM tags t WHERE t.category = p.category"
-	for field, want := range map[string]bool{
+	wantIndexPlans(t, newShopLoader(t, "public"), map[string]bool{
 		"1":                     true,
 		"tag_names(p.category)": true, // the function keeps its plan
 		"(SELECT json_agg(v.sku) FROM variants v WHERE v.product = p.id)":           true, // both plans use the index
@@ -103,7 +108,46 @@ func TestIndexPlan_IsOfferedOnlyIfNoDocumentCanDiffer(t *testing.T) {
 		"(SELECT l.names FROM tag_lists l WHERE l.id = p.category)":                 false,
 		"(WITH m AS MATERIALIZED (SELECT t.name" + tags + ") TABLE m LIMIT 1)":      false,
 		"(SELECT max(x) FROM (SELECT t.id * row_number() OVER () x" + tags + ") r)": false,
+
+		"(SELECT coalesce(json_agg(t.name::varchar(9) ORDER BY t.id) FILTER (WHERE t.rank IN (1, 2) AND NOT t.id > 5), '[]')" + tags + ")": true,
+	})
+}
+
+func TestIndexPlan_RespectsAggregatesThatAreSyntax(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	url := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, "18"))
+
+	wantIndexPlans(t, newShopLoaderAt(t, url, "public"), map[string]bool{
+		"(SELECT JSON_ARRAYAGG(t.name ORDER BY t.rank, t.id)" + tags + ")": true,
+		"(SELECT JSON_ARRAYAGG(t.name ORDER BY t.rank)" + tags + ")":       false,
+		"(SELECT JSON_OBJECTAGG(t.name: t.rank)" + tags + ")":              false,
+		"(SELECT JSON_ARRAY(count(*), JSON_ARRAYAGG(t.name))" + tags + ")": false,
+		"JSON_ARRAY(SELECT t.name" + tags + ")":                            false,
+	})
+}
+
+func TestRowOrder_TakesUnknownCallForSensitiveAggregate(t *testing.T) {
+	o := rowOrder{scalars: []string{"upper"}}
+
+	for output, want := range map[string]bool{
+		"upper(max(t.name))":      true,
+		"COALESCE(count(*), 0)":   true,
+		"upper(NOVELAGG(t.name))": false,
+		`JSON_ARRAYAGG(t.name ORDER BY t."position" RETURNING json)`: false,
 	} {
+		if got := o.aggregatesIgnoreOrder(planNode{"Output": output}); got != want {
+			t.Errorf("%s: got that the order is ignored: %t, want %t", output, got, want)
+		}
+	}
+}
+
+// wantIndexPlans checks for which fields the index plan is offered, and that it then returns the
+// same documents.
+func wantIndexPlans(t *testing.T, l *documents.Loader[*documentConn], offered map[string]bool) {
+	t.Helper()
+
+	for field, want := range offered {
 		q := source.Query{
 			Table: "public.products",
 			SQL:   "SELECT p.id, c.name, " + field + " AS field FROM products p LEFT JOIN categories c ON c.id = p.category",
