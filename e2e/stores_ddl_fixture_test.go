@@ -177,7 +177,7 @@ func (f *ddlFixture) expected(s *ddlStore) map[int64]string {
 		object = "JSON_OBJECT"
 	}
 
-	sql := fmt.Sprintf("SELECT id, CONCAT(%s(%s)) FROM (%s) q", object, strings.Join(pairs, ", "), s.sql)
+	sql := fmt.Sprintf("SELECT id, CONCAT(%s(%s)) FROM (%s) q LIMIT %d", object, strings.Join(pairs, ", "), s.sql, ddlItems)
 	rows, err := f.db.rows(f.t.Context(), f.db.in(s.schema, sql))
 	must(f.t, err)
 	return rows

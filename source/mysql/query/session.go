@@ -125,7 +125,7 @@ func (c *documentConn) QueryValue(ctx context.Context, sql string) (string, erro
 		return "", err
 	}
 
-	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(values) == 0 {
+	if err := c.session.Exec(ctx, doing, "SET SESSION "+server.NoSelectLimit); err != nil || len(values) == 0 {
 		return "", err
 	}
 

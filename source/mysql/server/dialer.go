@@ -212,7 +212,7 @@ func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error
 		return nil, d.classifyConnectError(err, host)
 	}
 
-	if err := c.Set(ctx, "preparing a connection", sessionSettings); err != nil {
+	if err := c.Set(ctx, "preparing a connection", sessionSettings()...); err != nil {
 		_ = c.Conn.Close()
 		return nil, err
 	}
@@ -220,30 +220,6 @@ func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error
 	c.disableCausalReads(ctx)
 	return c, nil
 }
-
-// disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
-// that would show its role. A server that was built without Galera lacks the variable.
-func (c *Session) disableCausalReads(ctx context.Context) {
-	if c.MariaDB {
-		_ = c.Set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0")
-	}
-}
-
-// sessionSettings apply to every SQL connection:
-//
-//   - Without SET NAMES, MariaDB would use its default charset, even for table names, because it
-//     does not know the collation that go-mysql requests.
-//   - With autocommit off, a query would keep its locks until the session ends.
-//   - A server does not notice that the client of a running statement is gone. The timeout is long,
-//     because listing very many tables takes minutes.
-//   - MySQL's timeout ends only a SELECT, so locks have their own. That one is longer: when it
-//     expires, MariaDB omits the locked table from information_schema without an error.
-//   - MySQL 8.0.30 and later can generate invisible primary keys.
-//
-// The server's flavour is not known yet, and each skips the comments for the other.
-const sessionSettings = "NAMES utf8mb4, autocommit = 1, lock_wait_timeout = 660 " +
-	"/*!80000 , max_execution_time = 600000 */ /*M! , max_statement_time = 600 */ " +
-	"/*!80030 , show_gipk_in_create_table_and_information_schema = ON */"
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.

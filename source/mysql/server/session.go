@@ -15,9 +15,6 @@ import (
 // QueryTimeout limits a query that should be answered at once.
 const QueryTimeout = 10 * time.Second
 
-// pageTimeout limits the query for one page of a backfill.
-const pageTimeout = time.Minute
-
 // Error codes for which the library has no constants.
 const (
 	erMariaDBTimeout = 1969
@@ -141,33 +138,6 @@ func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error
 	}
 
 	return err
-}
-
-// SessionSettingsForSelects returns the session settings that make queries for rows behave the same
-// on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
-// table fails after one second, so that the backfill can read other tables and retry this one
-// later. A query whose client has vanished holds its metadata lock until pageTimeout, or for
-// net_write_timeout if it is sending rows.
-func (c *Session) SessionSettingsForSelects() []string {
-	own := c.Server.StatementTimeoutSetting(pageTimeout)
-	if !c.MariaDB {
-		own += ", information_schema_stats_expiry = 0" // row estimates could be a day old
-	}
-
-	return []string{
-		"NAMES utf8mb4",
-		"SESSION lock_wait_timeout = 1, character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00', autocommit = 1, " +
-			"sql_big_selects = 1, sql_select_limit = DEFAULT, wait_timeout = 86400, net_write_timeout = 25, " + own,
-		"SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
-	}
-}
-
-// StatementTimeoutSetting returns the assignment that makes the server end longer queries.
-func (s Info) StatementTimeoutSetting(limit time.Duration) string {
-	if s.Flavour == MariaDB {
-		return fmt.Sprintf("max_statement_time = %g", limit.Seconds())
-	}
-	return fmt.Sprintf("max_execution_time = %d", limit.Milliseconds())
 }
 
 // ObserveClock compares the server's clock with the local clock, and returns the server's time.

@@ -31,12 +31,14 @@ func overridableSettings() []documents.OverriddenSetting {
 		{Name: "bytea_output", Formats: []source.BaseType{source.TypeBinary}, Fix: "format bytea with encode"},
 		{Name: "extra_float_digits", Formats: []source.BaseType{source.TypeFloat}, Fix: "round floats, or format them with to_char"},
 		{Name: "standard_conforming_strings", Fix: `write strings with backslashes as E'...'`},
+		{Name: "array_nulls", Fix: `quote the text NULL in an array, as in '{"NULL"}'`},
 	}
 }
 
 // OverriddenSettings implements documents.Conn. Connection parameters replace the defaults of the
 // server, the database and the role, even in pg_settings.reset_val. So the defaults are read over a
-// second connection, which has none of these parameters.
+// second connection, which has none of these parameters. Its own SET statements leave reset_val as
+// it is.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	const doing = "reading the default session settings"
 
@@ -54,12 +56,13 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	var differing []documents.OverriddenSetting
 	for _, o := range overridableSettings() {
 		// UTC has many names, so a time zone is compared by its offsets.
-		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
+		sql := fmt.Sprintf(`SELECT reset_val, extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0
+			FROM pg_settings WHERE name = '%s'`, o.Name)
 		theirs, err := server.QueryRow(ctx, client.PgConn(), sql, 2)
 		if err != nil {
 			return nil, server.Classify(err, doing)
 		}
-		ours, err := server.QueryRow(ctx, c.conn.PgConn(), sql, 2)
+		ours, err := server.QueryRow(ctx, c.conn.PgConn(), "SELECT current_setting('"+o.Name+"')", 1)
 		if err != nil {
 			return nil, server.Classify(err, doing)
 		}

@@ -55,10 +55,29 @@ func deadClientSettings() map[string]string {
 	return map[string]string{"tcp_user_timeout": "24000", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "2", "tcp_keepalives_count": "7"}
 }
 
-// WithSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies
-// deadClientSettings, and then calls validate, which may be nil.
+// resultSettings override the defaults of the server, the database and the role that could change a
+// result of ours. enforcedConnParameters has those for output formats. Settings that only give
+// meaning to the user's SQL, such as default_text_search_config, stay as in any other client.
+func resultSettings() map[string]string {
+	return map[string]string{
+		// It makes a GIN index return a random part of the matching rows.
+		"gin_fuzzy_search_limit": "0",
+		// A statement must see all commits before it, and a serializable reader could make the
+		// application's transactions fail.
+		"default_transaction_isolation": "read committed",
+		// These change what our SQL means, or what the server prints for us to parse.
+		"array_nulls":                 "on",
+		"standard_conforming_strings": "on",
+		"quote_all_identifiers":       "off",
+		// One row's error must not look like an outage.
+		"exit_on_error": "off",
+	}
+}
+
+// WithSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies resultSettings
+// and deadClientSettings, and then calls validate, which may be nil.
 func WithSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
-	sql := sessionSQL + "; " + setConfigSQL(deadClientSettings(), false)
+	sql := sessionSQL + "; " + setConfigSQL(resultSettings(), false) + "; " + setConfigSQL(deadClientSettings(), false)
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		if err := conn.Exec(ctx, sql).Close(); err != nil {
 			return fmt.Errorf("setting up the session: %w", err)

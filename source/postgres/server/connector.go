@@ -31,6 +31,7 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 
 	all := maps.Clone(bare.RuntimeParams)
 	maps.Copy(all, enforcedConnParameters(application))
+	maps.Copy(all, resultSettings())
 	maps.Copy(all, settings)
 
 	// PgBouncer would pass the name on to its next client that has none.

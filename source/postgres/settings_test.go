@@ -1,0 +1,31 @@
+package postgres
+
+import (
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+)
+
+func TestConnect_OverridesDefaultsThatChangeResults(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	url := devtest.Database(t)
+	admin := pgtest.ConnectTo(t, url)
+
+	for _, setting := range []string{
+		"array_nulls = off", "standard_conforming_strings = off", "quote_all_identifiers = on",
+		"default_transaction_isolation = serializable", "gin_fuzzy_search_limit = 1",
+	} {
+		pgtest.Exec(t, admin, "ALTER DATABASE "+admin.Config().Database+" SET "+setting)
+	}
+
+	const sql = `SELECT concat_ws(' ', ('{NULL}'::text[])[1] IS NULL, length('\n'), format_type('text'::regtype, NULL),
+		current_setting('transaction_isolation'), current_setting('gin_fuzzy_search_limit'))`
+	const want = "t 2 text read committed 0"
+
+	var got string
+	if err := pgtest.ConnectTo(t, url).QueryRow(t.Context(), sql).Scan(&got); err != nil || got != want {
+		t.Errorf("got %q and the error %v, want %q", got, err, want)
+	}
+}
