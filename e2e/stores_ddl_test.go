@@ -56,7 +56,8 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 	t.Parallel()
 
 	onEachFlavour(t, func(t *testing.T, flavour string) {
-		f := newDDLFixture(t, flavour, namedColumnsQuery())
+		f := newDDLFixture(t, flavour, namedColumnsQuery(), definitionsQuery())
+		f.createDefinitions()
 		f.exec("ALTER TABLE $.items DROP b") // Postgres keeps it in the catalog
 
 		c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()), "")

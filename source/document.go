@@ -218,6 +218,10 @@ type TableState struct {
 	Frame    string
 	Versions string
 	Columns  []ColumnState
+
+	// LabelRevisions has a word for each column, unless the log reports DDL. It changes with the
+	// column's enum labels, even if the change was undone. It is "-" for a column without labels.
+	LabelRevisions string
 }
 
 // ColumnState is a column's part of TableState.Structure.

@@ -59,6 +59,10 @@ type Trace struct {
 	// DDL that leaves it equal has changed no document. It is "" where Identity is, and if an
 	// earlier release stored this Trace.
 	UsedIdentity string `json:"used_identity,omitempty"`
+	// Revision changes whenever a view, function or enum label that the query uses is redefined,
+	// even if that was undone and Fingerprint is the same. It is "" if the query uses none, if the
+	// source reports DDL in Batch.Altered, and if an earlier release stored this Trace.
+	Revision string `json:"revision,omitempty"`
 	// Views and Functions are those that the query uses, sorted, if the source reports their DDL in
 	// Batch.Altered. A function's name has no schema.
 	Views     []string `json:"views,omitempty"`

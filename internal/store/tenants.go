@@ -34,6 +34,7 @@ func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known 
 		Used:      census.Used,
 		Gone:      census.Gone,
 		Recovered: census.Recovered,
+		Compare:   census.Relabeled,
 		Emptied:   census.Dropped,
 	}
 	for name, identity := range census.Changed {

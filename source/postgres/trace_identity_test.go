@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -104,6 +105,52 @@ func TestTrace_UsedIdentityIgnoresOnlyUnusedColumns(t *testing.T) {
 
 		if got := identity() != before; got != step.changes {
 			t.Errorf("%s: got a new identity: %t, want %t", step.sql, got, step.changes)
+		}
+	}
+}
+
+func TestTrace_RevisionShowsDefinitionThatWasRestored(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	const view = `CREATE OR REPLACE VIEW rate AS SELECT 1 AS factor`
+	const function = `CREATE OR REPLACE FUNCTION %s(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN %s; END'`
+
+	r := newDualFormatReader(t, view, fmt.Sprintf(function, "net", "n"), fmt.Sprintf(function, "gross", "net(n)"),
+		`CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('a'); CREATE TYPE unread AS ENUM ('a'); CREATE TYPE part AS (s size)`,
+		`CREATE TABLE things (id int PRIMARY KEY, mood mood, parts part[], unread unread)`)
+	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+
+	analyze := func() *source.Trace {
+		trace, err := s.AnalyzeDependencies(t.Context(), source.Query{
+			Table: "public.things",
+			SQL:   `SELECT t.id, t.mood, t.parts, gross(r.factor) FROM things t, rate r`,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return trace
+	}
+	renameAndBack := func(enum string) string {
+		return fmt.Sprintf(`ALTER TYPE %s RENAME VALUE 'a' TO 'b'; ALTER TYPE %[1]s RENAME VALUE 'b' TO 'a'`, enum)
+	}
+
+	for sql, want := range map[string]bool{
+		view: true,
+		`ALTER VIEW rate RENAME TO aside; ALTER VIEW aside RENAME TO rate`: true,
+		fmt.Sprintf(function, "net", "n"):                                  true,
+		renameAndBack("mood"):                                              true,
+		renameAndBack("size"):                                              true,
+
+		renameAndBack("unread"):          false,
+		`GRANT SELECT ON rate TO PUBLIC`: false,
+		`VACUUM FREEZE`:                  false,
+		`CREATE SCHEMA tenant; ` + fmt.Sprintf(function, "tenant.net", "n"): false,
+	} {
+		before := analyze()
+		r.run(t, sql)
+		now := analyze()
+
+		if got := now.Revision != before.Revision; got != want || now.Fingerprint != before.Fingerprint {
+			t.Errorf("%s: got a new revision: %t, and the fingerprint %s; want %t, and %s", sql, got, now.Fingerprint, want, before.Fingerprint)
 		}
 	}
 }

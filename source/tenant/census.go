@@ -23,6 +23,8 @@ type Census struct {
 	// Used has the identities without the columns that the query cannot use, as far as they are
 	// known: of the tenants in Changed, and of those for which the store has none or another.
 	Used map[string]string
+	// Relabeled are the tenants with an enum label that was changed, perhaps only for a while.
+	Relabeled []string
 	// Gone are the tenants that no longer exist or match. Dropped are those of them of which the
 	// database's catalog proves that they were dropped.
 	Gone, Dropped []string
@@ -58,20 +60,12 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 	c := Census{Changed: map[string]string{}, Used: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		m := members[name]
-		identity := m.schemaID + "/" + m.identity
-		_, wasDropped := known.Dropped[name]
-		changed := known.Identities[name] != identity || wasDropped
-		if changed {
-			c.Changed[name] = identity
-		}
-
 		v, err := r.verdictOf(ctx, m)
 		if err != nil {
 			return Census{}, err
 		}
-		if used := r.usedIdentity(m, v); used != "" && (changed || used != known.Used[name]) {
-			c.Used[name] = used
-		}
+
+		changed := c.compare(name, identities{m.schemaID + "/" + m.identity, r.usedIdentity(m, v), r.labelRevision(m, v)}, &known)
 
 		_, failed := slices.BinarySearch(known.Failing, name)
 		if err := r.examine(ctx, m, v, failed, changed, &c); err != nil {
@@ -88,6 +82,34 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 		}
 	}
 	return c, nil
+}
+
+// identities are the hashes of a tenant's definitions: see member.identity, usedIdentity and
+// labelRevision.
+type identities struct{ tables, used, labels string }
+
+// compare adds a tenant to the census if the store knows other identities. It reports whether the
+// tenant is new, or has had DDL on its tables.
+//
+// The labels' revision is stored after the identity. Adding it there, or removing it in a rollback,
+// starts no pass as long as the store has a used identity that stays the same.
+func (c *Census) compare(name string, now identities, known *Known) (changed bool) {
+	tables, labels, _ := strings.Cut(known.Identities[name], " ")
+	_, wasDropped := known.Dropped[name]
+	changed = tables != now.tables || wasDropped
+
+	if labels != "" && now.labels != "" && labels != now.labels {
+		c.Relabeled = append(c.Relabeled, name)
+	}
+
+	update := changed || now.labels != "" && now.labels != labels && known.Used[name] != ""
+	if update {
+		c.Changed[name] = strings.TrimSpace(now.tables + " " + now.labels)
+	}
+	if now.used != "" && (update || now.used != known.Used[name]) {
+		c.Used[name] = now.used
+	}
+	return changed
 }
 
 // examine adds a tenant to the census if its query fails, or no longer does.

@@ -50,3 +50,30 @@ func TestMergeTrace_UsesTheColumnsOfAllGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestCensus_ReportsOnlyLabelRevisionThatReplacesAKnownOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		identity, used string // what the store knows
+		labels         string
+		stored         string
+		relabeled      bool
+	}{
+		"no change":                      {"s/t 1", "u", "1", "", false},
+		"an undone rename":               {"s/t 1", "u", "2", "s/t 2", true},
+		"an upgrade":                     {"s/t", "u", "1", "s/t 1", false},
+		"a store without used identity":  {"s/t", "", "1", "", false},
+		"a verdict that knows no labels": {"s/t 1", "u", "", "", false},
+	} {
+		census := Census{Changed: map[string]string{}, Used: map[string]string{}}
+		known := Known{Identities: map[string]string{"a": c.identity}, Used: map[string]string{"a": c.used}}
+
+		changed := census.compare("a", identities{tables: "s/t", used: "u", labels: c.labels}, &known)
+
+		if changed || census.Changed["a"] != c.stored || (census.Relabeled != nil) != c.relabeled {
+			t.Errorf("%s: got %+v and DDL: %t, want the identity %q, relabeled: %t, and no DDL", name, census, changed, c.stored, c.relabeled)
+		}
+		if c.stored != "" && census.Used["a"] != "u" {
+			t.Errorf("%s: got the used identity %q, want u, without which the leader starts a pass", name, census.Used["a"])
+		}
+	}
+}

@@ -26,6 +26,7 @@ type binder struct {
 	items       []*fromItem
 	copying     bool     // set while selectBlock.rebind runs
 	definitions []string // of views and functions, for the fingerprint
+	revisions   []string // likewise, for source.Trace.Revision
 	usedAliases []string // the names that may refer to an alias in a select list
 
 	mentions mentions

@@ -101,6 +101,7 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 	b.addIndirectSchemas(r)
 	if r.View != "" {
 		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
+		b.revisions = append(b.revisions, r.Revision)
 		b.openViews++
 		it.query = b.bindSQL(r.View)
 		b.openViews--

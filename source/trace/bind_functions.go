@@ -71,6 +71,7 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 
 	f, b.err = b.catalogFunction(name)
 	b.functions[name.Text] = f // stops the recursion if the function calls itself
+	b.revisions = append(b.revisions, f.Revisions...)
 
 	for _, body := range f.Bodies {
 		b.definitions = append(b.definitions, body)

@@ -49,6 +49,7 @@ type Relation struct {
 	// differently from the View field. It goes into the hash that detects a changed view. If it is
 	// empty, the View field is hashed instead.
 	Definition string
+	Revision   string // of a view: see source.Trace.Revision
 	// Unlogged is "" unless the relation's changes are missing from the WAL or binlog. Then it
 	// names the kind of relation, such as "a materialized view".
 	Unlogged    string
@@ -103,6 +104,7 @@ type Column struct {
 	Computed string
 	// Definition holds anything else that affects how a value is formatted, such as enum labels.
 	Definition string
+	Revision   string // of the enum labels in its type: see source.Trace.Revision
 }
 
 // Cascade is a foreign key whose action changes rows without a binlog event.
@@ -119,6 +121,7 @@ type Function struct {
 	SetReturning bool
 	Volatile     bool     // the result can change for the same arguments, or nothing is known
 	Bodies       []string // the source of the overloads written in SQL or a procedural language
+	Revisions    []string // see source.Trace.Revision
 }
 
 // Access is a step of a query plan that reads a table. Either Table or Alias is set.

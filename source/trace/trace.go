@@ -3,9 +3,7 @@ package trace
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -82,6 +80,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	t.Indirect = a.indirect
 	t.ReadsSearchPath = a.readsSearchPath(in.SQL)
 	t.Fingerprint = a.queryFingerprint(in.Tenant)
+	t.Revision = a.queryRevision(in.Tenant)
 	return t, a.err
 }
 
@@ -293,25 +292,4 @@ func (a *analysis) checkForeignKeyCascades(key []string) {
 			}
 		}
 	}
-}
-
-func (a *analysis) queryFingerprint(tenant string) string {
-	parts := slices.Clone(a.definitions)
-	for _, it := range a.tableReferences() {
-		if tenant != "" && it.relation.Schema == tenant {
-			continue
-		}
-
-		for i, c := range it.relation.Columns {
-			if it.reads[i] || it.readsAll || a.unsupported != nil {
-				parts = append(parts, fmt.Sprintf("%s %q %q %q %q %t", it.relation.SQL, c.Name, c.Type, c.Generated, c.Definition, c.NotNull))
-			}
-		}
-		parts = append(parts, it.relation.SQL)
-		for _, child := range it.relation.Children {
-			parts = append(parts, child.SQL)
-		}
-	}
-
-	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", slicesx.SortedSet(parts))))
 }

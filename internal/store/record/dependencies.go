@@ -17,6 +17,21 @@ func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }
 
+// setTrace stores a new analysis of the query. It requests a pass if a definition was replaced and
+// is back, because documents may have been loaded in between. Any other new definition has a new
+// fingerprint, and gets its pass in MarkDependenciesTracked.
+//
+// An earlier release reports and keeps no revision, so an upgrade or a rollback requests nothing.
+func (gen *Generation) setTrace(now *source.Trace) {
+	before := gen.Trace
+	gen.Trace = now
+
+	revised := before != nil && before.Revision != "" && now.Revision != "" && before.Revision != now.Revision
+	if revised && now.Fingerprint == gen.Followed && gen.HasStartedLoading() {
+		gen.RequestReconciliation("a view, function or enum label that the query uses was redefined", source.Commit{})
+	}
+}
+
 // MarkDependenciesTracked records that the running pipeline now maps changes in the tables of
 // the query (gen.Trace) to the affected documents. whyContinuous is why the generation must still
 // be reconciled continuously, or "". only limits that to some tenants.

@@ -2,6 +2,7 @@ package record_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -74,5 +75,32 @@ func TestSameQueryDependencies_IgnoresRowCountEstimates(t *testing.T) {
 	if !record.SameQueryDependencies(stored, of(source.Dependency{Scanned: 6})) || record.SameQueryDependencies(stored, of(source.Dependency{Untraced: "why"})) ||
 		record.SameQueryDependencies(stored, nil) || stored.Tables[0].Scanned != 5 {
 		t.Error("want that only the estimates of rows are left out of the comparison")
+	}
+}
+
+func TestRestoredDefinition_TriggersOneReconciliation(t *testing.T) {
+	gen := &record.Generation{Name: "g", Stage: record.Sent, Followed: "a", Trace: &source.Trace{Fingerprint: "a"}}
+	known := &record.Record{Served: gen}
+
+	for _, step := range []struct {
+		name, fingerprint, revision string
+		pass                        bool
+	}{
+		{"an upgrade", "a", "1", false},
+		{"the next analysis", "a", "1", false},
+		{"a view that was replaced and restored", "a", "2", true},
+		{"a replaced view, which the pipeline does not track yet", "b", "3", false},
+		{"its return before that", "a", "4", true},
+		{"a rollback", "a", "", false},
+		{"a second upgrade", "a", "5", false},
+	} {
+		gen.Passes.Requested = nil
+
+		trace := &source.Trace{Fingerprint: step.fingerprint, Revision: step.revision}
+		known.ApplyStoreEvent(&record.Event{Generation: gen.Name, Trace: trace}, time.Now())
+
+		if got := gen.Passes.Requested != nil; got != step.pass {
+			t.Errorf("%s: got a pass: %t, want %t", step.name, got, step.pass)
+		}
 	}
 }

@@ -341,7 +341,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Definition.Query = r.Next.Definition.Query
 	}
 	if e.Trace != nil {
-		gen.Trace = e.Trace
+		gen.setTrace(e.Trace)
 	}
 	if e.Regular != nil {
 		gen.Passes.Regular = *e.Regular

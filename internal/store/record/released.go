@@ -98,6 +98,7 @@ func (r *Report) Upgrade() {
 func ReleasedTrace(whole *source.Trace) *source.Trace {
 	t := *whole
 	t.UsedIdentity = ""
+	t.Revision = ""
 	t.Views = nil
 	t.Functions = nil
 	t.Groups = nil

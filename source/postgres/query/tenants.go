@@ -35,7 +35,8 @@ const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
 		concat_ws(' ', c.oid, c.relfilenode, a.versions, f.children),
 		md5(regexp_replace(concat(a.traits, tree.traits), ':location \d+', '', 'g')),
 		c.relkind = 'v', false, tree.rows,
-		concat_ws(' ', f.kind, f.keys, c.oid, c.relfilenode, f.children, c.relnatts - a.present), coalesce(a.versions, ''), a.listed
+		concat_ws(' ', f.kind, f.keys, c.oid, c.relfilenode, f.children, c.relnatts - a.present), coalesce(a.versions, ''), a.listed,
+		coalesce(a.labels, '')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	CROSS JOIN LATERAL (SELECT
 			concat(c.relkind, c.relpersistence, c.relreplident, c.relhassubclass AND c.relkind <> 'p', c.relispartition, c.relrowsecurity,
@@ -46,6 +47,7 @@ const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
 				ARRAY(SELECT concat(i.inhrelid, '/', i.xmin) FROM pg_inherits i WHERE i.inhparent = c.oid ORDER BY 1) END AS children
 		OFFSET 0) f
 	CROSS JOIN LATERAL (SELECT count(*) AS present, string_agg(a.xmin::text, ' ' ORDER BY a.attnum) AS versions,
+			string_agg(coalesce(` + labelRevisionSQL + `, '-'), ' ' ORDER BY a.attnum) AS labels,
 			string_agg(` + columnDefinitionSQL + `, ',' ORDER BY a.attnum) AS columns,
 			json_agg(json_build_object('Name', a.attname, 'Definition', ` + columnDefinitionSQL + `) ORDER BY a.attnum)
 				FILTER (WHERE $2::name <> '') AS listed,

@@ -17,7 +17,13 @@ import (
 )
 
 // traceCatalog implements trace.Catalog.
-type traceCatalog struct{ conn *pgx.Conn }
+type traceCatalog struct {
+	conn *pgx.Conn
+
+	// functionSchemas are the schemas of the functions that the query may call. With SET
+	// search_path, such a function may call others there by their bare names.
+	functionSchemas []string
+}
 
 const namedRelationSQL = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relname = $2::name AND CASE $1::text WHEN '' THEN pg_table_is_visible(c.oid) ELSE n.nspname = $1::name END`
@@ -38,9 +44,14 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 
 // relationSQL describes a relation. It includes the indexes of partitions, which the parent may
 // lack, and partial indexes, so that the advice never asks for an index that exists.
+//
+// A view's revision has the xmin of its rule and of its row type, which a rename changes. That of
+// pg_class would also change with GRANT.
 const relationSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname, rn.nspname, r.relname, c.relkind::text,
 		CASE c.relkind WHEN 'v' THEN pg_get_viewdef(c.oid) ELSE '' END,
+		coalesce((SELECT concat_ws('/', w.oid, w.xmin, t.xmin) FROM pg_rewrite w, pg_type t
+			WHERE c.relkind = 'v' AND w.ev_class = c.oid AND w.rulename = '_RETURN' AND t.oid = c.reltype), ''),
 		ARRAY(SELECT oid FROM tree WHERE oid <> c.oid AND c.relkind <> 'p' ORDER BY oid),
 		(SELECT json_agg(ARRAY(SELECT coalesce(a.attname::text, '') FROM unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
 				LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum WHERE k.n <= i.indnkeyatts ORDER BY k.n))
@@ -53,7 +64,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 
 	var schema, name, rootSchema, root, kind string
 	var children []uint32
-	err := c.conn.QueryRow(ctx, relationSQL, oid).Scan(&schema, &name, &rootSchema, &root, &kind, &r.View, &children, &r.Indexes)
+	err := c.conn.QueryRow(ctx, relationSQL, oid).Scan(&schema, &name, &rootSchema, &root, &kind, &r.View, &r.Revision, &children, &r.Indexes)
 	if err != nil {
 		return nil, err
 	}
@@ -143,15 +154,26 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	return err
 }
 
+// labelRevisionSQL returns the xmin of each enum label in the type of the column a, also inside
+// domains, arrays and composite types, or NULL if there is none. The subqueries are correlated, so
+// that they use indexes.
+const labelRevisionSQL = `CASE WHEN a.atttypid >= 16384 THEN (
+	WITH RECURSIVE part (oid) AS (SELECT a.atttypid UNION SELECT unnest((
+		SELECT ARRAY[t.typbasetype, t.typelem] || ARRAY(SELECT f.atttypid FROM pg_attribute f WHERE f.attrelid = t.typrelid AND f.attnum > 0)
+		FROM pg_type t WHERE t.oid = p.oid)) FROM part p)
+	SELECT string_agg((SELECT string_agg(e.xmin::text, ',' ORDER BY e.oid) FROM pg_enum e WHERE e.enumtypid = p.oid), ',' ORDER BY p.oid)
+	FROM part p) END`
+
 // tracedColumnsSQL describes the columns of a table. For a column whose type is a domain, it also
-// returns the underlying type. The last result column lists the labels of an enum type and the
-// fields of a composite type, so that a change to them can be detected.
+// returns the underlying type. The last result columns list the labels of an enum type and the
+// fields of a composite type, and their revision, so that a change to them can be detected.
 const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod), format_type(b.oid, NULL), b.typtype = 'e',
 		CASE WHEN a.attcollation IN (0, t.typcollation) THEN '' ELSE ' COLLATE ' || a.attcollation::regcollation END,
 		coalesce(l.collisdeterministic, true), a.attnotnull AND nn.oid IS NULL,
 		coalesce((SELECT pg_get_expr(d.adbin, d.adrelid) FROM pg_attrdef d WHERE a.attgenerated <> '' AND d.adrelid = a.attrelid AND d.adnum = a.attnum), ''),
 		concat(ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (b.oid, b.typelem) ORDER BY e.enumsortorder),
-			ARRAY(SELECT f.attname FROM pg_attribute f WHERE f.attrelid = b.typrelid AND f.attnum > 0 ORDER BY f.attnum))
+			ARRAY(SELECT f.attname FROM pg_attribute f WHERE f.attrelid = b.typrelid AND f.attnum > 0 ORDER BY f.attnum)),
+		coalesce(` + labelRevisionSQL + `, '')
 	FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
 	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + catalog.JoinUnvalidated + `
 	WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
@@ -161,7 +183,8 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (column trace.Column, err error) {
 		var base, collate string
 		var enum, deterministic bool
-		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated, &column.Definition)
+		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated,
+			&column.Definition, &column.Revision)
 
 		column.Type += collate
 		column.Family = base
@@ -195,14 +218,17 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 // functions that implement operators with that name. For ::, it describes the functions of
 // user-defined casts. For an aggregate, it adds the support functions. Built-in and extension
 // functions are trusted to declare their volatility correctly.
+//
+// The last column is false for a function that needs its schema's name to be called.
 const functionsSQL = `WITH named AS (
 		SELECT oid FROM pg_proc WHERE proname = $1::name
 		UNION SELECT oprcode FROM pg_operator WHERE oprname = $1::name AND oid >= 16384
 		UNION SELECT castfunc FROM pg_cast WHERE $1::name IN ('::', 'cast') AND oid >= 16384)
 	SELECT p.prokind IN ('a', 'w'), p.proretset, p.provolatile::text, l.lanname::text,
 		p.oid < 16384 OR EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'),
-		CASE WHEN p.oid < 16384 THEN '' ELSE concat(pg_get_function_arguments(p.oid), E';\n', p.prosrc, pg_get_function_sqlbody(p.oid)) END
-	FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang
+		CASE WHEN p.oid < 16384 THEN '' ELSE concat(pg_get_function_arguments(p.oid), E';\n', p.prosrc, pg_get_function_sqlbody(p.oid)) END,
+		concat(p.oid, '/', p.xmin), n.nspname, p.proname <> $1::name OR n.nspname = ANY(current_schemas(true))
+	FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang JOIN pg_namespace n ON n.oid = p.pronamespace
 	WHERE p.oid = ANY(ARRAY(SELECT oid FROM named
 		UNION SELECT unnest(ARRAY[aggtransfn, aggfinalfn]::oid[]) FROM pg_aggregate WHERE aggfnoid IN (SELECT oid FROM named WHERE oid >= 16384)))
 	ORDER BY p.oid`
@@ -214,13 +240,23 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		name = t.Path[len(t.Path)-1]
 	}
 
-	var aggregate, set, trusted bool
-	var volatility, language, body string
+	if t.Is("json_arrayagg", "json_objectagg") { // these are syntax, so pg_proc lacks them
+		return trace.Function{Aggregate: true}, nil
+	}
+
+	var aggregate, set, trusted, visible bool
+	var volatility, language, body, revision, schema string
 	rows, _ := c.conn.Query(ctx, functionsSQL, name) // ForEachRow returns the error
 
-	_, err = pgx.ForEachRow(rows, []any{&aggregate, &set, &volatility, &language, &trusted, &body}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&aggregate, &set, &volatility, &language, &trusted, &body, &revision, &schema, &visible}, func() error {
 		f.Aggregate = f.Aggregate || aggregate
 		f.SetReturning = f.SetReturning || set && t.Kind == sqltree.Name
+
+		// A namesake in another schema must not count, or each new tenant would start a pass.
+		if !trusted && (visible || slices.Contains(t.Path, schema) || slices.Contains(c.functionSchemas, schema)) {
+			f.Revisions = append(f.Revisions, revision)
+			c.functionSchemas = slicesx.AppendNew(c.functionSchemas, schema)
+		}
 
 		compiled := language == "c" || language == "internal"
 		switch {
