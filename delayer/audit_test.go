@@ -18,6 +18,7 @@ type expectation struct {
 	kafkasync.Message
 
 	r             grouptest.Record
+	topic         string
 	partition     int32
 	delayMessages []grouptest.Record // in the order of their writing
 }
@@ -40,14 +41,15 @@ func (w *simulation) audit() *audit {
 	w.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		for _, name := range slices.Sorted(maps.Keys(topics)) {
 			for number, p := range topics[name].Partitions {
-				a.partition(fmt.Sprintf("%s/%d", name, number), int32(number), p.Records)
+				a.partition(name, int32(number), p.Records)
 			}
 		}
 	})
 	return a
 }
 
-func (a *audit) partition(where string, number int32, records []grouptest.Record) {
+func (a *audit) partition(topic string, number int32, records []grouptest.Record) {
+	where := fmt.Sprintf("%s/%d", topic, number)
 	promised := map[string]*expectation{}
 	var ours []*expectation
 	// The offset of the last delay message, by delay and process: after a takeover, the new process
@@ -63,7 +65,7 @@ func (a *audit) partition(where string, number int32, records []grouptest.Record
 		case m == nil || m.Delay == 0 && m.Delayed == 0:
 			continue
 		case m.Delayed == 0:
-			one := &expectation{r: r, Message: *m, partition: number}
+			one := &expectation{r: r, Message: *m, topic: topic, partition: number}
 			promised[identity(m, m.Delay)] = one
 			ours = append(ours, one)
 			continue

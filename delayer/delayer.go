@@ -11,6 +11,8 @@
 // The delayer guarantees:
 //   - Each message is resent at least once. If several messages for one row are due together, only
 //     the newest is resent.
+//   - Without a backlog, a delay message is at most a second late, or 1% of its delay if many
+//     partitions are busy.
 //   - No delay message is sent before the delay has passed by the clock that stamped the record.
 //   - The delay messages of a partition are sent in the order of its messages.
 //   - An offset is committed only when Kafka has acknowledged the delay messages of all earlier

@@ -56,6 +56,8 @@ type groupMember struct {
 
 	lastReadAt  time.Time // when a record was last taken, or a partition opened
 	urgentUntil time.Time // see chooseFetchMode
+	promptUntil time.Time
+	turns       turns
 
 	buffers buffers
 
@@ -112,6 +114,7 @@ var errPublishing = errors.New("the publisher of delay messages has stopped")
 // next group event. It sends first so that publishing overlaps with reading.
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	now := m.clock.readNodeAndBrokerTime()
+	m.planTurns(now)
 	wait := m.sendDueMessages(now)
 
 	took, err := m.readRecords(ctx, now)
@@ -127,7 +130,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 
 	mode := m.chooseFetchMode(now)
 	m.group.SetFetchMode(mode)
-	if mode == group.FetchUrgent {
+	if mode == group.FetchUrgent || mode == group.FetchPrompt {
 		wait = min(wait, urgentPollEvery)
 	}
 
@@ -200,7 +203,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 			continue
 		}
 
-		cutoff, recheck := p.cutoff(m.delay, now)
+		cutoff, recheck := m.cutoff(p, now)
 		if at, left := p.nextDueTime(m.delay, cutoff); left > 0 {
 			pause = min(pause, recheck)
 		} else if at != 0 && m.checkMembershipOrScheduleCommit() {
@@ -276,7 +279,7 @@ func (m *groupMember) handleBatchAck(b *batch) {
 	now := m.clock.readNodeAndBrokerTime()
 	m.inFlight = false
 	m.brokerClockProbed = m.brokerClockProbed || b.hasProbe
-	m.status.countResentMessages(b, now)
+	m.status.countResentMessages(b, now, m.turns.allowance())
 
 	for _, p := range b.partitions {
 		for _, c := range p.releaseAckedChunks() {

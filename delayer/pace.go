@@ -1,7 +1,6 @@
 package delayer
 
 import (
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -9,7 +8,8 @@ import (
 
 // A broker's cost depends on the number of requests far more than on the number of records. If the
 // delayer fetched and resent each message by itself, instant messages would queue behind its
-// requests. It may be a second late, and spends part of that second on batching.
+// requests. It may be a second late, and spends part of that second on batching. See also
+// turns.
 const (
 	// sendTick is the interval at which messages become ready to send. Whatever missed its tick,
 	// such as a backlog or the rest of a full batch, is sent at once.
@@ -28,50 +28,58 @@ const (
 	burstMessages = 100
 )
 
-// atLastTick returns the reading that the clock had at the last multiple of sendTick.
-func (r clockReading) atLastTick() clockReading {
-	since := r.node % sendTick.Milliseconds()
-	r.node -= since
-	r.broker -= since
-	return r
-}
-
 func (r clockReading) untilNextTick() time.Duration {
-	return sendTick - time.Duration(r.node-r.atLastTick().node)*time.Millisecond
+	return sendTick - time.Duration(r.node%sendTick.Milliseconds())*time.Millisecond
 }
 
 // cutoff returns the time by which a message of the partition must have been due to be sent now,
 // and how soon to ask again.
-func (p *partition) cutoff(delay int64, now clockReading) (clockReading, time.Duration) {
+func (m *groupMember) cutoff(p *partition, now clockReading) (clockReading, time.Duration) {
+	lastTurn := now.atLastTurn(m.turns.ticks(), p.turnTick)
 	untilTick := now.untilNextTick()
 	msg, c := p.unbatchedMessage(bulkMessages - 1)
 	if msg == nil {
-		return now.atLastTick(), untilTick
+		return lastTurn, untilTick
 	}
 
-	untilDue := time.Duration(msg.untilDue(c.readAt, delay, now)) * time.Millisecond
+	untilDue := time.Duration(msg.untilDue(c.readAt, m.delay, now)) * time.Millisecond
 	if untilDue == 0 {
 		return now, untilTick
 	}
-	return now.atLastTick(), min(untilDue, untilTick)
+	return lastTurn, min(untilDue, untilTick)
 }
 
 // chooseFetchMode lets the brokers collect records, unless that could make a message late.
 func (m *groupMember) chooseFetchMode(now clockReading) group.FetchMode {
 	// While a backlog drains, there are moments at which no partition needs records. A collected
-	// fetch that started at such a moment would stall the backlog, so urgency outlasts its cause.
-	if slices.ContainsFunc(m.order, func(p *partition) bool { return m.needsRecordsSoon(p, now) }) {
-		m.urgentUntil = time.Now().Add(urgentLead)
+	// fetch that started at such a moment would stall the backlog, so each need outlasts its cause.
+	for _, p := range m.order {
+		switch {
+		case !m.needsRecordsSoon(p, now):
+		case m.hasBacklog(p, now) || m.cfg.Delay < minCollectedDelay:
+			m.urgentUntil = time.Now().Add(urgentLead)
+		default:
+			m.promptUntil = time.Now().Add(urgentLead)
+		}
 	}
 
 	switch {
 	case time.Now().Before(m.urgentUntil):
 		return group.FetchUrgent
+	case time.Now().Before(m.promptUntil):
+		return group.FetchPrompt
 	case m.cfg.Delay >= minCollectedDelay:
 		return group.FetchCollected
 	default:
 		return group.FetchAdaptive
 	}
+}
+
+// hasBacklog tells a partition that needs records at full speed from one that is only busy. For
+// the first, librdkafka fetches ahead in all partitions, also those whose records are not due for
+// minutes. One busy partition must not cause that all day.
+func (m *groupMember) hasBacklog(p *partition, now clockReading) bool {
+	return p.countUnbatchedMessages() >= bulkMessages || !m.hasRoom(p, now) || m.isAllDueWithin(p, now, 0)
 }
 
 // isAllDueWithin reports whether the last record that was read from a partition is due that soon.

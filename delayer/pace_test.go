@@ -133,3 +133,32 @@ func TestFetchMode_IsUrgentBeforeBulkChangeFallsDue(t *testing.T) {
 		w.audit().flawless(t)
 	})
 }
+
+func TestFetchMode_IsUrgentOnlyForBacklog(t *testing.T) {
+	const delay = 5 * time.Minute
+	now := clockReading{node: 1e12, broker: 1e12}
+
+	for _, c := range []struct {
+		name    string
+		waiting int
+		dueIn   time.Duration // the last message that was read
+		want    group.FetchMode
+	}{
+		{"a busy partition with enough messages", 2 * burstMessages, 2 * urgentLead, group.FetchCollected},
+		{"a busy partition that runs low", 2 * burstMessages, urgentLead / 2, group.FetchPrompt},
+		{"a busy partition that has run out", 2 * burstMessages, 0, group.FetchUrgent},
+		{"a bulk change", bulkMessages, urgentLead / 2, group.FetchUrgent},
+	} {
+		p := &partition{
+			end:    1,
+			newest: now.broker + (c.dueIn - delay).Milliseconds(),
+			chunks: []*messageChunk{{messages: make([]waitingMessage, c.waiting)}, {}},
+		}
+		m := &groupMember{cfg: Config{Delay: delay}, delay: delay.Milliseconds(), order: []*partition{p}}
+		m.resizeMessageBuffers()
+
+		if got := m.chooseFetchMode(now); got != c.want {
+			t.Errorf("%s: got the fetch mode %d, want %d", c.name, got, c.want)
+		}
+	}
+}

@@ -18,6 +18,7 @@ type partition struct {
 	// fetchedEnd is the end offset as of the last read that brought records. It shows a backlog
 	// sooner than the offset poll does.
 	fetchedEnd int64
+	turnTick   int64 // the tick of each turn at which the partition is written
 
 	chunks          []*messageChunk
 	batched         int  // messages already batched, counted from the start of chunks[0]
@@ -176,8 +177,9 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
-// topic is no longer configured with this delay.
-func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay bool) rdkafka.Position {
+// topic is no longer configured with this delay. The next message counts as due only after
+// allowance milliseconds, so that no node takes the wait for a turn for lateness.
+func (p *partition) offsetToCommit(delay, allowance int64, now clockReading, topicHasDelay bool) rdkafka.Position {
 	// Reading resumes from resumeTimestamp if the broker loses the end of its log. Cap that
 	// timestamp at the current time, because resuming from a time in the future would skip records.
 	n := commitMeta{
@@ -186,7 +188,9 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 		resumeTimestamp: min(p.resumeTimestamp, now.node, now.broker),
 		truncated:       p.outOfRange,
 	}
-	n.next, _ = p.nextDueTime(delay, now)
+	if at, _ := p.nextDueTime(delay, now); at != 0 {
+		n.next = at + allowance
+	}
 	n.delayRemoved = !topicHasDelay && n.next == 0
 
 	position := p.position

@@ -63,7 +63,7 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
 		used := known[p.position.Topic] != nil
-		positions[i] = p.offsetToCommit(m.delay, now, used)
+		positions[i] = p.offsetToCommit(m.delay, m.turns.allowance(), now, used)
 		if used && p.topicMissing {
 			// Leave the partitions of a deleted topic out of the commit, or librdkafka would fail
 			// the whole commit until they are revoked, a few seconds later. Commits must keep

@@ -18,7 +18,7 @@ type Counts struct {
 	Topic                   string
 	Resent, Collapsed, Lost uint64 // by this process, since it started
 	// Late measures the seconds from the end of a message's delay until Kafka acknowledged the
-	// resent copy.
+	// resent copy. Like NextDue and Overdue, it allows for the turn of many busy partitions.
 	Late    histogram.Histogram
 	Waiting int64     // records after the committed offsets (an upper bound); -1 if unknown
 	NextDue time.Time // when the next message is due; zero if none is known
@@ -112,8 +112,9 @@ func (s *Status) countsFor(topic string) *Counts {
 	return c
 }
 
-// countResentMessages counts the messages of a batch that was acknowledged just now.
-func (s *Status) countResentMessages(b *batch, now clockReading) {
+// countResentMessages counts the messages of a batch that was acknowledged just now. They count as
+// late only after allowance milliseconds.
+func (s *Status) countResentMessages(b *batch, now clockReading, allowance int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -123,7 +124,8 @@ func (s *Status) countResentMessages(b *batch, now clockReading) {
 			c = s.countsFor(b.messages[i].Topic)
 		}
 		c.Resent++
-		c.Late.Observe(float64(max(0, now.nowOnRecordClock(b.due[i].isLogAppendTime)-b.due[i].at))/1000, 1)
+		late := now.nowOnRecordClock(b.due[i].isLogAppendTime) - b.due[i].at - allowance
+		c.Late.Observe(float64(max(0, late))/1000, 1)
 	}
 
 	for topic, n := range b.collapsed {

@@ -151,7 +151,7 @@ func collectDelay(out samples, d *api.DelayMetrics) {
 	out.counter("delayer_collapsed_total", float64(d.Collapsed), "Delay messages skipped because a newer one was sent for the same row.")
 	out.counter("delayer_lost_total", float64(d.Lost), "Delay messages that were lost before they could be sent.")
 	out.gaugeIfKnown("delayer_waiting", float64(d.Waiting), "Upper bound on the number of delay messages that are waiting to be sent.")
-	out.histogram("delayer_late_seconds", d.Late, "Time from when a delay message was due until it was re-sent.")
+	out.histogram("delayer_late_seconds", d.Late, "Time from when a delay message was due until it was re-sent, less the wait for its turn.")
 }
 
 func boolToFloat(yes bool) float64 {

@@ -53,6 +53,8 @@ const (
 	// FetchUrgent expects a backlog, even if the member has read little so far. Partitions with a
 	// backlog may use the room in the other partitions' queues.
 	FetchUrgent
+	// FetchPrompt omits the same partitions as FetchCollected, but fetches the others at once.
+	FetchPrompt
 )
 
 // fetchWaitTuner chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records
@@ -108,8 +110,11 @@ func (p *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
 		return s
 	}
 
-	if p.isIdle && p.mode != FetchUrgent {
+	if p.isIdle && p.mode != FetchUrgent && p.mode != FetchPrompt {
 		s = p.idle
+	}
+	if p.mode == FetchPrompt {
+		s.Queue = 1
 	}
 	if p.mode == FetchCollected {
 		s.Wait = max(s.Wait, collectWait)
