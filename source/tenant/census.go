@@ -65,7 +65,8 @@ func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 			return Census{}, err
 		}
 
-		changed := c.compare(name, identities{m.schemaID + "/" + m.identity, r.usedIdentity(m, v), r.labelRevision(m, v)}, &known)
+		now := identities{tables: m.schemaID + "/" + m.identity, used: r.usedIdentity(m, v), labels: m.labelRevision(v, r.tenants)}
+		changed := c.compare(name, now, &known)
 
 		_, failed := slices.BinarySearch(known.Failing, name)
 		if err := r.examine(ctx, m, v, failed, changed, &c); err != nil {

@@ -38,11 +38,11 @@ func (d *Directory) usedIdentity(m *member, v *verdict) string {
 
 // labelRevision changes with the enum labels of the columns that the query may use, even if the
 // change was undone. It is "" if they have none, or if the verdict cannot tell.
-func (d *Directory) labelRevision(m *member, v *verdict) string {
+func (m *member) labelRevision(v *verdict, tenants *source.Tenants) string {
 	var parts []string
 	for i := range v.sampleTables {
 		own, sample := &m.tables[i], &v.sampleTables[i]
-		table := source.FullName(d.tenants.Match, own.Name)
+		table := source.FullName(tenants.Match, own.Name)
 
 		for n, revision := range strings.Fields(own.LabelRevisions) {
 			if revision != "-" && n < len(sample.Columns) && v.trace.MayUse(table, sample.Columns[n].Name) {
