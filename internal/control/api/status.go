@@ -80,6 +80,8 @@ type Pipeline struct {
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
 	LastError
 
+	// ReplicaLagSeconds is the part of LagSeconds by which the database is behind its own primary.
+	ReplicaLagSeconds float64 `json:"replica_lag_seconds,omitempty"`
 	// Slot is the replication slot that the pipeline has created or adopted; absent if none.
 	Slot string `json:"slot,omitempty"`
 	// PausedSince is when an operator paused the pipeline; absent if it is not paused. A paused

@@ -214,6 +214,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 			Tables:      cluster.TableNames(p.Covered),
 			Uncovered:   uncapturedTables(r.Pipelines[i].Source),
 		}
+		shown.ReplicaLagSeconds = s.ReplicaLag.Seconds()
 
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}

@@ -228,6 +228,9 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 		one.who = "pipeline " + p.Name
 		one.cause = sharedStageCause(p.Name, api.StageLog)
 		switch {
+		case p.ReplicaLagSeconds > p.LagSeconds/2:
+			one.What = fmt.Sprintf("Pipeline %s reads from a replica that is %s behind its primary", p.Name, human.Seconds(p.ReplicaLagSeconds))
+			one.Fix = "find out why the replica lags (see SHOW REPLICA STATUS), or point the source URL at the primary"
 		case p.CatchUpSeconds != nil:
 			one.Fix = "wait: the pipeline will catch up in about " + human.Seconds(*p.CatchUpSeconds)
 		case p.Transaction != nil:

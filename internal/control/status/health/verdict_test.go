@@ -66,6 +66,12 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			})}, "Pipeline shop is 2.0 h behind its database | wait: the pipeline will catch up in about 5.0 min", 1, false,
 		},
 		{
+			"a lagging replica", api.Status{Pipelines: with(func(p *api.Pipeline) {
+				p.LagSeconds, p.ReplicaLagSeconds = 7201, 7200
+			})}, "Pipeline shop reads from a replica that is 2.0 h behind its primary | " +
+				"find out why the replica lags (see SHOW REPLICA STATUS), or point the source URL at the primary", 1, false,
+		},
+		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
 			})}, "Table public.notes of pipeline shop is not fully published: public.notes has no primary key | ALTER TABLE", 1, false,
