@@ -3,6 +3,7 @@ package raftstate
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -16,6 +17,10 @@ import (
 // replication would be a data race (raft 1.7.3: updateLastAppended reads the peer without its
 // lock).
 type addressOverrides struct {
+	// current is false until the first poll under a leader, and again once a member's address has
+	// led to another node.
+	current atomic.Bool
+
 	mu sync.Mutex
 	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
 }

@@ -53,7 +53,7 @@
 //   - A node returns with an empty data directory. Its member ID includes the directory's own ID,
 //     so it cannot vote as its former self (identity.go), and has to join again (join.go).
 //   - A member's address moves (addresses.go), or its host name now resolves to another machine
-//     (mux_renew.go).
+//     (mux_renew.go). A node that has taken over the address never answers for it (peer_named.go).
 //
 // # Reading order
 //

@@ -27,7 +27,7 @@ func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 		return false
 	}
 	for _, r := range found.replies {
-		if !r.hasNoCluster() || r.id != r.asked.ID || !slices.Equal(r.configuredPeers, f.self.configuredPeers) {
+		if !r.hasNoCluster() || !slices.Equal(r.configuredPeers, f.self.configuredPeers) {
 			return false
 		}
 	}
@@ -39,15 +39,19 @@ func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == 
 // checkForConflictingPeers returns a Fault if the other nodes' replies show a problem that only an
 // operator can resolve, such as two different clusters.
 func (f *clusterFormation) checkForConflictingPeers(found pollResult, now time.Time, timeout time.Duration) error {
+	for _, p := range found.missing {
+		if id, ok := found.standIns[p]; ok {
+			return &kafkasync.Fault{
+				Class: kafkasync.Stop,
+				What:  fmt.Sprintf("the node at %s is node %q, but the config file says that it is node %q", p.Address, id, p.ID),
+				Fix:   "correct cluster.nodes, and start every node with the same config file",
+			}
+		}
+	}
+
 	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {
 		switch {
-		case r.id != r.asked.ID:
-			return &kafkasync.Fault{
-				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("the node at %s is node %q, but the config file says that it is node %q", r.asked.Address, r.id, r.asked.ID),
-				Fix:   "correct cluster.nodes, and start every node with the same config file",
-			}
 		case r.hasNoCluster() && !slices.Equal(r.configuredPeers, f.self.configuredPeers):
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,

@@ -30,8 +30,6 @@ func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 	another.configuredPeers = file[:2]
 	stray := empty("c")
 	stray.cluster = "C"
-	misplaced := empty("c")
-	misplaced.id = "x"
 	for name, tt := range map[string]struct {
 		first bool
 		found pollResult
@@ -43,7 +41,7 @@ func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 		"one has entries":               {true, pollResult{replies: []reply{empty("b"), member("c", "C", 9, "c#old")}}, false},
 		"one has been let in elsewhere": {true, pollResult{replies: []reply{empty("b"), stray}}, false},
 		"one has another file":          {true, pollResult{replies: []reply{empty("b"), another}}, false},
-		"one is somebody else":          {true, pollResult{replies: []reply{empty("b"), misplaced}}, false},
+		"one is somebody else":          {true, misplaced(), false},
 	} {
 		f := clusterFormation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, configuredPeers: file}}
 		if got := f.mayBootstrap(tt.found); got != tt.want {
@@ -52,9 +50,23 @@ func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 	}
 }
 
-func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
-	misplaced := empty("c")
-	misplaced.id = "x"
+// misplaced returns a poll in which node x has responded at the address of node c.
+func misplaced() pollResult {
+	return pollResult{replies: []reply{empty("b")}, missing: []Peer{file[2]}, standIns: map[Peer]string{file[2]: "x"}}
+}
+
+func TestBootstrap_FailsIfAnotherNodeHasAPeersAddress(t *testing.T) {
+	f := clusterFormation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, configuredPeers: file}}
+
+	err := f.checkForConflictingPeers(misplaced(), time.Now(), time.Second)
+
+	const want = `is node "x", but the config file says that it is node "c"`
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q in it", err, want)
+	}
+}
+
+func TestBootstrap_FailsIfPeersDisagreeOnNodesOrCluster(t *testing.T) {
 	another := empty("c")
 	another.configuredPeers = file[:2]
 	leading := member("c", "C", 9, "c#old")
@@ -64,7 +76,6 @@ func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
 		want  string // "" for none
 	}{
 		"all are empty":                     {[]reply{empty("b"), empty("c")}, ""},
-		"a node is somebody else":           {[]reply{empty("b"), misplaced}, `is node "x", but the config file says that it is node "c"`},
 		"a file differs":                    {[]reply{empty("b"), another}, `the config files of node "c" and this node list different nodes`},
 		"two clusters":                      {[]reply{member("b", "B", 5, "b#old"), member("c", "C", 5, "c#old")}, `nodes "b" and "c" belong to different clusters`},
 		"a cluster that does not know it":   {[]reply{empty("b"), member("c", "C", 9, "c#old", "d#old")}, `that does not include node "a"`},

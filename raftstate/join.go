@@ -170,18 +170,16 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
 	every := s.node.cfg.ElectionTimeout
 	silent := time.Now()
-	inspected := false
 	for wait.For(ctx, every) {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
 			s.node.setNotParticipatingReason(nil)
 			clear(s.seen)
 
-			// Refresh the members' addresses once, even though there is a leader. The next election
-			// needs the current addresses, and those in the Raft configuration may be stale.
-			if !inspected {
+			// Refresh the members' addresses, even though there is a leader. The next election needs
+			// the current addresses, and those in the Raft configuration may be stale.
+			if !s.node.addressOverrides.current.Swap(true) {
 				s.refreshMemberAddresses(ctx, r)
-				inspected = true
 			}
 			continue
 		}

@@ -1,6 +1,7 @@
 package raftstate_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ type network struct {
 	nodes   map[string]string // by address
 	blocked map[link]bool
 	open    map[net.Conn]link
+	leadsTo map[string]string // addresses that lead to another one, as after a stale DNS record
 }
 
 // link is one direction between two nodes, from the dialer to the listener.
@@ -48,10 +50,18 @@ func (n *network) move(id, address string) {
 	n.nodes[address] = id
 }
 
+// misdirect makes new connections to some addresses arrive at others, until its next call.
+func (n *network) misdirect(leadsTo map[string]string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.leadsTo = leadsTo
+}
+
 // dialer returns the Config.Dial of one node.
 func (n *network) dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		n.mu.Lock()
+		address = cmp.Or(n.leadsTo[address], address)
 		w := link{from, n.nodes[address]}
 		cut := n.blocked[w]
 		n.mu.Unlock()

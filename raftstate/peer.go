@@ -32,6 +32,7 @@ const (
 	askLeader                               // the leader: Config.Answer
 	askMember                               // any node: Config.Answer
 	askProcessID                            // any node: its member ID, and Node.process
+	askNamedMember                          // the node that it names: Config.Answer, see peer_named.go
 )
 
 // status is the first byte of a response.
@@ -168,6 +169,9 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 
 	if q.kind == askMember {
 		return n.callRequestHandler(ctx, q.body)
+	}
+	if q.kind == askNamedMember {
+		return n.answerIfNamed(ctx, q.body)
 	}
 	if q.kind == askProcessID {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.processID), nil

@@ -37,7 +37,16 @@ type peerClient struct {
 }
 
 // call sends a request to the node at an address and returns its answer.
-func (c *peerClient) call(ctx context.Context, address string, kind requestKind, body []byte) (_ []byte, err error) {
+func (c *peerClient) call(ctx context.Context, address string, kind requestKind, body []byte) ([]byte, error) {
+	data, err := c.exchange(ctx, address, kind, body)
+	if err != nil {
+		return nil, err
+	}
+	return decodeAnswerFrom(address, data)
+}
+
+// exchange sends a request to the node at an address and returns the encoded response.
+func (c *peerClient) exchange(ctx context.Context, address string, kind requestKind, body []byte) ([]byte, error) {
 	limit := maxPeerTimeout
 	if _, bounded := ctx.Deadline(); !bounded {
 		limit = peerTimeout
@@ -70,7 +79,10 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	case err != nil:
 		return nil, fmt.Errorf("querying the node at %s: %w", address, newHangUpError(err))
 	}
+	return data, nil
+}
 
+func decodeAnswerFrom(address string, data []byte) ([]byte, error) {
 	answer, err := decodeAnswer(data)
 	if err != nil {
 		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
@@ -131,7 +143,7 @@ func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Dura
 	var (
 		mu    sync.Mutex
 		group sync.WaitGroup
-		s     = pollResult{hangUps: map[Peer]error{}}
+		s     = pollResult{hangUps: map[Peer]error{}, standIns: map[Peer]string{}}
 	)
 
 	for _, p := range peers {
@@ -140,15 +152,19 @@ func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Dura
 
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil {
+			switch {
+			case err != nil:
 				c.cfg.Logger.Debug("a node is unreachable", "node", p.ID, "err", err)
 				s.missing = append(s.missing, p)
 				if refused := new(hangUpError); errors.As(err, &refused) {
 					s.hangUps[p] = refused
 				}
-				return
+			case w.id != p.ID:
+				s.missing = append(s.missing, p)
+				s.standIns[p] = w.id
+			default:
+				s.replies = append(s.replies, reply{w, p})
 			}
-			s.replies = append(s.replies, reply{w, p})
 		})
 	}
 	group.Wait()
@@ -163,10 +179,11 @@ type pollResult struct {
 	replies []reply
 	missing []Peer
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
+	// standIns holds the missing nodes at whose address another node responded, with that node's ID.
+	standIns map[Peer]string
 }
 
-// reply is one node's response to a poll. The field `asked` is the peer that was dialed. nodeInfo
-// describes the node that answered, which may be a different node.
+// reply is the response to a poll from the node that was asked.
 type reply struct {
 	nodeInfo
 
@@ -185,7 +202,7 @@ func (n *Node) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
 }
 
 // AskNode passes the payload to Config.Answer on a member, whether or not it leads, and returns its
-// answer.
+// answer. No other node answers in its place: see OtherNodeError.
 func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	if id == n.cfg.ID {
 		return n.callRequestHandler(ctx, payload)
@@ -200,7 +217,10 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
 
-	answer, err := n.caller.call(ctx, peerOf(m).Address, askMember, payload)
+	answer, err := n.caller.callMember(ctx, peerOf(m), payload)
+	if errors.As(err, new(*OtherNodeError)) {
+		n.addressOverrides.current.Store(false)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}

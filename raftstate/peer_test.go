@@ -42,7 +42,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
 		}
 	}
-	for q, want := range map[requestKind]byte{askNodeInfo: 1, askJoin: 2, askSetDelayRules: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8} {
+	for q, want := range map[requestKind]byte{askNodeInfo: 1, askJoin: 2, askSetDelayRules: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8, askProcessID: 9, askNamedMember: 10} {
 		if byte(q) != want {
 			t.Errorf("got question %d, want %d", q, want)
 		}
