@@ -7,7 +7,6 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -68,13 +67,6 @@ func TestBinary_AcceptsCommandLinesFromDockerfileSystemdAndKubernetes(t *testing
 		"pod":          append(entry[:1:1], pod.Args...),
 		"unit":         strings.Fields(onlyMatch(t, `^ExecStart=(.*)$`, unit)),
 	}
-	// The node cannot read the original config file, so the copy must be at the path on the command
-	// line.
-	for _, pattern := range []string{`^AssertPathExists=(.*)$`, `^LoadCredential=kafkasync.yaml:(.*)$`, `^BindReadOnlyPaths=/run/credentials/%n/kafkasync.yaml:(.*)$`} {
-		if file := onlyMatch(t, pattern, unit); !slices.Contains(tests["unit"], file) {
-			t.Errorf("unit: got the file %s from %s, want that of the command %q", file, pattern, tests["unit"])
-		}
-	}
 	for name, words := range tests {
 		if path.Base(words[0]) != "kafkasync" || len(words) < 2 {
 			t.Errorf("%s: got %q, want a command of kafkasync", name, words)
@@ -124,6 +116,24 @@ func TestSystemd_RestartsAfterAnyExit(t *testing.T) {
 	}
 	if except := regexp.MustCompile(`(?m)^RestartPreventExitStatus=.*$`).FindString(unit); except != "" {
 		t.Errorf("got %s, want no exception", except)
+	}
+}
+
+// A command with + still sees the unit's mounts, so a mount over the config file would make each
+// reload copy an old file.
+func TestSystemd_CopiesConfigFileAtStartAndReload(t *testing.T) {
+	for _, name := range []string{"kafkasync", "kafkasync-stores"} {
+		unit := read(t, "deploy/systemd/"+name+".service")
+		original, copied := onlyMatch(t, `^ExecStart=.* -c (\S+)`, unit), onlyMatch(t, `^ExecStart=.* --config-override (\S+)`, unit)
+
+		for _, key := range []string{"ExecStartPre", "ExecReload"} {
+			if got, want := onlyMatch(t, `^`+key+`=\+install .* 0444 (.*)$`, unit), original+" "+copied; got != want {
+				t.Errorf("%s: %s: got the files %s, want %s", name, key, got, want)
+			}
+		}
+		if mount := regexp.MustCompile(`(?m)^Bind\w*Paths=.*$`).FindString(unit); mount != "" {
+			t.Errorf("%s: got %s, want no mount", name, mount)
+		}
 	}
 }
 
