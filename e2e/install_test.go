@@ -37,7 +37,7 @@ func output(t testing.TB, env []string, line ...string) string {
 // emptyRoot is a directory that dpkg installs into as if it were a machine with systemd.
 type emptyRoot struct {
 	dir string
-	// PATH with a fake systemctl that records its calls, because systemd cannot run here
+	// PATH with a fake systemctl that records its calls; the area deploy runs the real one
 	path string
 }
 
@@ -156,8 +156,8 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	if got := root.read(t, "etc/kafkasync/environment"); got != "PGPASSWORD='x'\n" {
 		t.Errorf("the file of the passwords after an upgrade: got %q, want what was written into it", got)
 	}
-	if said := root.dpkg(t, "disable --now kafkasync.service kafkasync-stores.service\ndaemon-reload", "-r", "kafkasync"); !strings.Contains(said, "pg_drop_replication_slot") {
-		t.Errorf("removing the package: got %q, want to hear of the slots", said)
+	if said := root.dpkg(t, "disable --now kafkasync.service kafkasync-stores.service\ndaemon-reload", "-r", "kafkasync"); !strings.Contains(said, "pg_replication_slots") || strings.Contains(said, "pg_drop") {
+		t.Errorf("removing the package: got %q, want to hear of the slots, and no statement that drops one", said)
 	}
 	if err := os.Rename(root.file("etc/kafkasync"), root.file("kept")); err != nil {
 		t.Fatal(err)

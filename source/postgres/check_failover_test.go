@@ -53,7 +53,7 @@ func TestCheck_SuggestedFixesResolveFailoverProblems(t *testing.T) {
 	p.withSlot(t)
 
 	makeSlotOn(t, standby, p) // as on an old primary that has come back
-	standby.do(t, p.requireProblem(t, warns, "P22", "a slot "+p.cfg.Slot+" of its own").Fix)
+	standby.do(t, statementInComment(t, p.requireProblem(t, warns, "P22", "a slot "+p.cfg.Slot+" of its own").Fix))
 
 	fix := p.requireProblem(t, warns, "P22", "its failover option is off").Fix
 	shell := exec.CommandContext(t.Context(), "sh", "-c", fix)

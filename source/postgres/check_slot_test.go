@@ -131,7 +131,7 @@ func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 	defer func() { _ = conn.Close(t.Context()) }()
 
 	write(conn, "BEGIN; INSERT INTO products VALUES (1, 'a'); PREPARE TRANSACTION 'it''s mine';")
-	fix := p.requireProblem(t, warns, "P27", "prepared as 'it''s mine'").Fix
+	fix := statementInComment(t, p.requireProblem(t, warns, "P27", "prepared as 'it''s mine'").Fix)
 	p.do(t, fix)
 	p.requireNoProblems(t)
 
@@ -139,7 +139,7 @@ func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 	write(conn, "BEGIN; SELECT count(*) FROM products;")
 	p.requireNoProblems(t)
 	write(conn, "SAVEPOINT s; INSERT INTO products VALUES (1, 'a');")
-	fix = p.requireProblem(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix
+	fix = statementInComment(t, p.requireProblem(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix)
 
 	p.do(t, fmt.Sprintf("CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"+
 		"SELECT pg_create_physical_replication_slot('%s');", p.cfg.Slot))
@@ -263,4 +263,14 @@ func TestCheck_RejectsSlotOfOtherDatabase(t *testing.T) {
 	}
 	p.cfg.Slot += "_2"
 	p.requireNoProblems(t)
+}
+
+// statementInComment returns the statement of a fix that may destroy what is another program's.
+// Pasting such a fix must have no effect.
+func statementInComment(t *testing.T, fix string) string {
+	t.Helper()
+	if !strings.HasPrefix(fix, "-- ") || strings.Contains(fix, "\n") {
+		t.Fatalf("got the fix %q, want a comment", fix)
+	}
+	return fix[strings.LastIndex(fix, ": ")+2:]
 }

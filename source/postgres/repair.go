@@ -114,9 +114,10 @@ func patroniRecreatesSlotSQL(name string) string {
 		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + server.QuoteText(name) + ");"
 }
 
-// CleanupStatements returns the statements that remove a pipeline's slot and publication under
-// their default names, and a query that finds the slot if it had another name. It returns nil if at
-// is not a Postgres position, because only Postgres keeps server-side state for a pipeline.
+// CleanupStatements returns a query that lists the slots that a pipeline may have left, and the
+// statements that remove a slot and a publication of its default name. Those are comments, because
+// another installation may use that name. It returns nil if at is not a Postgres position, because
+// only Postgres keeps server-side state for a pipeline.
 func CleanupStatements(pipeline string, at source.Position) []string {
 	if _, err := server.ParsePosition(at); err != nil {
 		return nil
@@ -124,9 +125,10 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 
 	name := slot.DefaultName(pipeline)
 	return []string{
-		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", server.QuoteText(name)),
-		fmt.Sprintf("DROP PUBLICATION IF EXISTS %s;", server.QuoteName(name)),
-		"SELECT slot_name, database FROM pg_replication_slots WHERE plugin = 'pgoutput' AND NOT active; -- if there is no such slot: the file may have named another one under slot:",
+		"SELECT slot_name FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput' AND NOT active; " +
+			"-- the config file may have named another slot under slot:",
+		fmt.Sprintf("-- if the query lists this slot, and no other installation uses it: "+
+			"SELECT pg_drop_replication_slot(%s); DROP PUBLICATION IF EXISTS %s;", server.QuoteText(name), server.QuoteName(name)),
 	}
 }
 

@@ -11,6 +11,9 @@ fi
 if grep -qs 'postgres:' "$DPKG_ROOT/etc/kafkasync/kafkasync.yaml"; then
 	cat <<-'EOF'
 		kafkasync: its replication slots stay on Postgres, and each retains WAL until the disk is full.
-		  If no other node reads them: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE 'kafkasync\_%';
+		  To list the slots of a database: SELECT slot_name, active FROM pg_replication_slots WHERE database = current_database();
+		  Other nodes or installations may need them. Before you drop one, read
+		  https://github.com/kafkasync/kafkasync/blob/main/deploy/README.md#uninstall
 	EOF
 fi
+echo "kafkasync: the units are now disabled, and stay so if you install the package again."

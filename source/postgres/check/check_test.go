@@ -34,7 +34,7 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 		} else {
 			checkStandby(checks, s)
 		}
-		drops := func(f kafkasync.Finding) bool { return strings.HasPrefix(f.Fix, "SELECT pg_drop_replication_slot(") }
+		drops := func(f kafkasync.Finding) bool { return strings.Contains(f.Fix, ": SELECT pg_drop_replication_slot(") }
 		if got := slices.ContainsFunc(checks.All(), drops); got != c.want {
 			t.Errorf("%s: got %+v, want the statement that drops the slot: %t", name, checks.All(), c.want)
 		}
@@ -47,7 +47,7 @@ func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 		checks := &checker{server: server.Facts{Version: 150000, Patroni: true}, slot: &slot.State{}}
 		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slot.State{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
-		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
+		if len(got) != 1 || strings.Contains(got[0].Fix, ": SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
 		}
 	}

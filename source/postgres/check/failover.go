@@ -231,7 +231,8 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 	}
 
 	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
-		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(s.Slot.Name), s.Address),
+		fmt.Sprintf("-- on %s, unless another program reads the slot there: SELECT pg_drop_replication_slot(%s);",
+			s.Address, server.QuoteText(s.Slot.Name)),
 		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
 	return true
 }

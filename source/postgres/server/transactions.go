@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -49,12 +50,15 @@ func DescribeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder stri
 	return holder, err
 }
 
-// EndSQL returns the statement with which an operator can end the transaction.
+// EndSQL returns the statement with which an operator can end the transaction. It is a comment,
+// because the transaction is another program's, and operators paste fixes.
 func (t Transaction) EndSQL() string {
 	if t.PID == 0 {
-		return "ROLLBACK PREPARED " + QuoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
+		name := strings.NewReplacer("\n", " ", "\r", " ").Replace(t.Prepared) // a line break would end the comment
+		return "-- wait for its transaction manager; or, if that has abandoned it, run COMMIT PREPARED or this in its database: " +
+			"ROLLBACK PREPARED " + QuoteText(name) + ";"
 	}
-	return fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
+	return fmt.Sprintf("-- wait until the transaction ends; or, if its changes may be lost: SELECT pg_terminate_backend(%d);", t.PID)
 }
 
 // OldestOpenXID returns the id of the oldest open transaction of the server, or the next id if

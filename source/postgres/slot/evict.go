@@ -201,7 +201,8 @@ func (s *State) InUseFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeActiveWalsender()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",
-		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
+		Fix: fmt.Sprintf("-- two programs cannot share a slot. If the slot is this pipeline's, stop that program, "+
+			"and if its connection remains: SELECT pg_terminate_backend(%d);",
 			s.ActivePID),
 	}
 
