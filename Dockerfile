@@ -19,14 +19,16 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --system --gid 10001 kafkasync \
     && useradd --system --uid 10001 --gid kafkasync --no-create-home --home-dir /var/lib/kafkasync --shell /usr/sbin/nologin kafkasync \
-    && install -d -o kafkasync -g kafkasync -m 0700 /var/lib/kafkasync
+    && install -d -o kafkasync -g kafkasync -m 1777 /var/lib/kafkasync
 LABEL org.opencontainers.image.source=https://github.com/kafkasync/kafkasync
 COPY --from=build /out/kafkasync /usr/local/bin/kafkasync
 # By number, so that Kubernetes sees that it is not root.
 USER 10001:10001
 # Where kafkasync.yaml is mounted: every command finds it without -c, also `docker exec ... kafkasync status`.
 WORKDIR /etc/kafkasync
-# data_dir of the file.
+# data_dir of the file. Any user may create a directory in it, for `docker run --user`; the node makes its own private.
+# A relative data_dir goes there too if the working directory is read-only.
+ENV KAFKASYNC_VOLUME=/var/lib/kafkasync
 VOLUME ["/var/lib/kafkasync"]
 # Raft, and the status page.
 EXPOSE 7400 7480

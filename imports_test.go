@@ -80,6 +80,9 @@ func mayImport() map[string][]string {
 		// Keeps a blocked log from blocking the program.
 		"internal/lib/logqueue": nil,
 
+		// How systemd runs a service.
+		"internal/lib/systemd": nil,
+
 		// Formats numbers, durations, lists and text for display.
 		"internal/lib/human": nil,
 
@@ -343,7 +346,7 @@ func mayImport() map[string][]string {
 		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
+		"internal/control/setup":           {"internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
@@ -352,7 +355,7 @@ func mayImport() map[string][]string {
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/site":                {"internal/dev/devstack"},
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/systemd", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
 		"e2e":                              append(everyone, "internal/control/node", "internal/dev/devstack", "internal/kafka/tail", pgx, kafka, embedded),

@@ -51,6 +51,8 @@ type Config struct {
 	// StoresProblem holds the errors in the stores section, or nil. If it is set, Stores is empty,
 	// but the node still starts.
 	StoresProblem error
+
+	Inputs Inputs
 }
 
 // HTTP holds the settings of the `http` section.
@@ -104,35 +106,45 @@ const maxFileBytes = 1 << 20
 
 // Load reads the file at path, with ${NAME} replaced from the environment. Errors in the file's
 // contents have the type Problems.
-func Load(path string) (*Config, error) { return load(path, nil) }
+func Load(path string) (*Config, error) { return load(path, path, nil) }
+
+// LoadCopy is like Load, for a copy of the config file. Problems name the original, which is the
+// file that the operator edits.
+func LoadCopy(path, original string) (*Config, error) { return load(path, original, nil) }
 
 // LoadPart is like Load, but for a command that needs only some keys, such as http.listen or
 // pipelines.name, and the keys below them. Any other value is omitted if its ${NAME} or
 // ${file:PATH} cannot be expanded. For example, querying a node's status does not need the database
 // password.
 func LoadPart(path string, keys ...string) (*Config, error) {
-	return load(path, func(key string) bool {
+	return load(path, path, func(key string) bool {
 		return slices.ContainsFunc(keys, func(used string) bool { return key == used || strings.HasPrefix(key, used+".") })
 	})
 }
 
-func load(path string, isNeeded func(key string) bool) (*Config, error) {
+func load(path, name string, isNeeded func(key string) bool) (*Config, error) {
 	data, err := readFile(path, maxFileBytes)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("reading the configuration: there is no file %s: create it with kafkasync init, "+
 			"or specify another config file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; "+
-			"run the command as the file's owner, or with sudo", err)
+		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; %s",
+			err, howToGainAccess(path))
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFileBytes:
 		return nil, fmt.Errorf("reading the configuration: %s is a directory, or is larger than 1 MiB", path)
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
 
-	r := &reader{file: path, env: os.LookupEnv, isKeyNeeded: isNeeded}
-	return r.read(data)
+	r := &reader{file: name, env: os.LookupEnv, isKeyNeeded: isNeeded}
+	c, err := r.read(data)
+	if err != nil {
+		return nil, err
+	}
+
+	c.DataDir = placeDataDir(c.DataDir, os.Getenv(VolumeVariable))
+	return c, nil
 }
 
 // readFile reads up to limit+1 bytes, so that the caller can detect an oversized file. The size
@@ -163,6 +175,8 @@ func (r *reader) read(data []byte) (*Config, error) {
 	if len(r.problems) > 0 {
 		return nil, r.sortedProblems()
 	}
+
+	c.Inputs = r.inputs
 	return c, nil
 }
 

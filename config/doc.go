@@ -6,7 +6,8 @@
 // guesses the meaning of an unknown key, and sets no default that this documentation does not name.
 //
 // Relative paths in the config file are relative to the working directory of the process, not to
-// the directory of the config file.
+// the directory of the config file. In the container image, data_dir can be an exception
+// (container.go).
 //
 // # From a file to a Config
 //
@@ -15,7 +16,7 @@
 //  2. A reader walks the tree. It resolves aliases, and reports each unknown key with the nearest
 //     known one (reader.go).
 //  3. It reads each value as text, a number or a duration (scalar.go), after expanding ${NAME} and
-//     ${file:PATH} (references.go).
+//     ${file:PATH} (references.go). It notes the files and variables that it meets (inputs.go).
 //  4. A wrong value becomes a Problem, and reading goes on (problem.go). A problem in the stores
 //     section is set aside in Config.StoresProblem, so that the node still runs its pipelines.
 //

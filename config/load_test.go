@@ -276,7 +276,10 @@ pipelines:
 		if file == quoted {
 			t.Errorf("%s: nothing was replaced", name)
 		}
-		expect(t, name, mustParse(t, file, vars...), mustParse(t, quoted))
+
+		got := mustParse(t, file, vars...)
+		got.Inputs.Variables = nil
+		expect(t, name, got, mustParse(t, quoted))
 	}
 }
 
@@ -338,9 +341,9 @@ func TestParse_DoesNotExpandEnvReferencesRecursively(t *testing.T) {
 		"${file:" + dir + "/two}":     "from file\n",
 		"${file:" + dir + "/bare}-1":  "from file-1",
 	} {
-		c := mustParse(t, minimal+"http: {token: '"+written+"'}\n", "A", "x${B}")
-		if c.HTTP.Token != want {
-			t.Errorf("%s: got %q, want %q", written, c.HTTP.Token, want)
+		c := mustParse(t, minimal+"data_dir: '"+written+"'\n", "A", "x${B}")
+		if c.DataDir != want {
+			t.Errorf("%s: got %q, want %q", written, c.DataDir, want)
 		}
 	}
 	for _, written := range []string{"${B}", "${}", "${A-B}", "${A:-x}", "${A", "${file:}", "${file:" + dir + "}", "${file:" + dir + "/none}", "${file:" + dir + "/empty}", "${file:/dev/zero}"} {

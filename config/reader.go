@@ -29,6 +29,7 @@ type reader struct {
 	anchors     map[string]ast.Node
 	hasRegistry bool // the file has the key registry
 
+	inputs   Inputs
 	problems Problems
 	resolved int  // how many values were read, with aliases expanded
 	omitted  bool // an unused value was omitted because it could not be expanded

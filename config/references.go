@@ -9,10 +9,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
+// SetVariableFix is the Fix of a Problem with a variable that is not set.
+const SetVariableFix = "set the variable in the environment of this process"
+
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // listIndex matches a list index in the path of a field.
 var listIndex = regexp.MustCompile(`\[[0-9]+\]`)
+
+// headerKey matches the keys whose value is sent in an HTTP header, which can neither hold a line
+// break nor end with a space.
+var headerKey = regexp.MustCompile(`^(http|registry|stores\[\d+\]\.\w+(\[\d+\])?)\.(token|read_token|api_key|headers)$`)
 
 // isNeededByCLICommand reports whether the running command needs a config value: see LoadPart.
 func (r *reader) isNeededByCLICommand(f field) bool {
@@ -44,7 +51,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 		name, after, closed := strings.Cut(rest[at+2:], "}")
 		var value, what, fix string
 		if closed {
-			value, what, fix = r.resolveEnvOrFileRef(name)
+			value, what, fix = r.resolveEnvOrFileRef(f.path, name)
 		} else {
 			what = "a ${ in the value has no closing }"
 			fix = "add the }, or write $${ for a literal ${"
@@ -72,14 +79,16 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 	return out.String(), true
 }
 
-// resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference, or else what is
-// wrong and a suggested remedy.
-func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
+// resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference in a key's value,
+// or else what is wrong and a suggested remedy.
+func (r *reader) resolveEnvOrFileRef(key, name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := renewed.ReadSecret(path)
 		if err != nil {
 			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
 		}
+
+		r.inputs.addFile(key, path)
 		return value, "", ""
 	}
 
@@ -90,7 +99,12 @@ func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
 
 	value, ok := r.env(name)
 	if !ok {
-		return "", fmt.Sprintf("the environment variable %s is not set", name), "set the variable in the environment of this process"
+		return "", fmt.Sprintf("the environment variable %s is not set", name), SetVariableFix
+	}
+
+	r.inputs.addVariable(key, name, value)
+	if headerKey.MatchString(key) {
+		value = strings.TrimRight(value, " \t\r\n") // as in a Kubernetes Secret that was made from a file
 	}
 	return value, "", ""
 }

@@ -88,6 +88,13 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 		return scalarValue{}, false
 	}
 
+	if headerKey.MatchString(f.path) && strings.ContainsFunc(value, isInvalidInHeader) {
+		r.reportAtValue(f, f.path+" contains a line break or another control character, so it cannot be sent in an HTTP header",
+			"remove that character from the value, or from the variable or file that it refers to")
+		return scalarValue{}, false
+	}
+	r.inputs.addFilesInValue(f.path, value)
+
 	t := scalarValue{
 		value:  value,
 		secret: value,
@@ -107,6 +114,8 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	}
 	return t, true
 }
+
+func isInvalidInHeader(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }
 
 // textOfNode returns the text of a field's value as it is written. node is that value with its
 // aliases resolved, or nil if that has failed.

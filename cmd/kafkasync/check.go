@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
@@ -34,6 +35,9 @@ In a terminal, errors, warnings and hints come first, each with its fix, and the
 checks are summarized. With --all, or if the output is piped, every check is listed, and
 warnings and errors come last.
 
+For /etc/kafkasync/kafkasync.yaml, the command also reads /etc/kafkasync/environment, and
+checks that the systemd units have the files and variables that the config file needs.
+
 If the config file lists several nodes, --node selects the node for this machine.`,
 		Example: `  kafkasync check
   kafkasync check -c /etc/kafkasync.yaml --node a
@@ -44,15 +48,18 @@ If the config file lists several nodes, --node selects the node for this machine
 			if err != nil {
 				return err
 			}
-			cfg, err := loadConfig(cmd.Context(), path)
+			cfg, err := loadConfig(cmd.Context(), path, path)
 			if err != nil {
-				return err
+				return setup.MentionEnvironmentFile(err, path)
+			}
+			if !cmd.Flags().Changed("node") { // the variable may have come from the environment file
+				nodeID = os.Getenv(setup.NodeVariable)
 			}
 			if err := cfg.UseNode(nodeID); err != nil {
 				return usageError{err}
 			}
 
-			findings, err := setup.Check(cmd.Context(), cfg)
+			findings, err := setup.CheckFile(cmd.Context(), path, cfg)
 			if err != nil {
 				return err
 			}

@@ -41,12 +41,16 @@ func addConfigFlagWithDefaultPaths(cmd *cobra.Command, file *string) {
 }
 
 // findConfigFile returns the path of the config file: the value of -c if that flag is given, else
-// localFile if it exists, else installedFile.
-func findConfigFile(cmd *cobra.Command, file string) (string, error) {
-	if cmd.Flags().Changed("config") {
-		return file, nil
+// localFile if it exists, else installedFile. For installedFile, it also loads the variables of the
+// service, to which that file refers.
+func findConfigFile(cmd *cobra.Command, file string) (path string, err error) {
+	path = file
+	if !cmd.Flags().Changed("config") {
+		if path, err = firstExistingFile(file, installedFile); err != nil {
+			return "", err
+		}
 	}
-	return firstExistingFile(file, installedFile)
+	return path, setup.LoadServiceEnvironment(path)
 }
 
 func firstExistingFile(paths ...string) (string, error) {

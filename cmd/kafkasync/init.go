@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
@@ -56,6 +57,13 @@ file readable only by its owner.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr()); q.terminal != nil {
 				i.Ask = &q
+			}
+
+			if err := setup.LoadServiceEnvironment(i.File); err != nil {
+				return err
+			}
+			if config.InContainer() && !cmd.Flags().Changed("listen") {
+				i.Listen = ":7480" // a published port cannot reach loopback
 			}
 
 			result, err := i.Run(cmd.Context())

@@ -128,7 +128,7 @@ func newHelpCmd() *cobra.Command {
 // addNodeFlag adds --node, which selects a node from the config file.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
-	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"),
+	cmd.Flags().StringVar(id, name, os.Getenv(setup.NodeVariable),
 		"this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }

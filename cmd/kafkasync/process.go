@@ -21,7 +21,7 @@ type processFlags struct {
 func (f *processFlags) addFlags(cmd *cobra.Command) {
 	addConfigFlag(cmd, &f.file)
 	cmd.Flags().StringVar(&f.override, "config-override", "", "if `FILE` exists, read it instead of the --config file; "+
-		"the systemd units use this flag to reload the config")
+		"the systemd units pass their copy of the config file")
 	cmd.Flags().StringVar(&f.format, "log-format", "text", "`FORMAT` of the log: text or json")
 	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the minimum `LEVEL` to log: debug, info, warn or error")
 }
@@ -47,8 +47,8 @@ func catchSIGHUP() (hangups <-chan os.Signal, stop func()) {
 	return signals, func() { signal.Stop(signals) }
 }
 
-// loadConfig calls config.Load, but returns early if ctx ends. Loading blocks if the file is a pipe
-// without a writer.
-func loadConfig(ctx context.Context, path string) (*config.Config, error) {
-	return readInterruptibly(ctx, func() (*config.Config, error) { return config.Load(path) })
+// loadConfig calls config.LoadCopy, but returns early if ctx ends. Loading blocks if the file is a
+// pipe without a writer.
+func loadConfig(ctx context.Context, path, original string) (*config.Config, error) {
+	return readInterruptibly(ctx, func() (*config.Config, error) { return config.LoadCopy(path, original) })
 }

@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"io"
 	stdlog "log"
 	"log/slog"
+	"net"
 	"os"
 	"os/signal"
 	"syscall"
@@ -12,7 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/logqueue"
+	"github.com/kafkasync/kafkasync/internal/lib/systemd"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -35,7 +39,12 @@ func (f *processFlags) openLog(cmd *cobra.Command) (*processLog, error) {
 	}
 
 	stderr := unescapedWriter(cmd.ErrOrStderr())
-	queue := logqueue.New(stderr, f.droppedLinesNotice)
+	lines := stderr
+	if stderr == os.Stderr && systemd.IsJournal(os.Stderr) {
+		lines = systemd.JournalWriter{Journal: stderr}
+	}
+
+	queue := logqueue.New(lines, f.droppedLinesNotice)
 	cmd.Root().SetErr(controlCharEscaper{queue}) // the command's error must not block either
 
 	if stderr == os.Stderr {
@@ -62,6 +71,22 @@ func (f *processFlags) droppedLinesNotice(dropped uint64) []byte {
 	f.newLogger(&line, slog.LevelWarn).Warn("log lines were dropped, because the log was blocked or could not be written", "lines", dropped)
 
 	return line.Bytes()
+}
+
+// warnOfLineBreaks names the likely cause, before a server rejects a password.
+func (l *processLog) warnOfLineBreaks(ctx context.Context, cfg *config.Config) {
+	for _, name := range cfg.Inputs.WithLineBreak {
+		l.WarnContext(ctx, "an environment variable ends with a line break, which is sent as a part of the password", "variable", name)
+	}
+}
+
+// noteLoopbackInContainer explains why 'docker run --publish' shows no status page.
+func (l *processLog) noteLoopbackInContainer(ctx context.Context, cfg *config.Config) {
+	host, _, _ := net.SplitHostPort(cfg.HTTP.Listen) // the config has validated it
+	if config.InContainer() && net.ParseIP(host).IsLoopback() {
+		l.InfoContext(ctx, "a published port cannot reach the status page on loopback; without --network host, set http.listen to :7480",
+			"listen", cfg.HTTP.Listen)
+	}
 }
 
 // flushLog waits for the last lines of a command that has called openLog.

@@ -80,7 +80,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	log := output.Logger
 
-	cfg, err := loadConfig(cmd.Context(), r.configPath())
+	cfg, err := loadConfig(cmd.Context(), r.configPath(), r.file)
 	if err != nil {
 		return err
 	}
@@ -88,6 +88,8 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	if err := cfg.UseNode(r.nodeID); err != nil {
 		return usageError{err}
 	}
+	output.warnOfLineBreaks(cmd.Context(), cfg)
+	output.noteLoopbackInContainer(cmd.Context(), cfg)
 
 	if os.Getenv("GOGC") == "" {
 		// The live heap is small and stable, so running the garbage collector twice as often costs
@@ -99,7 +101,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
 		p.child = &storesSupervisor{args: r.childArgs(), stderr: output.stderr, log: log, reloads: make(chan struct{}, 1)}
 	}
-	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Reloaded: p.recordReload, Logger: log})
+	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Original: r.file, Apply: p.reload, Reloaded: p.recordReload, Logger: log})
 
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
 	switch {

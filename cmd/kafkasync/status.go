@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -100,6 +104,10 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	cfg, err := config.LoadPart(path, append(keys, "cluster.nodes", "http.listen", "http.read_token", "http.tls.cert")...)
 	if err != nil && unnamed && len(keys) == 0 {
 		return client.New(config.HTTP{}, address) // the node may not require a token
+	}
+	if errors.Is(err, fs.ErrPermission) && len(keys) == 0 && address == "" {
+		return nil, fmt.Errorf("%w; or name the node, as in --address %s, which works without the file unless the node has "+
+			"http.read_token or http.tls", err, setup.DefaultListen)
 	}
 	if err != nil {
 		return nil, err

@@ -133,7 +133,7 @@ func (r *nodeClientFlags) previewDocument(cmd *cobra.Command, request api.Explai
 	if err != nil {
 		return record.Explanation{}, err
 	}
-	cfg, err := loadConfig(cmd.Context(), path)
+	cfg, err := loadConfig(cmd.Context(), path, path)
 	if err != nil {
 		return record.Explanation{}, err
 	}

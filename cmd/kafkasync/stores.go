@@ -58,7 +58,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 		return err
 	}
 
-	cfg, err := loadConfig(cmd.Context(), flags.configPath())
+	cfg, err := loadConfig(cmd.Context(), flags.configPath(), flags.file)
 	if err != nil {
 		return err
 	}
@@ -91,8 +91,11 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	}
 	process.DroppedLogLines = log.queue.Dropped
 
-	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
-	if !supervised { // a supervising node reports unapplied config changes itself
+	watcher := reload.New(loaded, reload.Config{
+		Path: flags.configPath, Original: flags.file, Apply: process.Reload, Logger: log.With("process", "stores"),
+	})
+	if !supervised { // a supervising node reports on the config file itself
+		log.warnOfLineBreaks(cmd.Context(), cfg)
 		process.Warnings = watcher.UnappliedConfigWarnings
 	}
 

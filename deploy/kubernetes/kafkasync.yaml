@@ -3,6 +3,8 @@
 #
 #   kubectl create secret generic kafkasync --from-literal=PGPASSWORD=... --from-literal=KAFKASYNC_TOKEN="$(openssl rand -hex 16)"
 #   kubectl apply -f kafkasync.yaml
+#
+# To upgrade, change the image here and in stores.yaml. Do not use `kubectl set image`, which the next apply would revert.
 apiVersion: v1
 kind: ConfigMap
 metadata:

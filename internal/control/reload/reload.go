@@ -3,6 +3,7 @@
 package reload
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -30,6 +31,8 @@ const (
 // Config holds the dependencies of a Watcher.
 type Config struct {
 	Path func() string // of the config file
+	// Original is the file that the operator edits, if Path may return a copy of it.
+	Original string
 	// Apply puts the new store settings into effect. If it fails, it must change nothing. It is
 	// called only if the stores have changed.
 	Apply  func(ctx context.Context, stores []config.Store) error
@@ -126,7 +129,7 @@ func (w *Watcher) load() (*config.Config, error) {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 
-	loaded, err := config.Load(path)
+	loaded, err := config.LoadCopy(path, cmp.Or(w.cfg.Original, path))
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +183,8 @@ func (w *Watcher) updateConfigWarnings() {
 		pending = append(pending, kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
 				"the stores still run with the previous config",
-			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP",
+			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP, " +
+				"or on Kubernetes: kubectl rollout restart deployment/kafkasync-stores",
 		})
 	}
 

@@ -19,7 +19,7 @@ import (
 // Check checks this machine and every server in the config.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	machine, answers := checkDataDirAndAddresses(ctx, cfg)
-	findings := inPipeline("", machine)
+	findings := inPipeline("", append(machine, checkPasswordsForLineBreaks(cfg)...))
 
 	running := &api.Status{}
 	if answers {

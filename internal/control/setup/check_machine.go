@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // checkDataDir checks whether the node could keep its state in dir. It writes nothing.
@@ -50,6 +51,18 @@ func checkDataDir(dir string) kafkasync.Finding {
 		}
 		at = filepath.Dir(at) // ends at the working directory or the root
 	}
+}
+
+func checkPasswordsForLineBreaks(cfg *config.Config) []kafkasync.Finding {
+	return slicesx.Map(cfg.Inputs.WithLineBreak, func(name string) kafkasync.Finding {
+		return kafkasync.Finding{
+			ID:       "C12",
+			Severity: kafkasync.SeverityWarning,
+			What:     "the environment variable " + name + " ends with a line break",
+			Why:      "the line break is sent as a part of the password, so the server probably rejects it",
+			Fix:      "remove the line break; for a Kubernetes Secret, use --from-literal, or printf instead of echo",
+		}
+	})
 }
 
 // stateFile is the file that a node locks in its directory. It exists from the node's first start.

@@ -9,7 +9,8 @@
 //
 //  1. This machine: the data directory and the HTTP address (check_machine.go), and the Raft
 //     address, certificates and peers (check_cluster.go). If a node is running, its status informs
-//     the later steps.
+//     the later steps. For the config file of the systemd units, CheckFile adds what the service
+//     would lack (check_service.go, environment.go).
 //  2. Each pipeline's database, with the tables that its stores read (check_source.go). The source
 //     cannot know who owns a replication slot, so that finding is corrected (check_pipeline.go).
 //  3. Kafka, with the topics that the tables of step 2 need.

@@ -111,7 +111,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	findings, err := checkUnlessInterrupted(ctx, cfg)
+	findings, err := checkUnlessInterrupted(ctx, i.File, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -132,9 +132,9 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	return d.buildResult(i.File, findings), nil
 }
 
-// checkUnlessInterrupted is Check, but fails if ctx has ended: the findings are then wrong.
-func checkUnlessInterrupted(ctx context.Context, cfg *config.Config) ([]Finding, error) {
-	findings, err := Check(ctx, cfg)
+// checkUnlessInterrupted is CheckFile, but fails if ctx has ended: the findings are then wrong.
+func checkUnlessInterrupted(ctx context.Context, file string, cfg *config.Config) ([]Finding, error) {
+	findings, err := CheckFile(ctx, file, cfg)
 	if err == nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
 	}
@@ -210,12 +210,15 @@ func checkCanCreateFile(file string) error {
 	return nil
 }
 
+// writeNewFile gives the file its mode whatever the umask is, because the service or the container
+// reads it as another user.
 func writeNewFile(file, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return fmt.Errorf("writing the config file: %w", err)
 	}
 
+	_ = f.Chmod(mode) // fails only on a file system without modes, such as some shared folders
 	_, err = f.WriteString(text)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("writing the config file: %w", err)

@@ -101,7 +101,7 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 // writeMissingMappings writes an index mapping file next to the config file for each of the stores
 // that lacks one, and adds its path to the config file. The result lists the user's next steps.
 func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
-	findings, err := checkUnlessInterrupted(ctx, cfg)
+	findings, err := checkUnlessInterrupted(ctx, i.File, cfg)
 	if err != nil {
 		return nil, err
 	}

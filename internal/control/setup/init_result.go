@@ -82,7 +82,7 @@ func formatNextCommands(file string) string {
 		return "  kafkasync check\n  kafkasync run\n"
 	case InstalledFile: // the path that the systemd unit uses
 		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
-			"/etc/kafkasync/environment\n"
+			environmentFile + "\n"
 	}
 	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
 }

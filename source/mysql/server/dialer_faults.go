@@ -47,6 +47,10 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 				"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
+		if strings.HasSuffix(d.address.currentPassword(), "\n") {
+			return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password, which ends with a line break", d.address.user),
+				fmt.Sprintf("remove the line break from source.%s.password, or from the variable that it refers to, and restart the node", d.Flavour))
+		}
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
 				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.Flavour))

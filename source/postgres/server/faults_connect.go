@@ -63,6 +63,10 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		if cfg.Password == "" {
 			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
+		if strings.HasSuffix(cfg.Password, "\n") {
+			return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s, which ends with a line break", cfg.User),
+				"remove the line break from source.postgres.password, or from the variable that it refers to, and restart kafkasync")
+		}
 		// The server does not tell the client whether the password is wrong or expired.
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User))
