@@ -46,6 +46,10 @@ const (
 	ComponentDebezium Component = "debezium"
 
 	ComponentPerconaToolkit Component = "percona-toolkit" // for pt-online-schema-change
+
+	ComponentDebootstrap Component = "debootstrap" // see InstallDebianRoot
+	ComponentNspawn      Component = "nspawn"      // systemd-nspawn, which boots such a root
+	ComponentBuildah     Component = "buildah"     // builds images without a daemon
 )
 
 // installer detects and installs a component.
@@ -71,6 +75,9 @@ func installers() map[Component]installer {
 		ComponentRsync:          aptInstaller("rsync", "rsync"),
 		ComponentSystemd:        aptInstaller("systemd-analyze", "systemd"),
 		ComponentPerconaToolkit: aptInstaller("pt-online-schema-change", "percona-toolkit"),
+		ComponentDebootstrap:    aptInstaller("debootstrap", "debootstrap"),
+		ComponentNspawn:         aptInstaller("systemd-nspawn", "systemd-container"),
+		ComponentBuildah:        aptInstaller("buildah", "buildah"),
 		ComponentPgBouncer:      aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
 		ComponentRedis:          aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),
 	}
