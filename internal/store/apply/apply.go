@@ -98,8 +98,14 @@ func (h *Handler) committedAt(m *kafkasync.Message) time.Time {
 	return m.Committed.Add(-offset)
 }
 
-// dueAt returns the time from which a message counts as lag, by this process's clock.
-func (h *Handler) dueAt(m *kafkasync.Message) time.Time { return h.committedAt(m).Add(m.Delayed) }
+// maxTurn is the longest that the delayer holds a due message for its topic's turn.
+const maxTurn = 5 * time.Second
+
+// dueAt returns the time from which a message counts as lag, by this process's clock. A delay
+// message that has only waited for its turn must not make the store look stalled.
+func (h *Handler) dueAt(m *kafkasync.Message) time.Time {
+	return h.committedAt(m).Add(m.Delayed + min(m.Delayed/100, maxTurn))
+}
 
 // forwarded counts the entries that the attempts at a batch have appended.
 type forwarded int

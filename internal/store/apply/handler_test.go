@@ -162,6 +162,26 @@ func TestProgress_ForgetsBatchThatAnotherProcessHasFinished(t *testing.T) {
 	})
 }
 
+func TestProgress_AllowsForTurnOfDelayMessage(t *testing.T) {
+	const delay = 5 * time.Minute
+
+	for late, want := range map[time.Duration]time.Duration{3 * time.Second: 0, time.Minute: 57 * time.Second} {
+		withConsumer(t, 1, func(r *consumerFixture) {
+			r.respondWith(func([]target.Document) error { return errors.New("the target is down") })
+			m := r.change(0, "failing")
+			m.Delayed = delay
+			m.Committed = time.Now().Add(time.Second - delay - late)
+
+			r.kafka.Publish(m)
+			r.kafka.Pass(time.Second)
+
+			if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1}}).Behind; got.Round(time.Second) != want {
+				t.Errorf("%s late: got a lag of %s, want %s", late, got, want)
+			}
+		})
+	}
+}
+
 func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 	for _, every := range []time.Duration{time.Second, time.Minute} {
 		withConsumer(t, 5000, func(r *consumerFixture) {
