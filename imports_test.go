@@ -180,13 +180,14 @@ func mayImport() map[string][]string {
 		"source/postgres/pgoutput": {"internal/lib/slicesx", ".", "source", "source/scratch", pgx, pglogrepl},
 
 		// The parts of the Postgres source.
-		"source/postgres/server":   {".", "internal/lib/awsiam", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/findings", "source/peer", pgx, pglogrepl},
-		"source/postgres/catalog":  {".", "internal/lib/slicesx", "source", "source/faults", "source/postgres/pgoutput", "source/postgres/server", pgx},
-		"source/postgres/slot":     {".", "internal/lib/wait", "source", "source/faults", "source/postgres/server", pgx, pglogrepl},
-		"source/postgres/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx},
-		"source/postgres/query":    {".", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", "source/sqltree", "source/trace", pgx, pglogrepl},
-		"source/postgres/capture":  {".", "internal/lib/slicesx", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx, pglogrepl},
-		"source/postgres/check":    {".", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
+		"source/postgres/server":    {".", "internal/lib/awsiam", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/findings", "source/peer", pgx, pglogrepl},
+		"source/postgres/catalog":   {".", "internal/lib/slicesx", "source", "source/faults", "source/postgres/pgoutput", "source/postgres/server", pgx},
+		"source/postgres/slot":      {".", "internal/lib/wait", "source", "source/faults", "source/postgres/server", pgx, pglogrepl},
+		"source/postgres/backfill":  {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx},
+		"source/postgres/query":     {".", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", "source/sqltree", "source/trace", pgx, pglogrepl},
+		"source/postgres/migration": {"internal/lib/slicesx", "source", "source/definition", "source/postgres/catalog", "source/postgres/server", pgx, pglogrepl},
+		"source/postgres/capture":   {"source/postgres/migration", ".", "internal/lib/slicesx", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx, pglogrepl},
+		"source/postgres/check":     {".", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 
 		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
 		"source/mysql/events": {"internal/lib/wait", "source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},

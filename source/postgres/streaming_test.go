@@ -407,8 +407,10 @@ func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 	}
 	db.closeRecorder(t, p)
 	after := memory.AfterPipelineRestart()
-	openRecorder(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
-	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
+	p = openRecorder(t, reader, p.pos, after)
+	p.wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
+	awaitVerdicts(t, db, p)
+	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rows were rewritten") {
 		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
 	}
 }
