@@ -208,6 +208,23 @@ func TestCheck_PluralizesTableCount(t *testing.T) {
 	}
 }
 
+func TestCheck_FindsPublishedPartitionWhoseUpdatesFail(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckFixture(t, sharedDatabase(t))
+	p.requireNoProblems(t)
+
+	p.do(t, `CREATE TABLE visits (day int) PARTITION BY RANGE (day);
+		CREATE TABLE visits_old PARTITION OF visits DEFAULT;
+		CREATE PUBLICATION shop FOR TABLE products, visits_old WITH (publish_via_partition_root = true);`)
+
+	problems := p.problems(t)
+	if !slices.ContainsFunc(problems, func(f kafkasync.Finding) bool {
+		return f.ID == "P11" && strings.Contains(f.What, "UPDATE and DELETE on public.visits_old fail")
+	}) {
+		t.Errorf("got %+v, want P11 for the partition", problems)
+	}
+}
+
 func TestCheck_GivesHintIfPartitionedTableHasNoPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))

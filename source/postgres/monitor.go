@@ -63,6 +63,12 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 	return max(0, int64(m.walEnd.Load()-uint64(lsn)))
 }
 
+// positionLimit returns the LSN that the stream's position must not pass yet, because a poll has
+// still to store what the changes there mean.
+func (m *monitor) positionLimit() pglogrepl.LSN {
+	return min(m.tracker.Names.PositionLimit(), m.tracker.Writes.PositionLimit())
+}
+
 // timeSinceResponse returns the time since the server last answered the monitor, including the
 // pause between two polls.
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }

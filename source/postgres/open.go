@@ -181,7 +181,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *capture.Tracker, at server.P
 
 	st := &stream{
 		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
-		conn: conn, decoder: decoder, skipped: ct.Skipped, positionLimit: ct.PositionLimit, monitor: m, serverVersion: ct.ServerVersion,
+		conn: conn, decoder: decoder, skipped: ct.Skipped, monitor: m, serverVersion: ct.ServerVersion,
 		at: at, reported: at.LSN, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
 		isDecoding: func(ctx context.Context) (bool, error) {
 			return isWalsenderDecoding(ctx, sameServer, server.BackendPID(conn))

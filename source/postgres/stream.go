@@ -53,8 +53,6 @@ type stream struct {
 	feedbackEvery time.Duration
 	serverVersion int           // server_version_num
 	promotedAt    pglogrepl.LSN // see history.promotedAt
-	// positionLimit returns the LSN that the position must not pass until the next catalog poll.
-	positionLimit func() pglogrepl.LSN
 	// isDecoding asks the server whether our walsender is busy.
 	isDecoding func(context.Context) (bool, error)
 
@@ -231,7 +229,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		until := g.Deadline()
 		switch {
 		case !until.IsZero() || s.decoder.End <= s.at.LSN:
-		case s.positionLimit() <= s.at.LSN:
+		case s.monitor.positionLimit() <= s.at.LSN:
 			until = time.Now().Add(limitPollInterval)
 		default:
 			until = s.skipped.NextGapSaveTime()

@@ -37,7 +37,7 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		}
 	}
 
-	end := min(s.decoder.End, s.positionLimit())
+	end := min(s.decoder.End, s.monitor.positionLimit())
 	if due := s.skipped.NextGapSaveTime(); end > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
 		s.at.LSN = end
 		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// tenantStatus has a gap, a backfill and a repair for the table of each tenant.
+// tenantStatus has a gap, a backfill, a repair and a notice for the table of each tenant.
 func tenantStatus(tenants int) api.Status {
 	p := api.Pipeline{Name: "shop", Tables: []string{"public.plans"}, Topics: map[string]string{"public.plans": "plans"}, ChangesPerSecond: map[string]float64{}}
 	var s api.Status
@@ -23,6 +23,7 @@ func tenantStatus(tenants int) api.Status {
 		s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: table, To: "9", Cause: "a lost slot", Closing: true})
 		s.Backfills = append(s.Backfills, api.Backfill{ID: uint64(i + 1), Pipeline: "shop", Table: table, State: "running", Rows: 5})
 		s.Repairs = append(s.Repairs, api.Repair{Pipeline: "shop", Table: table, Rows: 10})
+		s.Notices = append(s.Notices, api.Notice{Pipeline: "shop", Table: table})
 	}
 
 	s.Pipelines = []api.Pipeline{p}
@@ -54,6 +55,9 @@ func TestSummarized_FoldsTenantsButNothingThatNeedsAnOperator(t *testing.T) {
 	}
 	if len(got.Repairs) != 1 || got.Repairs[0].Count != 100 || got.Repairs[0].Rows != 1000 {
 		t.Errorf("got %+v, want all repairs together", got.Repairs)
+	}
+	if fix := "kafkasync backfill start shop --table '" + pattern + "'"; len(got.Notices) != 1 || got.Notices[0].Fix != fix {
+		t.Errorf("got %+v, want all notices together, with the fix %q", got.Notices, fix)
 	}
 
 	if again := got.Summarized(); !reflect.DeepEqual(again, got) {

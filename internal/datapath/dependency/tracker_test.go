@@ -277,6 +277,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 		{"a dependency that is covered late", source.Gap{Table: settings}, true, false, true},
 		{"the same before the fill starts", source.Gap{Table: settings}, false, false, false},
 		{"a dependency with a rule", source.Gap{Table: categories}, true, true, true},
+		{"its migration, which the store notices", source.Gap{Table: categories, Cause: source.CauseMigration + "x"}, true, true, false},
 		{"the root table", source.Gap{Table: products}, false, true, false},
 		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.CauseInitialSnapshot}, false, false, false},
 	} {

@@ -275,7 +275,7 @@ func (ct *Tracker) addToCapturedTableList(
 		covered = append(covered, source.Coverage{Table: e.Name, ID: id})
 	}
 
-	if err := ct.trackDefinitions(ctx, conn, covered); err != nil {
+	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, covered)); err != nil {
 		return err
 	}
 

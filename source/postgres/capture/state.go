@@ -63,7 +63,7 @@ func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	return &Tracker{
 		pipeline: s.pipeline, memory: shared, Skipped: skipped, ConfirmedLSN: func() pglogrepl.LSN { return 0 },
 		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
-		writes: migration.NewWrites(),
+		Writes: migration.NewWrites(),
 		keys:   &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
 	}
 }

@@ -71,9 +71,9 @@ type Tracker struct {
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	retryAt      time.Time       // when to try again to publish the remaining tables
 	gaps         gapFinder
-	writes       *migration.Writes
 
 	Migrations  *migration.Watch // nil before Start
+	Writes      *migration.Writes
 	Skipped     *SkippedTables
 	Names       TableNames
 	RefreshTook time.Duration // the cost of the last poll; see pollInventory
@@ -102,7 +102,7 @@ func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
 		Transactions: client,
 		Skipped:      ct.Skipped,
 		Names:        &ct.Names,
-		Observer:     ct.writes,
+		Observer:     ct.Writes,
 	}
 	if sendsNullForDefaults(ct.ServerVersion) {
 		d.DefaultedColumns = client.defaultedColumns
@@ -145,11 +145,11 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
 	ct.Names.load(ct.memory.CapturedTables())
 
-	if ct.Migrations, err = migration.NewWatch(ct.selector, ct.memory, ct.writes, at, ct.log); err != nil {
+	if ct.Migrations, err = migration.NewWatch(ct.selector, ct.memory, ct.Writes, at, ct.log); err != nil {
 		return nil, err
 	}
 	// This comes before storePrimaryKeys, which replaces the keys that an earlier release has seen.
-	if err := ct.trackDefinitions(ctx, conn, ct.memory.CapturedTables()); err != nil {
+	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, ct.memory.CapturedTables())); err != nil {
 		return nil, err
 	}
 
@@ -234,9 +234,11 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 		}
 	}
 
-	if err := ct.readDefinitions(ctx, conn, snapshot, &inv); err != nil {
+	readingBegan := time.Now()
+	if err := ct.Migrations.Read(ctx, conn, migration.Catalog{Snapshot: snapshot, Version: inv.version, Storage: inv.storage}); err != nil {
 		return err
 	}
+	ct.RefreshTook += time.Since(readingBegan) / readingDiscount
 
 	ct.setInventory(inv)
 	ct.lastSnapshot = snapshot
@@ -309,7 +311,7 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 		return nil, err
 	}
 
-	if err := ct.trackDefinitions(ctx, conn, ct.memory.CapturedTables()); err != nil {
+	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, ct.memory.CapturedTables())); err != nil {
 		return nil, err
 	}
 
