@@ -347,7 +347,7 @@ func mayImport() map[string][]string {
 		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
+		"internal/control/setup":           {"delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},

@@ -26,7 +26,7 @@ func TestConsumerSettings_LengthenButNeverShortenSession(t *testing.T) {
 type outsider struct {
 	groupClient
 
-	refusal  error // reported once, if it is set
+	refusal  any // an error event, which is reported once, if it is set
 	admitted *atomic.Bool
 	topics   []string
 }

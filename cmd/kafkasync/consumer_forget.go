@@ -9,12 +9,13 @@ import (
 func newConsumerForgetCmd() *cobra.Command {
 	return asAdminAPICommand(&cobra.Command{
 		Use:   "forget NAME",
-		Short: "Stop reporting that a consumer's offsets have expired",
-		Long: `Kafka expires the offsets of a consumer group that stays idle, and the consumer may then
-skip changes. 'kafkasync status' reports such a group until 'kafkasync consumer rebuild'
-has resent its rows, or until you run this command.
+		Short: "Stop reporting that a consumer has lost offsets or unread messages",
+		Long: `Kafka expires the offsets of a consumer group that stays idle, and deletes old messages even
+if they are unread. The consumer may then skip changes. 'kafkasync status' reports such a
+group until 'kafkasync consumer rebuild' has resent its rows, or until you run this command.
 
-Run it after you have stopped a consumer for good, or if the consumer needs no resend.
+Run it after you have stopped a consumer for good, if it has dropped a topic on purpose,
+or if it needs no resend.
 The command changes nothing in Kafka. A consumer that runs again is watched again.`,
 		Example: "  kafkasync consumer forget indexer",
 		Args:    requireArgs("NAME"),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
@@ -57,7 +58,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	}
 
 	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
-	return slices.Concat(findings, ofKafka, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
+	return slices.Concat(findings, ofKafka, delayerFindings(running), checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 
 // checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no
@@ -82,9 +83,11 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 func consumerGroups(cfg *config.Config, topics []kafka.Topic) (groups []kafka.GroupFamily) {
 	if at := slices.IndexFunc(topics, func(t kafka.Topic) bool { return t.Delay > 0 }); at >= 0 {
 		groups = append(groups, kafka.GroupFamily{
-			Name:   fmt.Sprintf("%s-delayer-%d", cfg.Name, topics[at].Delay.Milliseconds()),
+			Name:   delayer.ConsumerGroupName(cfg.Name, topics[at].Delay),
 			Prefix: cfg.Name + "-delayer-",
 			Risk:   "no delay messages are sent",
+
+			SessionTimeout: delayer.SessionTimeout(cfg.Kafka.Properties),
 		})
 	}
 
@@ -97,6 +100,29 @@ func consumerGroups(cfg *config.Config, topics []kafka.Topic) (groups []kafka.Gr
 		})
 	}
 	return groups
+}
+
+// delayerFindings repeats the errors of the running nodes' delayers. Only a real member learns of
+// some refusals, such as that of a full group.
+func delayerFindings(running *api.Status) (found []Finding) {
+	for _, d := range running.Delays {
+		if d.Error == "" {
+			continue
+		}
+
+		fault := d.AsFault()
+		f := Finding{Finding: kafkasync.Finding{
+			ID:       "K12",
+			Severity: kafkasync.SeverityWarning,
+			What:     "delay messages are blocked: " + fault.Summary(),
+			Why:      fault.Risk,
+			Fix:      fault.Fix,
+		}}
+		if !slices.ContainsFunc(found, func(other Finding) bool { return other.What == f.What }) {
+			found = append(found, f)
+		}
+	}
+	return found
 }
 
 // fetchStatus returns the status from the node at the configured address.

@@ -63,14 +63,16 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 		{"one topic's offsets expire", polls{reader(true, offsets{0, 5, 9}), reader(true)}, api.OffsetsGone},
 		{
 			"one partition's offset expires",
-			polls{reader(false, well, offsets{0, 5, 9}), reader(false, well, offsets{0, noCommit, 9})}, api.OffsetsGone,
+			polls{reader(false, well, offsets{0, 5, 9}), reader(false, well, offsets{0, noCommit, 9})},
+			api.OffsetsGone,
 		},
 		{"retention passes a stopped group", polls{reader(false, offsets{0, 5, 9}), reader(false, offsets{6, 5, 9})}, api.MessagesDeleted},
 		{"retention has passed it before the first poll", polls{reader(false, offsets{6, 5, 9})}, api.MessagesDeleted},
 		{"the client skips ahead between two polls", polls{reader(true, offsets{0, 5, 9}), reader(true, offsets{6, 9, 9})}, api.MessagesDeleted},
 		{
 			"retention passes a partition without a commit",
-			polls{reader(false, well, offsets{0, noCommit, 3}), reader(false, well, offsets{4, noCommit, 9})}, api.MessagesDeleted,
+			polls{reader(false, well, offsets{0, noCommit, 3}), reader(false, well, offsets{4, noCommit, 9})},
+			api.MessagesDeleted,
 		},
 		{
 			"retention passes a new partition",
@@ -83,7 +85,8 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 		{"retention deletes what was read", polls{reader(false, offsets{0, 5, 9}), reader(false, offsets{5, 5, 9})}, ""},
 		{
 			"retention deletes what preceded the group",
-			polls{reader(true, well, offsets{0, noCommit, 3}), reader(true, well, offsets{3, noCommit, 3})}, "",
+			polls{reader(true, well, offsets{0, noCommit, 3}), reader(true, well, offsets{3, noCommit, 3})},
+			"",
 		},
 		{"an idle partition's offset expires", polls{reader(false, well, well), reader(false, well, offsets{0, noCommit, 5})}, ""},
 		{"the group is reset", polls{reader(false, offsets{2, 5, 9}), reader(false, offsets{2, 2, 9})}, ""},
@@ -149,7 +152,7 @@ func TestRoster_ForgetsDroppedTopicOfRunningGroup(t *testing.T) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 		f.poll(time.Minute, reader(true))
 
-		f.forget("indexer")
+		f.forgetIndexer()
 		f.poll(time.Hour, reader(true))
 		f.reports("")
 	})

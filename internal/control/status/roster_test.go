@@ -98,9 +98,9 @@ func (f *rosterFixture) expire(name, metadata string, runs time.Duration) {
 	f.poll(time.Minute)
 }
 
-func (f *rosterFixture) forget(name string) {
+func (f *rosterFixture) forgetIndexer() {
 	f.t.Helper()
-	if _, err := f.roster.Forget(f.t.Context(), name); err != nil {
+	if _, err := f.roster.Forget(f.t.Context(), "indexer"); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -208,17 +208,17 @@ func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
 
 		f.expire("indexer", fromEarliest, time.Minute)
 		f.poll(time.Minute, running)
-		f.forget("indexer")
+		f.forgetIndexer()
 		f.poll(time.Hour, running)
 		f.reports("")
 
 		f.expire("indexer", fromEarliest, time.Minute)
 		f.reports("indexer")
-		f.forget("indexer")
+		f.forgetIndexer()
 		f.reports("")
 
 		f.poll(time.Hour, running)
-		f.forget("indexer")
+		f.forgetIndexer()
 		f.expire("indexer", fromEarliest, time.Minute) // until its session times out
 		f.reports("")
 
@@ -257,7 +257,7 @@ func TestRoster_NamesDeniedGroupUntilItIsForgotten(t *testing.T) {
 			t.Errorf("got the denied groups %q, want %q", f.unwatched.denied, want)
 		}
 
-		f.forget("indexer")
+		f.forgetIndexer()
 		f.poll(time.Minute)
 		if len(f.unwatched.denied) > 0 || len(f.roster.names()) > 0 {
 			t.Errorf("got %q denied and %q remembered, want none", f.unwatched.denied, f.roster.names())
