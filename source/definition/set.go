@@ -7,10 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Storage keeps an encoded Set. source.MigrationState implements it.
@@ -23,6 +26,9 @@ type Storage interface {
 // equal columns share one list, in memory and in Raft, so that thousands of tenants cost little. A
 // Set is not safe for concurrent use.
 type Set struct {
+	// Position is how far the binlog had been read when the definitions were last saved.
+	Position source.Position
+
 	storage Storage
 	tables  map[string]*Table
 	lists   map[string][]Column // by listKey
@@ -31,8 +37,9 @@ type Set struct {
 
 // storedSet is the format in Raft, which holds it as gzipped JSON in base64.
 type storedSet struct {
-	Columns [][]Column             `json:"columns"`
-	Tables  map[string]storedTable `json:"tables"`
+	Position source.Position        `json:"position,omitempty"`
+	Columns  [][]Column             `json:"columns"`
+	Tables   map[string]storedTable `json:"tables"`
 }
 
 type storedTable struct {
@@ -47,7 +54,7 @@ func Load(storage Storage) (*Set, error) {
 		return nil, fmt.Errorf("reading the stored table definitions: %w", err)
 	}
 
-	s := &Set{storage: storage, tables: make(map[string]*Table, len(stored.Tables)), lists: map[string][]Column{}}
+	s := &Set{Position: stored.Position, storage: storage, tables: make(map[string]*Table, len(stored.Tables)), lists: map[string][]Column{}}
 	for _, columns := range stored.Columns {
 		s.lists[listKey(columns)] = columns
 	}
@@ -65,6 +72,12 @@ func Load(storage Storage) (*Set, error) {
 
 // Get returns a table's definition, or nil.
 func (s *Set) Get(id string) *Table { return s.tables[id] }
+
+// All returns the definitions with their ids, in no order.
+func (s *Set) All() iter.Seq2[string, *Table] { return maps.All(s.tables) }
+
+// IsUnsaved reports whether Save has something to store.
+func (s *Set) IsUnsaved() bool { return s.unsaved }
 
 // Put replaces a table's definition. The Set keeps t.
 func (s *Set) Put(id string, t *Table) {
@@ -117,7 +130,7 @@ func (s *Set) Save(ctx context.Context) error {
 }
 
 func (s *Set) toStored() storedSet {
-	stored := storedSet{Tables: make(map[string]storedTable, len(s.tables))}
+	stored := storedSet{Position: s.Position, Tables: make(map[string]storedTable, len(s.tables))}
 	indexes := map[*Column]int{} // by the first column of a shared list
 
 	for _, id := range slices.Sorted(maps.Keys(s.tables)) {

@@ -29,6 +29,8 @@ type Table struct {
 	Files []File `json:"files,omitempty"`
 	// ColumnsVersion changes whenever Postgres writes one of the columns' catalog rows.
 	ColumnsVersion int64 `json:"columns_version,omitempty"`
+
+	Binlog Binlog `json:"binlog,omitzero"`
 }
 
 // Column is a column of a Table.
@@ -36,7 +38,7 @@ type Column struct {
 	Name string `json:"name"`
 	// ID is positive, stays the same when the column is renamed, and is not used again.
 	ID   int    `json:"id"`
-	Type string `json:"type"` // without its labels
+	Type string `json:"type"` // on Postgres, without its labels
 	// Expression is that of a generated column, in a form that does not depend on column names.
 	Expression string `json:"expression,omitempty"`
 	// Labels are those of the enums in the column's type. They must all remain, in any order.
@@ -67,13 +69,15 @@ type File struct {
 	Logged bool `json:"-"`
 }
 
-// Clone returns a copy that may be changed, except for the labels of its columns.
+// Clone returns a copy that may be changed, except for the labels of its columns and the keys in
+// Binlog.
 func (t *Table) Clone() *Table {
 	clone := *t
 	clone.Columns = slices.Clone(t.Columns)
 	clone.Key = slices.Clone(t.Key)
 	clone.Former = slices.Clone(t.Former)
 	clone.Files = slices.Clone(t.Files)
+	clone.Binlog.Restated = slices.Clone(t.Binlog.Restated)
 	return &clone
 }
 

@@ -3,6 +3,7 @@ package mysql
 import (
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
@@ -204,9 +205,24 @@ func (cur *cursor) isCurrentEventBefore(e *binlog.TransactionEnd) bool {
 	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.Offset
 }
 
-// positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
+// CurrentTransaction implements migration.Cursor.
+func (cur *cursor) CurrentTransaction() binlog.Position {
+	p := binlog.Position{Kind: cur.at.Kind}
+	switch p.Kind {
+	case binlog.KindMySQL:
+		p.Set.Add(cur.tx.id)
+	case binlog.KindMariaDB:
+		p.Maria.Add(cur.tx.maria)
+	case binlog.KindFile:
+		p.File = binlog.FilePosition{Server: cur.at.File.Server, File: cur.tx.file, Offset: uint32(min(cur.tx.offset, math.MaxUint32))}
+	}
+
+	return p
+}
+
+// ReadPosition returns the stream's position plus the GTIDs of prepared XA transactions.
 // The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
-func (cur *cursor) positionWithPreparedXA() binlog.Position {
+func (cur *cursor) ReadPosition() binlog.Position {
 	to := cur.at
 	if to.Kind != binlog.KindMySQL || cur.prepared.empty() {
 		return to
@@ -229,7 +245,7 @@ func (cur *cursor) addPurgedGTIDs(gone gtid.Set) bool {
 		return false
 	}
 
-	changed := gone.Minus(cur.positionWithPreparedXA().Set)
+	changed := gone.Minus(cur.ReadPosition().Set)
 	if changed.Empty() {
 		return false
 	}

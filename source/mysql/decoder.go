@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/migration"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/mysql/shadow"
@@ -33,7 +35,7 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker, definitions *migration.Follower) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.Selector,
@@ -42,16 +44,17 @@ func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured 
 		tx:             &cur.tx,
 		catalog:        client,
 		coverage:       coverage,
+		definitions:    definitions,
 		log:            cur.log,
 		guesses:        map[string]catalogGuess{},
 		sideEffects:    map[uncapturedTable]string{},
 	}
-	statements.migrations = shadow.NewWatcher(statements.normalizeName)
+	statements.copies = shadow.NewWatcher(statements.normalizeName)
 	tables := newTableCache(from.Flavour == MariaDB, captured.Selector, client, statements)
 	statements.tables = tables
 
 	coverage.CheckPublishable = tables.checkPublishable
-	coverage.ReadPosition = cur.positionWithPreparedXA
+	coverage.ReadPosition = cur.ReadPosition
 
 	return &decoder{
 		cursor:     cur,
@@ -205,7 +208,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 			return err
 		}
 
-		dec.statements.migrations.ObserveRows(d.loggedName, insertsRows(e), dec.tables.isInCurrentStatement)
+		dec.statements.copies.ObserveRows(d.loggedName, insertsRows(e), dec.tables.isInCurrentStatement)
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
 		} else if d.skipErr != nil && !dec.captured.IsSkipped(d.name) {
@@ -270,7 +273,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
 		}
 
-	case callbackErr == nil && d.fromCatalog:
+	case d.fromCatalog && (callbackErr == nil || errors.Is(err, errNullInPrimaryKey)):
 		dec.rowsAlreadyBatched = 0
 		dec.tables.markDefinitionStale(d, err)
 		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
@@ -284,6 +287,9 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 
 	return err
 }
+
+// errNullInPrimaryKey shows that a row is older than the key that the catalog has.
+var errNullInPrimaryKey = errors.New("a row has NULL in a column that is part of the primary key now")
 
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
@@ -315,6 +321,11 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 	for _, at := range d.key {
 		if c.Old != nil && c.Old[at].Kind == source.Absent || c.New != nil && c.New[at].Kind == source.Absent {
 			return missingKeyFault(d.table.Name, d.table.Columns[at])
+		}
+
+		isNull := c.Old != nil && c.Old[at].Kind == source.Null || c.New != nil && c.New[at].Kind == source.Null
+		if isNull && d.fromCatalog && slices.Contains(d.table.PrimaryKey, d.table.Columns[at]) {
+			return errNullInPrimaryKey
 		}
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
+	"github.com/kafkasync/kafkasync/source/mysql/migration"
 	"github.com/kafkasync/kafkasync/source/mysql/shadow"
 )
 
@@ -27,7 +28,8 @@ type statementHandler struct {
 	catalog        *catalog.Client
 	captured       *capture.State
 	coverage       *capture.Tracker
-	migrations     *shadow.Watcher
+	copies         *shadow.Watcher
+	definitions    *migration.Follower
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
@@ -73,15 +75,15 @@ func (h *statementHandler) normalizeNames(names []string) []string {
 
 // applyDDL handles a statement that may have changed table definitions or names.
 func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
-	migration := h.migrations.ObserveStatement(&s)
-	h.coverage.Shadows.Mark(migration.Shadows)
+	online := h.copies.ObserveStatement(&s)
+	h.coverage.Shadows.Mark(online.Shadows)
 
 	switch s.Verb {
 	case ddl.Rows:
 		return nil
 	case ddl.Other:
 		clear(h.sideEffects) // the statement may have created or exposed a trigger or a view
-		return nil
+		return h.followMigration(ctx, &s)
 
 	case ddl.Truncate:
 		switch table := h.normalizeName(s.Tables[0]); {
@@ -101,13 +103,10 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	clear(h.sideEffects)
 
 	h.checkForMisdecodedRows(ctx, s)
-	for _, table := range s.Discard {
-		if table = h.normalizeName(table); h.selector.Captures(table) {
-			h.coverage.QueueGap(ctx, capture.CauseDiscarded, table)
-		}
+	if err := h.followMigration(ctx, &s); err != nil {
+		return err
 	}
-
-	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
+	if err := h.followDroppedViews(ctx, h.normalizeNames(s.DroppedViews)); err != nil {
 		return err
 	}
 
@@ -115,7 +114,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	// about that only if the stream has caught up, because otherwise the catalog may describe a
 	// later version of the table. Until then, a skipped table is resumed only when the binlog has
 	// rows of it that can be published.
-	if err := h.trackCreateRenameOrDrop(ctx, s, migration); err != nil || !h.coverage.CaughtUp {
+	if err := h.trackCreateRenameOrDrop(ctx, s, online); err != nil || !h.coverage.CaughtUp {
 		return err
 	}
 	return h.coverage.ResumeFixedTables(ctx, h.cursor.at, changed)
@@ -127,8 +126,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 // effect is unknown, the predicate matches all tables.
 func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 	gone := h.normalizeNames(slices.Concat(s.Old, s.Dropped))
-	named := slices.Concat(gone, h.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
-	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
+	named := h.normalizeNames(s.NamedTables())
 	if s.Schema != "" || len(named) == 0 {
 		return capture.MatchEveryTable
 	}
@@ -139,62 +137,15 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 	}
 }
 
-// trackPrimaryKeyChange requests a backfill if a statement changes which columns identify a table's
-// rows, by replacing the primary key or dropping one of its columns. A switch from the primary key
-// to a unique index is detected later, when the table's next rows are decoded.
-func (h *statementHandler) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
-	if table := h.normalizeName(s.Rekeyed); table != "" && h.selector.Captures(table) {
-		former := h.lastKnownPrimaryKey(table)
-		if former == nil {
-			former = sentinelForUnknownPrimaryKey()
+// markTablePublishable starts or resumes capturing a table at the decoder's position. Together with
+// stopPublishingTable, it implements tableObserver.
+func (h *statementHandler) markTablePublishable(ctx context.Context, table string, loggedKey []string) error {
+	if len(loggedKey) > 0 { // first, so that a table that was skipped gets only one gap
+		if err := h.definitions.ObserveKey(ctx, table, loggedKey); err != nil {
+			return err
 		}
-		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
 	}
-
-	table := h.normalizeName(s.Reduced)
-	if table == "" || !h.selector.Captures(table) {
-		return nil
-	}
-	if former := h.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
-		// The statement dropped a primary key column. If the key still has a column of that name,
-		// that column is a new one, and the rows may have different key values.
-		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
-	}
-
-	return nil
-}
-
-func (h *statementHandler) lastKnownPrimaryKey(table string) []string {
-	if known := h.tables.published[table]; known != nil {
-		return known.PrimaryKey
-	}
-	return nil
-}
-
-// requestBackfillIfKeyChanged requests a backfill if a new primary key changes which columns
-// identify a table's rows in Kafka messages. Consumers would otherwise keep the rows under their
-// obsolete keys. It does nothing if the former key is unknown. reusedNames lists the column names
-// that now refer to a different column.
-func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
-	if formerKey == nil {
-		return nil
-	}
-
-	if changed, err := h.tables.adoptPrimaryKey(ctx, table, formerKey, reusedNames); err != nil || !changed {
-		return err
-	}
-
-	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table)
-}
-
-// markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
-// a backfill if the table's key changed. Together with StopPublishingTable, it implements
-// tableObserver.
-func (h *statementHandler) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
-	if err := h.coverage.StartOrResumeCapturingTable(ctx, table); err != nil || !keyChanged {
-		return err
-	}
-	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table)
+	return h.coverage.StartOrResumeCapturingTable(ctx, table)
 }
 
 func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
@@ -206,58 +157,34 @@ func (h *statementHandler) stopPublishingTable(ctx context.Context, table string
 
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
-func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement, migration shadow.Effect) error {
-	tables := h.normalizeNames(s.Tables)
+func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement, online shadow.Effect) error {
 	old := h.normalizeNames(s.Old)
-	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
-
-	for i, table := range old {
-		if slices.Contains(tables, table) {
-			continue
-		}
-
-		gone.Tables = append(gone.Tables, table)
-		if h.coverage.IsStored(table) && !h.coverage.Shadows.Has(table) && !slices.Contains(migration.Vacated, table) {
-			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
-		}
-	}
-
-	for _, table := range slicesx.Filter(migration.Vacated, h.coverage.IsStored) {
-		gone.Tables = slicesx.Without(gone.Tables, table)
-		h.coverage.Vacancies.Open(table)
-	}
-	for _, table := range tables {
-		if h.coverage.Vacancies.Fill(table) && !slices.Contains(migration.Swapped, table) {
-			gone.Tables = append(gone.Tables, table)
-		}
-	}
-
-	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.Has(table) })
-	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
-
 	first := h.coverage.OriginalTableNames(old)
-	if err := h.coverage.MarkTablesAsDropped(ctx, gone); err != nil {
+	known := slicesx.Map(old, h.coverage.Exists)
+
+	if err := h.removeTables(ctx, h.findRemovedTables(ctx, s, online)); err != nil {
 		return err
 	}
 
-	for i, table := range tables {
+	for i, table := range h.normalizeNames(s.Tables) {
 		if !h.selector.Captures(table) {
 			continue
 		}
 
+		changes, swapped := online.Swapped[table]
 		err := h.coverage.TakeTopicFromRenamedTable(ctx, table)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
+			if s.Proven || !h.coverage.IsStored(table) {
+				h.definitions.ObserveNewTable(table)
+			}
 			err = h.coverage.OnTableCreated(ctx, table, s.Proven)
 		case old[i] == table:
-		case slices.Contains(migration.Swapped, table) && h.coverage.IsStored(table):
-			// The copy may have lost a key column. If the former key is unknown, assume that it is
-			// unchanged, as after any other DROP COLUMN.
-			err = h.requestBackfillIfKeyChanged(ctx, table, h.lastKnownPrimaryKey(table), nil)
+		case swapped && h.coverage.IsStored(table):
+			err = h.followChange(ctx, migration.Change{Table: table, Statements: changes, Copied: true})
 		default:
-			delete(h.tables.published, table) // the entry describes the replaced table
-			err = h.coverage.CaptureTableUnderNewName(ctx, table, first[i])
+			err = h.captureUnderNewName(ctx, table, first[i], known[i])
 		}
 		if err != nil {
 			return err
@@ -265,6 +192,64 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 	}
 
 	return nil
+}
+
+// findRemovedTables returns the tables that a statement drops or renames, except for those whose
+// copy is about to take their name.
+func (h *statementHandler) findRemovedTables(ctx context.Context, s ddl.Statement, online shadow.Effect) capture.RemovedTables {
+	tables := h.normalizeNames(s.Tables)
+	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
+
+	for i, table := range h.normalizeNames(s.Old) {
+		if slices.Contains(tables, table) {
+			continue
+		}
+
+		gone.Tables = append(gone.Tables, table)
+		if h.coverage.IsStored(table) && !h.coverage.Shadows.Has(table) && !slices.Contains(online.Vacated, table) {
+			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
+		}
+	}
+
+	for _, table := range slicesx.Filter(online.Vacated, h.coverage.IsStored) {
+		gone.Tables = slicesx.Without(gone.Tables, table)
+		h.coverage.Vacancies.Open(table)
+	}
+	for _, table := range tables {
+		if _, swapped := online.Swapped[table]; h.coverage.Vacancies.Fill(table) && !swapped {
+			gone.Tables = append(gone.Tables, table)
+		}
+	}
+
+	return gone
+}
+
+func (h *statementHandler) removeTables(ctx context.Context, gone capture.RemovedTables) error {
+	if gone.Schema == "" && len(gone.Tables) == 0 {
+		return nil
+	}
+
+	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.Has(table) })
+	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
+	h.definitions.ObserveRemoval(gone.Has)
+	return h.coverage.MarkTablesAsDropped(ctx, gone)
+}
+
+// captureUnderNewName handles a name that a statement has given to a table or a view. known means
+// that the old name was that of a captured table.
+func (h *statementHandler) captureUnderNewName(ctx context.Context, table, originalName string, known bool) error {
+	isTable, err := h.isRenamedTable(ctx, table, known)
+	if err != nil {
+		return err
+	}
+	if !isTable {
+		return h.removeTables(ctx, capture.RemovedTables{Tables: []string{table}})
+	}
+
+	delete(h.tables.published, table) // the entry describes the replaced table
+	h.definitions.ObserveNewTable(table)
+	h.definitions.ReadNewTables(ctx) // before the gap starts a backfill
+	return h.coverage.CaptureTableUnderNewName(ctx, table, originalName)
 }
 
 // handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the

@@ -166,9 +166,11 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 		switch value := rest[:size]; code {
 		case sqlModeVariable:
 			const ansiQuotes, noBackslashEscapes = 1 << 2, 1 << 20
+			const strict = 1<<21 | 1<<22 // STRICT_TRANS_TABLES, STRICT_ALL_TABLES
 			mode := binary.LittleEndian.Uint64(value)
 			vars.dialect.ANSI = mode&ansiQuotes != 0
 			vars.dialect.Plain = mode&noBackslashEscapes != 0
+			vars.dialect.Lenient = mode&strict == 0
 		case charsetVariable:
 			vars.charset = rows.CharsetOf(uint64(binary.LittleEndian.Uint16(value)))
 		case databasesVariable:

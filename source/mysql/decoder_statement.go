@@ -36,6 +36,16 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 			continue
 		}
 
+		if !h.coverage.Exists(table) {
+			isView, err := h.catalog.IsView(ctx, table)
+			if err != nil {
+				return err
+			}
+			if isView { // see describeSideEffects for the tables behind it
+				continue
+			}
+		}
+
 		if !edit.Empties || temporary || h.tx.xid != "" {
 			// The statement cannot be published as a truncate: it may leave rows, target a
 			// temporary table, or belong to an XA transaction that may still be rolled back.

@@ -18,10 +18,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/migration"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -42,6 +44,8 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 // readableTables is a server on which every table has rows that the user may read.
 type readableTables struct{}
 
+func (readableTables) IsView(context.Context, string) (bool, error) { return false, nil }
+
 func (readableTables) FindEmptyTables(context.Context, []string) ([]string, error) { return nil, nil }
 
 func (readableTables) FirstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
@@ -55,7 +59,8 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 	captured := capture.NewState(nil, skips, log)
 	cur := &cursor{at: binlog.Position{Kind: kind}, log: log}
 	coverage := captured.NewTracker(memory, readableTables{}, &cur.at, &capture.Listing{})
-	return newDecoder(server.Info{Flavour: MySQL}, cur, nil, captured, coverage)
+	definitions := migration.NewFollower(new(definition.Set), migration.Options{Cursor: cur, Gaps: coverage, Log: log})
+	return newDecoder(server.Info{Flavour: MySQL}, cur, nil, captured, coverage, definitions)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.
@@ -331,7 +336,7 @@ func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 func TestParseStatusVars_ReadsVariables(t *testing.T) {
 	variables := "\x00\x00\x00\x00\x00\x01\x04\x00\x10\x00\x00\x00\x00\x00\x06\x03std\x03\x01\x00\x01\x00\x04\x08\x00\x08\x00\xff\x00\x05\x03UTC" +
 		"\x07\x00\x00\x08\x08\x00\x09\x00\x00\x00\x00\x00\x00\x00\x00\x0b\x04root\x09localhost\x0c\x02shop\x00audit\x00\x11\x05"
-	want := statusVars{dialect: ddl.Dialect{ANSI: true, Plain: true}, charset: "latin1", databases: []string{"shop", "audit"}}
+	want := statusVars{dialect: ddl.Dialect{ANSI: true, Plain: true, Lenient: true}, charset: "latin1", databases: []string{"shop", "audit"}}
 	if got := parseStatusVars([]byte(variables), false); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -31,6 +31,7 @@
 //     checkpoint waits (semisync.go).
 //   - The binlog lacks column names. The catalog has them, but may already show a later ALTER TABLE
 //     (tables_guess.go).
+//   - DDL changes values, keys or rows without logging them (decoder_migration.go).
 //   - MariaDB logs when a statement began, not when it committed (binlog.CommitTimes).
 //   - A session logs a statement instead of its rows (decoder_statement.go).
 //   - An XA transaction logs its rows long before it commits or rolls back (decoder_xa.go).
@@ -50,6 +51,7 @@
 //   - server: connections, roles and errors
 //   - dump: the connection that carries the binlog
 //   - catalog: the definitions of tables
+//   - migration: what DDL does to a table's consumers
 //   - backfill: the existing rows of tables
 //   - query: the queries of stores
 //   - capture: which tables are captured, and their gaps

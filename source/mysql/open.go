@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -43,6 +44,11 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 
+	stored, err := definition.Load(memory)
+	if err != nil {
+		return nil, err
+	}
+
 	after, err := resume.PositionWithUnloggedGTIDs(ctx, c, from.Role, from.At)
 	if err != nil {
 		return nil, err
@@ -52,15 +58,13 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 
-	st := s.newStream(from, d, memory, listed)
+	st := s.newStream(from, d, memory, listed, stored)
 
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
 	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
 
-	err = st.coverage.SyncWithConfigRules(ctx)
-	st.catalog.Close()
-	if err != nil {
+	if err := st.syncStoredTables(ctx, listed); err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -73,6 +77,22 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	st.rememberStart(from, listed.End)
 	st.startMonitor(ctx)
 	return st, nil
+}
+
+// syncStoredTables brings what Raft holds about the tables up to date with the rules and the
+// server, before the binlog is read.
+func (s *stream) syncStoredTables(ctx context.Context, listed *capture.Listing) error {
+	defer s.catalog.Close()
+
+	if err := s.definitions.Start(ctx, listed.Tables, listed.End); err != nil {
+		return err
+	}
+	if err := s.coverage.SyncWithConfigRules(ctx); err != nil {
+		return err
+	}
+
+	_, err := s.flush(ctx, true)
+	return err
 }
 
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the

@@ -10,11 +10,13 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/migration"
 	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -22,13 +24,14 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	dump     *dump.Dump
-	decoder  *decoder
-	cursor   *cursor          // shared with the decoder
-	coverage *capture.Tracker // likewise
-	catalog  *catalog.Client  // likewise
-	semiSync *semiSync
-	dialer   *server.Dialer
+	dump        *dump.Dump
+	decoder     *decoder
+	cursor      *cursor             // shared with the decoder
+	coverage    *capture.Tracker    // likewise
+	catalog     *catalog.Client     // likewise
+	definitions *migration.Follower // likewise
+	semiSync    *semiSync
+	dialer      *server.Dialer
 
 	waiting *events.Event // the event that did not fit into the last batch, or nil
 	held    atomic.Int64  // see source.BatchLinger.HeldBytes
@@ -57,26 +60,28 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
+func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing, stored *definition.Set) *stream {
 	pinned := s.dialer.Pin(from.Session)
 	client := &catalog.Client{Server: pinned}
 	cur := &cursor{at: from.At.Clone(), log: s.log}
 	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
+	definitions := migration.NewFollower(stored, migration.Options{Selector: s.selector, Catalog: client, Cursor: cur, Gaps: coverage, Log: s.log})
 	acked := newSemiSync(from.Role.SemiSync)
 	marks := &markHistory{earlier: from.Origin.Mark}
 
 	return &stream{
-		dialer:    s.dialer,
-		serverID:  pinned.Server.UUID,
-		memory:    memory,
-		readAhead: &s.resumer.ReadAhead,
-		dump:      d,
-		cursor:    cur,
-		decoder:   newDecoder(pinned.Server, cur, client, s.captured, coverage),
-		coverage:  coverage,
-		catalog:   client,
-		semiSync:  acked,
-		marks:     marks,
+		dialer:      s.dialer,
+		serverID:    pinned.Server.UUID,
+		memory:      memory,
+		readAhead:   &s.resumer.ReadAhead,
+		dump:        d,
+		cursor:      cur,
+		decoder:     newDecoder(pinned.Server, cur, client, s.captured, coverage, definitions),
+		definitions: definitions,
+		coverage:    coverage,
+		catalog:     client,
+		semiSync:    acked,
+		marks:       marks,
 		monitor: &monitor{
 			dialer:      s.dialer,
 			server:      pinned,
@@ -153,7 +158,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
-			until = s.coverage.FlushDeadline()
+			until = s.flushDeadline()
 		}
 
 		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
@@ -202,7 +207,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.coverage.Flush(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.flush(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 
@@ -229,6 +234,27 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	}
 
 	return s.dump.Classify(ended)
+}
+
+// flush stores the gaps and then the definitions, and reports whether the checkpoint may advance.
+// In the other order, a crash would leave a new definition without the gap that it has caused.
+// Unless now is true, it may put the writes off until flushDeadline.
+func (s *stream) flush(ctx context.Context, now bool) (bool, error) {
+	if err := s.definitions.Advance(ctx); err != nil {
+		return false, err
+	}
+	if stored, err := s.coverage.Flush(ctx, now); err != nil || !stored {
+		return false, err
+	}
+	return s.definitions.Flush(ctx, now)
+}
+
+// flushDeadline returns when flush has more to do, or else the zero time.
+func (s *stream) flushDeadline() time.Time {
+	if deadline := s.coverage.FlushDeadline(); !deadline.IsZero() {
+		return deadline
+	}
+	return s.definitions.FlushDeadline()
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -276,6 +302,8 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		}
 	}
 
+	s.definitions.ObserveListing(l.Tables)
+	s.definitions.ReadNewTables(ctx) // before a new table's gap starts a backfill
 	return s.coverage.CaptureNewlyVisibleTables(ctx, l)
 }
 

@@ -69,7 +69,7 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 				p.read(t, len(p.lines)+1)
 				db.run(t, change)
 			}
-			// For rows that are read later, the definition would be a guess, so they are skipped.
+			// Rows of a table that is gone have no definition, so they are skipped.
 			s := db.open(t, db.selector(wanted))
 			p = db.reads(t, s, before, p.memory)
 			db.run(t, "CREATE TABLE t (n int, kind int, id int PRIMARY KEY, code int)", "INSERT INTO t VALUES (2, 3, 1, 4)")
@@ -80,8 +80,11 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 			}
 			db.run(t, "INSERT INTO t VALUES (2, 3, 2, 4)", "ALTER TABLE t ADD COLUMN later int FIRST", "INSERT INTO t VALUES (1, 2, 3, 3, 4)")
 			p = db.reads(t, s, before, p.memory)
-			p.wants(t, "t c id=3 n=2 kind=3 code=4")
-			p.wantGaps(t, "t", "t") // one for the recreated table, one for the skipped rows
+
+			// The stored definition describes the older row.
+			p.wants(t, "t c id=2 n=2 kind=3 code=4", "t c id=3 n=2 kind=3 code=4")
+			p.wantGaps(t, "t") // for the recreated table
+
 			wantHiddenColumnsSkipped(t, server)
 			wantMismatchedRowsOmitted(t, server)
 			wantWrongIDsCorrected(t, server)
@@ -119,7 +122,7 @@ func wantMismatchedRowsOmitted(t *testing.T, server *devstack.MySQL) {
 		"ALTER TABLE orders MODIFY status enum('new', 'paid')", "UPDATE orders SET status = 'new'")
 	p = db.reopen(t, wanted, p.pos, p.memory)
 	p.wants(t, "u c id=1", "orders u id=1 status=new <- id=1 status=paid")
-	p.wantGaps(t, "orders")
+	p.wantResent(t, "orders")
 }
 
 // wantWrongIDsCorrected reads a row from before a column was replaced. The column count and types

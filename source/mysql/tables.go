@@ -26,7 +26,8 @@ type tableDefinition struct {
 	name       string        // "" if it is not captured
 	table      *source.Table // nil if its rows are skipped
 	layout     *rows.Layout
-	key        []int // indexes of the message key in table.Columns
+	key        []int    // indexes of the message key in table.Columns
+	loggedKey  []string // the primary key, if the binlog names it
 	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
 	// newer than the rows.
 	fromCatalog bool
@@ -55,9 +56,10 @@ type tableCache struct {
 // can be published.
 type tableObserver interface {
 	// markTablePublishable is called when the binlog has rows of a table that can be published.
-	// keyChanged means that the table's messages are now keyed by different columns.
-	markTablePublishable(ctx context.Context, table string, keyChanged bool) error
+	markTablePublishable(ctx context.Context, table string, loggedKey []string) error
 	stopPublishingTable(ctx context.Context, table string, why error) error
+	// storedDefinition returns a table's columns at the stream's position, or nil.
+	storedDefinition(table string) *rows.TableInfo
 	// recordCatalogDefinition is called when a table's definition had to be read from the
 	// catalog. BinlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
@@ -184,15 +186,8 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event, name 
 		return d, err
 	}
 
-	rekeyed := false
-	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.adoptUniqueKey(ctx, name, former.PrimaryKey); err != nil {
-			return nil, err
-		}
-	}
-
 	t.published[name] = d.table
-	return d, t.observer.markTablePublishable(ctx, name, rekeyed)
+	return d, t.observer.markTablePublishable(ctx, name, d.loggedKey)
 }
 
 // shouldSkipTable reports whether to skip a table that failed with err, so that the other tables
@@ -222,16 +217,27 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 		return nil, err
 	}
 
-	complete := named && !info.NeedsCatalog()
 	if !named {
-		info, err = t.describeFromCatalog(ctx, m, name)
-	} else if !complete {
-		err = t.completeFromCatalog(ctx, info, name)
-	}
-	if err != nil {
-		return nil, err
+		return t.buildDefinitionWithoutNames(ctx, m, name)
 	}
 
+	complete := !info.NeedsCatalog()
+	if !complete {
+		if err := t.completeFromCatalog(ctx, info, name); err != nil {
+			return nil, err
+		}
+	}
+
+	d, err := t.buildLayout(ctx, m, info, name, complete)
+	if err == nil {
+		d.loggedKey = info.Definition().PrimaryKey
+	}
+	return d, err
+}
+
+// buildLayout builds the definition of rows that have the columns in info. complete means that all
+// of info comes from the binlog.
+func (t *tableCache) buildLayout(ctx context.Context, m *replication.TableMapEvent, info *rows.TableInfo, name string, complete bool) (*tableDefinition, error) {
 	if t.mariaDB && info.IsSequence() {
 		return &tableDefinition{name: name}, nil // its only row is the state of NEXTVAL
 	}
@@ -270,9 +276,6 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog = !complete
 	d.table.Types = d.layout.Types(info)
-	if !named {
-		d.table.Lossy = info.ColumnsWithLossyLabels()
-	}
 
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil

@@ -2,10 +2,14 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
+	"slices"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -37,9 +41,12 @@ func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueInde
 // still decoding older rows. Those rows were then decoded with the wrong definition, so the table
 // is marked for a backfill.
 func (h *statementHandler) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
-	tables := []string{h.normalizeName(s.Redefined)}
-	if table := h.normalizeName(s.Reindexed); h.guesses[table].keyIsUniqueIndex {
-		tables = append(tables, table)
+	var tables []string
+	if s.Change != nil {
+		table := h.normalizeName(s.Change.Table)
+		if s.Change.ChangesLayout() || h.guesses[table].keyIsUniqueIndex {
+			tables = append(tables, table)
+		}
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
 		tables = append(tables, h.normalizeNames(s.Tables)...)
@@ -61,16 +68,38 @@ func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, tabl
 	}
 }
 
-// describeFromCatalog reads a table definition that the binlog lacks. The table may have been
-// altered since the rows were logged. A different number of columns is an error here, and a
-// different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
-// type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
-func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, table string) (*rows.TableInfo, error) {
-	info, asOf, err := t.catalog.DescribeWithBinlogEnd(ctx, table)
+func (h *statementHandler) storedDefinition(table string) *rows.TableInfo {
+	return h.definitions.Describe(table)
+}
+
+// buildDefinitionWithoutNames builds the definition of a table whose columns the binlog does not
+// name. The catalog may be newer than the rows, and the stored definition misses DDL that was not
+// logged. So the stored one counts if the catalog does not fit the rows, and the catalog's is
+// certain if both agree. Otherwise it is a guess: see checkForMisdecodedRows.
+func (t *tableCache) buildDefinitionWithoutNames(ctx context.Context, m *replication.TableMapEvent, table string) (*tableDefinition, error) {
+	current, asOf, err := t.catalog.DescribeWithBinlogEnd(ctx, table)
 	if err != nil {
 		return nil, err
 	}
+	d, err := t.guessLayout(ctx, m, current, table)
 
+	stored := t.observer.storedDefinition(table)
+	if stored != nil && errors.As(err, new(*capture.UnpublishableError)) {
+		if older, storedErr := t.guessLayout(ctx, m, stored, table); storedErr == nil {
+			return older, nil
+		}
+	}
+
+	if err == nil && d.table != nil && asOf != nil && !decodeAlike(current, stored, d.table) {
+		t.observer.recordCatalogDefinition(table, current.Substitute, *asOf)
+	}
+	return d, err
+}
+
+// guessLayout builds a definition from columns that may not be those of the rows. A different
+// number of columns is an error here, and a different type is an error in rows.NewLayout. Other
+// differences, such as two swapped columns of one type, go unnoticed.
+func (t *tableCache) guessLayout(ctx context.Context, m *replication.TableMapEvent, info *rows.TableInfo, table string) (*tableDefinition, error) {
 	if info == nil || len(info.Columns) != int(m.ColumnCount) {
 		has := "the table no longer exists"
 		if info != nil {
@@ -80,11 +109,28 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 			m.ColumnCount, has))
 	}
 
-	if asOf != nil {
-		t.observer.recordCatalogDefinition(table, info.Substitute, *asOf)
+	d, err := t.buildLayout(ctx, m, info, table, false)
+	if err == nil && d.table != nil {
+		d.table.Lossy = info.ColumnsWithLossyLabels()
+	}
+	return d, err
+}
+
+// decodeAlike reports whether two descriptions of a table give the same messages. The columns that
+// only stores read do not count, because DDL that changes those starts a pass.
+func decodeAlike(current, stored *rows.TableInfo, table *source.Table) bool {
+	if stored == nil || len(stored.Columns) != len(current.Columns) || !slices.Equal(stored.PrimaryKey, current.PrimaryKey) {
+		return false
 	}
 
-	return info, nil
+	needed := table.Columns[:len(table.Columns)-table.Optional]
+	for i, column := range current.Columns {
+		isNeeded := slices.Contains(needed, column.Name) || slices.Contains(needed, stored.Columns[i].Name)
+		if isNeeded && !reflect.DeepEqual(column, stored.Columns[i]) {
+			return false
+		}
+	}
+	return true
 }
 
 // completeFromCatalog adds the column details that the binlog lacks even with full row metadata. It

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -25,8 +26,13 @@ func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) 
 	noticed := c.at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
-		if c.pendingGaps[table].Cause != cause {
+		pending := c.pendingGaps[table].Cause
+		if pending != cause {
 			c.state.logGap(ctx, g)
+		}
+
+		if pending != "" && strings.HasPrefix(cause, source.CauseMigration) {
+			g.Cause = pending // which may have to start a pass in stores
 		}
 		c.pendingGaps[table] = g
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -45,6 +46,24 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 
 	end.Set = end.Set.Union(owned)
 	return &Listing{tables, end}, nil
+}
+
+// findViews returns the names that belong to views or sequences. It asks the server only about
+// those that are not among the listed tables.
+func findViews(ctx context.Context, prober rowProber, names, listed []string) (views []string, err error) {
+	isTable := slicesx.Set(listed)
+
+	for _, name := range slicesx.Filter(names, func(name string) bool { return !isTable[name] }) {
+		isView, err := prober.IsView(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if isView {
+			views = append(views, name)
+		}
+	}
+
+	return views, nil
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.

@@ -15,8 +15,8 @@ import (
 type Shadows struct {
 	stored *storedList
 	marked map[string]bool
-	// names matches the default names of pt-online-schema-change, gh-ost and LHM. The group is the
-	// name of the migrated table.
+	// names matches the default names of pt-online-schema-change, gh-ost, Spirit and LHM. The group
+	// is the name of the migrated table.
 	names []*regexp.Regexp
 }
 
@@ -25,7 +25,7 @@ func newShadows(stored *storedList) *Shadows {
 		stored: stored,
 		marked: map[string]bool{},
 		names: []*regexp.Regexp{
-			regexp.MustCompile(`^_+(.+)_(?:new|old)$`),
+			regexp.MustCompile(`^_+(.+)_(?:new|old|old_\d{8}_\d{6}|chkpnt)$`),
 			regexp.MustCompile(`^_+(.+?)_(?:gho|ghc|ghk|(?:\d{14}_)?del)$`),
 			regexp.MustCompile(`^lhm(?:n_|a_[\d_]*)(.+)$`),
 		},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
@@ -23,9 +24,9 @@ const (
 	causeUnseen    = "the table is not visible to the database user, so changes may have been missed"
 	causeRenamed   = "the table was renamed, and its existing rows were not published under the new name"
 	causeReplaced  = "another table took the table's name, and the binlog does not prove that it has the same rows"
-	CauseDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
-		"and the binlog does not contain the affected rows"
-	causeRekeyed         = "the table's primary key moved to another column, so its rows have new ids"
+	CauseDiscarded = source.CauseMigration + "rows may have come or gone without being logged: " +
+		"ALTER TABLE has changed a partition, the tablespace or the engine, or has IGNORE or an unknown clause"
+	CauseRepaired        = source.CauseMigration + "rows may be gone, because REPAIR TABLE drops those that it cannot recover"
 	CauseStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
 		"a session has binlog_format=STATEMENT or MIXED"
 	CauseTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
@@ -38,6 +39,7 @@ const (
 
 // rowProber asks the server about the rows of tables.
 type rowProber interface {
+	IsView(ctx context.Context, name string) (bool, error)
 	FindEmptyTables(ctx context.Context, tables []string) ([]string, error)
 	FirstUnreadableTable(ctx context.Context, tables []string) (string, error)
 }
@@ -178,6 +180,15 @@ func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position
 	}
 	c.CaughtUp = true
 
+	// A stream may have met a name in a statement, when the catalog could not tell what it was.
+	views, err := findViews(ctx, c.catalog, slicesx.Filter(c.CapturedTables(), c.selector.Captures), c.listed)
+	if err != nil {
+		return err
+	}
+	if err := c.MarkTablesAsDropped(ctx, RemovedTables{Tables: views}); err != nil {
+		return err
+	}
+
 	if err := c.ResumeFixedTables(ctx, at, MatchEveryTable); err != nil || len(c.notStoredYet) == 0 {
 		return err
 	}
@@ -274,21 +285,20 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// RequestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
-// a gap (missed changes). It does nothing for a table that is known to be empty at this position.
-// It also does nothing for a skipped (unpublishable) table, which already has a gap.
-func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table string) error {
-	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
+// RequestBackfill queues the gap that a migration has caused. It does nothing for a shadow table,
+// for a skipped table, which already has a gap, and for a table whose consumers hold no rows.
+func (c *Tracker) RequestBackfill(ctx context.Context, table string, v definition.Verdict) error {
+	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) || c.Shadows.Has(table) {
 		return nil
 	}
 
-	if c.CaughtUp {
+	if c.CaughtUp && !v.RemovesRows {
 		if empty, err := c.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
 
-	c.QueueGap(ctx, causeRekeyed, table)
+	c.QueueGap(ctx, v.Gap, table)
 	return nil
 }
 

@@ -56,6 +56,22 @@ func (q *Client) Describe(ctx context.Context, table string) (*rows.TableInfo, e
 	return info, err
 }
 
+// Find returns a table or a view with its kind and engine, or nil if the user sees none.
+func (q *Client) Find(ctx context.Context, name string) (*Table, error) {
+	c, err := q.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return Find(ctx, c, name)
+}
+
+// IsView reports whether a name belongs to a view or a sequence. They share the names of tables,
+// and some statements, but have no rows to publish.
+func (q *Client) IsView(ctx context.Context, name string) (bool, error) {
+	t, err := q.Find(ctx, name)
+	return t != nil && !t.IsBaseTable(), err
+}
+
 // DescribeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
 func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
@@ -121,16 +137,22 @@ func describeSQL(where string) []string {
 	return []string{columnsSQL(where), indexesSQL(where+uniqueIndexes, "FALSE", engine)}
 }
 
-// Describe returns a table with its columns and unique indexes, and the same in the form that
-// decoding its rows needs. Both are nil if the table does not exist.
-func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
+// findWithUniqueIndexes returns a table with its columns and unique indexes, or nil.
+func findWithUniqueIndexes(ctx context.Context, c *server.Session, table string) (*Table, error) {
 	t := named(source.SplitName(table))
 	sql := describeSQL(Where(table))
 
 	if err := load(ctx, c, readingDefinition+table, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
-		return nil, nil, err
+		return nil, err
 	}
-	if err := t.loadUniqueIndexes(ctx, c, sql[1]); err != nil {
+	return t, t.loadUniqueIndexes(ctx, c, sql[1])
+}
+
+// Describe returns a table with its columns and unique indexes, and the same in the form that
+// decoding its rows needs. Both are nil if the table does not exist.
+func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
+	t, err := findWithUniqueIndexes(ctx, c, table)
+	if err != nil || t == nil {
 		return nil, nil, err
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -78,6 +79,16 @@ func (t *Table) UnusedColumnName() string {
 // cursors of backfills contain a hash of this text.
 func (c *Column) Definition() string {
 	return strings.TrimSpace(c.Type + " " + c.Charset + " " + c.Collation)
+}
+
+// FullType returns the column's type with the attributes that limit its values.
+func (c *Column) FullType() ddl.ColumnType {
+	t := ddl.ParseColumnType(c.Type)
+	t.Charset, t.Collation = c.Charset, c.Collation
+	t.NotNull = !c.Nullable
+	t.AutoIncrement = strings.Contains(c.Extra, "auto_increment")
+
+	return ddl.ParseColumnType(t.String()) // which spells utf8 as later servers do
 }
 
 // IsEnumOrSet reports whether the column's values are labels from its definition.

@@ -13,17 +13,23 @@ func (s *Statement) AffectedTables() []string {
 		return nil
 	}
 
-	named := slices.Concat(s.Tables, s.Old, s.Discard, s.Dropped, s.Repaired, []string{s.Altered, s.Reindexed})
+	return s.NamedTables()
+}
+
+// NamedTables returns the tables that DDL is about. A table may be listed more than once.
+func (s *Statement) NamedTables() []string {
+	named := slices.Concat(s.Tables, s.Old, s.Discard, s.Dropped, s.Repaired, []string{s.Altered})
+	if s.Change != nil {
+		named = append(named, s.Change.Table)
+	}
+
 	return slices.DeleteFunc(named, func(table string) bool { return table == "" })
 }
 
 // alterKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
 // table's rows and existing columns. If so, it also returns the new columns. It consumes no tokens.
 func alterKeepsRowsAndColumns(ahead parser) (added []string, keeps bool) {
-	if ahead.accept("WAIT") {
-		ahead.skipTokenOrParenGroup() // the timeout
-	}
-	ahead.accept("NOWAIT")
+	skipLockTimeout(&ahead)
 
 	for len(ahead.rest) > 0 {
 		switch {

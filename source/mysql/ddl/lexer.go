@@ -18,7 +18,8 @@ const (
 )
 
 // lex splits a statement into tokens, with just enough precision to tell identifiers from strings.
-// It drops comments, except for executable ones: /*!80000 ... */ and /*M!100000 ... */.
+// It drops comments, except for executable ones: /*!80000 ... */, and MariaDB's /*M! ... */. If a
+// server has skipped one for its version, it logs an ordinary comment.
 func lex(sql string, d Dialect) []token {
 	var all []token
 	for i := 0; i < len(sql); {
@@ -30,7 +31,7 @@ func lex(sql string, d Dialect) []token {
 		case c == '#' || strings.HasPrefix(sql[i:], "--") && (i+2 == len(sql) || sql[i+2] <= ' '):
 			i = indexAfter(sql, i, "\n")
 
-		case strings.HasPrefix(sql[i:], "/*!"), strings.HasPrefix(sql[i:], "/*M!"):
+		case strings.HasPrefix(sql[i:], "/*!"), d.MariaDB && strings.HasPrefix(sql[i:], "/*M!"):
 			i += strings.IndexByte(sql[i:], '!') + 1
 			for i < len(sql) && sql[i] >= '0' && sql[i] <= '9' {
 				i++

@@ -64,19 +64,16 @@ func parseTableAfter(p *parser, words ...string) string {
 	return table
 }
 
-// tableNameIfConstrained returns its argument if the rest of an ALTER TABLE adds a unique key, a
-// check or a partitioning, which a row may fail to satisfy. Otherwise it returns "".
-func tableNameIfConstrained(ahead parser, table string) string {
-	for len(ahead.rest) > 0 {
-		switch {
-		case ahead.accept("DROP", "CHECK"), ahead.accept("DROP", "PRIMARY"):
-		case ahead.peekKeyword("UNIQUE", "PRIMARY", "CHECK"), ahead.accept("PARTITION", "BY"):
-			return table
-		case ahead.acceptPunct("("): // a list of new columns may have constraints
-		default:
-			ahead.skipTokenOrParenGroup()
-		}
-	}
+// tableOfSpiritCheckpoint returns the table that Spirit migrates, if the rest of a CREATE TABLE
+// defines the table in which that tool keeps its progress. Otherwise it returns "".
+func tableOfSpiritCheckpoint(ahead parser, created string) string {
+	schema, name := source.SplitName(created)
+	name, prefixed := strings.CutPrefix(name, "_")
+	name, suffixed := strings.CutSuffix(name, "_chkpnt")
 
-	return ""
+	isWatermark := func(t token) bool { return t.text == "checksum_watermark" }
+	if !prefixed || !suffixed || !slices.ContainsFunc(ahead.rest, isWatermark) {
+		return ""
+	}
+	return source.FullName(schema, name)
 }

@@ -93,7 +93,11 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 			"INSERT INTO T VALUES ( S , S )":                         {Verb: Rows, Edit: &Edit{Tables: []string{first}}},
 			"UPDATE T AS q JOIN U SET q . a = S , q . b = S WHERE 1": {Verb: Rows, Edit: &Edit{Tables: []string{first}}},
 			"DELETE q FROM ( SELECT S ) z , U q WHERE a = S":         {Verb: Rows, Edit: &Edit{Tables: []string{second}}},
-			"LOAD DATA INFILE S INTO TABLE U":                        {Verb: Rows, Edit: &Edit{Tables: []string{second}}},
+			"ALTER TABLE U MODIFY x INT NOT NULL COMMENT S , DROP y": {Verb: Alter, Altered: second, Change: &TableChange{
+				Table: second, Columns: []ColumnChange{{Old: "x", New: "x", Type: &ColumnType{Name: "int", NotNull: true}}, {Old: "y"}},
+			}},
+			"ALTER TABLE U COMMENT S NOVELTY S": {Verb: Alter, Altered: second, Discard: []string{second}},
+			"LOAD DATA INFILE S INTO TABLE U":   {Verb: Rows, Edit: &Edit{Tables: []string{second}}},
 		} {
 			if sql := a.write(template, one, two); !reflect.DeepEqual(Parse(sql, "shop", a.Dialect), want) {
 				t.Fatalf("%+v: %q: got %+v, want %+v", a.Dialect, sql, Parse(sql, "shop", a.Dialect), want)
@@ -105,7 +109,7 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 // Unclosed parentheses must not take more than linear time.
 func TestParse_HandlesDeepNesting(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	for _, sql := range []string{"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t "} {
+	for _, sql := range []string{"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t ", "ALTER TABLE t ADD ", "ALTER TABLE t ADD a int AS "} {
 		Parse(sql+strings.Repeat("(", 1_000_000), "shop", Dialect{})
 	}
 }
@@ -116,14 +120,26 @@ func FuzzStatement(f *testing.F) {
 		"ALTER TABLE a RENAME TO b", "RENAME TABLE a TO b, c", "/*! TRUNCATE", "'\\", "`", "CREATE TABLE", "XA COMMIT X'61',X'',1", "SET STATEMENT a=", "ANALYZE FORMAT",
 		"UPDATE ((a JOIN {OJ b}) SET", "DELETE a.b.*, FROM", "INSERT INTO a.", "WITH x AS ((", "CREATE TABLE a (b) SELECT",
 		"CREATE DEFINER=a@b TRIGGER c.d AFTER INSERT ON e FOR EACH ROW DELETE FROM", "alter /* gh-ost */ table a add (b unique",
+		"ALTER TABLE a ADD (b enum('x', c), PRIMARY KEY ((d), e(1", "ALTER TABLE a CHANGE b c int AS (d) COLLATE '' AFTER, DEFAULT ENGINE =",
 	} {
 		f.Add(sql, len(sql)%2 == 0, true, true)
 	}
 	f.Fuzz(func(t *testing.T, sql string, mariaDB, ansi, plain bool) {
 		d := Dialect{MariaDB: mariaDB, ANSI: ansi, Plain: plain}
-		if s := Parse(sql, "shop", d); s.Verb == Truncate && len(s.Tables) != 1 {
+		RedactLiterals(sql, d)
+
+		s := Parse(sql, "shop", d)
+		if s.Verb == Truncate && len(s.Tables) != 1 {
 			t.Errorf("%q: got the tables %q, want the one that is emptied", sql, s.Tables)
 		}
-		RedactLiterals(sql, d)
+		if s.Change == nil {
+			return
+		}
+
+		for _, c := range s.Change.Columns {
+			if c.Old == "" && (c.New == "" || c.Type == nil) {
+				t.Errorf("%q: got %+v, want a new column to have a name and a type", sql, c)
+			}
+		}
 	})
 }

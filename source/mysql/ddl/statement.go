@@ -20,6 +20,7 @@ type Dialect struct {
 	MariaDB bool
 	ANSI    bool // ANSI_QUOTES: double quotes enclose identifiers, not strings
 	Plain   bool // NO_BACKSLASH_ESCAPES: a backslash in a string is literal
+	Lenient bool // neither STRICT_TRANS_TABLES nor STRICT_ALL_TABLES
 }
 
 // Verb is the kind of a statement. It distinguishes only what a binlog reader must treat
@@ -50,19 +51,17 @@ type Statement struct {
 	Tables    []string // truncated or created tables, or the new names of renamed ones
 	Old       []string // the old names of renamed tables
 	Altered   string   // the table of ALTER TABLE, by its old name
-	Discard   []string // tables whose rows are dropped or exchanged without row events
-	Redefined string   // a table whose columns or primary key change
-	Rekeyed   string   // a table that gets a new primary key
-	Named     []string // columns added or renamed in Rekeyed; may reuse a key column's name
-	Reindexed string   // a table whose unique indexes may change; one may serve as its key
-	Reduced   string   // a table that loses columns
-	Lost      []string // the columns that Reduced loses
+	Discard   []string // tables whose rows may come or go without row events
 	Dropped   []string // dropped tables
 	Schema    string   // a dropped database
 	Repaired  []string // tables of REPAIR TABLE
 	Harmless  bool     // known to keep the rows and columns of the tables that it names
 	Added     []string // the new columns of Altered, if the statement is otherwise harmless
 	Edit      *Edit    // how the statement changes rows; nil if it does not
+
+	Change *TableChange // nil if the statement changes no column or key
+
+	DroppedViews []string // the names in DROP VIEW or DROP SEQUENCE
 
 	View     string // a view that is created or redefined
 	Function string // a stored function that is created or redefined, as schema.function
@@ -72,6 +71,7 @@ type Statement struct {
 	Constrained string   // a table that gets a constraint which rows may violate
 	Trigger     *Trigger // a created or dropped trigger
 	ByGhost     bool     // gh-ost has sent the DDL
+	SpiritFor   string   // the table for which Spirit creates its checkpoint table
 }
 
 // Parse parses a statement. schema is the default database for unqualified names.
@@ -83,7 +83,7 @@ func Parse(sql, schema string, d Dialect) Statement {
 		return Statement{Verb: Commit}
 	}
 
-	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
+	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB, lenient: d.Lenient}
 	p.skipMariaDBStatementPrefixes()
 
 	switch {
@@ -123,6 +123,7 @@ type parser struct {
 	rest    []token
 	schema  string
 	mariaDB bool
+	lenient bool // see Dialect
 }
 
 // skipMariaDBStatementPrefixes skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both
@@ -132,6 +133,7 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 		switch {
 		case p.accept("SET", "STATEMENT"):
 			for len(p.rest) > 0 && !p.accept("FOR") {
+				p.lenient = p.lenient || strings.EqualFold(p.rest[0].text, "sql_mode")
 				p.skipTokenOrParenGroup()
 			}
 		case p.peekKeyword("ANALYZE") && len(p.rest) > 1 && !p.isAdminStatement():
@@ -223,6 +225,8 @@ func (p *parser) skipTokenOrParenGroup() {
 
 // parseTableName parses a table name, and qualifies it with its schema.
 func (p *parser) parseTableName() (string, bool) {
+	p.acceptPunct(".") // MariaDB's way to name the default database
+
 	first, ok := p.parseIdentifier()
 	if !ok {
 		return "", false

@@ -7,6 +7,8 @@
 //
 //   - pt-online-schema-change and LHM keep the copy current with three triggers of known names.
 //   - gh-ost signs its statements with a comment.
+//   - Spirit creates a checkpoint table of a known form beside the copy, and compares the checksums
+//     of both tables before it swaps them.
 //
 // The Watcher must see everything from the copy's CREATE TABLE to the swap. It forgets a copy at
 // the first doubt, and a new stream begins with a new Watcher.
@@ -25,6 +27,9 @@ import (
 // maxCopies bounds the Watcher, to which each new table is a possible copy until it gets rows.
 const maxCopies = 4096
 
+// maxChanges bounds the statements that are kept for a copy. Only LHM sends more than one.
+const maxChanges = 64
+
 // Watcher follows the copies that may replace a table.
 type Watcher struct {
 	normalize func(table string) string
@@ -33,18 +38,23 @@ type Watcher struct {
 
 // tableCopy is a table whose whole history is known.
 type tableCopy struct {
-	original string            // the table that it copies; "" while no tool has claimed it
-	byGhost  bool              // gh-ost has created it
-	triggers map[string]string // the names of the tool's triggers on the original, by event
-	filled   bool              // it got rows after all triggers were in place
-	awaited  bool              // the original has given up its name
+	original string             // the table that it copies; "" while no tool has claimed it
+	like     string             // the table whose definition it began with, or ""
+	byGhost  bool               // gh-ost has created it
+	bySpirit bool               // Spirit has claimed it
+	changes  []*ddl.TableChange // what was done to its columns and keys
+	triggers map[string]string  // the names of the tool's triggers on the original, by event
+	filled   bool               // it got rows after all triggers were in place
+	awaited  bool               // the original has given up its name
 }
 
 // Effect is what a statement means for online schema changes.
 type Effect struct {
 	Shadows []string // tables that have turned out to be a tool's own
 	Vacated []string // tables that are gone until their copy takes their name, in a second step
-	Swapped []string // tables that were replaced by a copy with the same rows
+	// Swapped holds the tables that a complete copy has replaced, each with the changes to the
+	// copy's columns and keys.
+	Swapped map[string][]*ddl.TableChange
 }
 
 // NewWatcher returns a watcher that knows no copy. normalize returns the name under which the
@@ -58,12 +68,13 @@ func (c *tableCopy) hasAllTriggers() bool {
 	return len(c.triggers) == events
 }
 
-// maySwapIn reports whether a statement can be the tool's swap. gh-ost swaps only a complete copy.
+// maySwapIn reports whether a statement can be the tool's swap. gh-ost and Spirit swap only a
+// complete copy.
 func (c *tableCopy) maySwapIn(s *ddl.Statement) bool {
 	if c.byGhost {
 		return s.ByGhost && c.original != ""
 	}
-	return c.filled
+	return c.filled || c.bySpirit
 }
 
 // ObserveRows is called for each rows event. inStatement reports whether the event's statement
@@ -75,7 +86,7 @@ func (w *Watcher) ObserveRows(table string, inserts bool, inStatement func(table
 	case c == nil:
 	case c.original == "" || c.awaited:
 		delete(w.copies, table)
-	case c.byGhost, inStatement(c.original):
+	case c.byGhost, c.bySpirit, inStatement(c.original):
 	case inserts && c.hasAllTriggers():
 		c.filled = true
 	default: // someone else writes to the copy
@@ -98,6 +109,9 @@ func (w *Watcher) ObserveStatement(s *ddl.Statement) (e Effect) {
 
 	if s.Verb == ddl.Create && s.Proven && s.Edit == nil {
 		w.addCopy(s, &e)
+	}
+	if s.SpiritFor != "" {
+		w.claimForSpirit(s, &e)
 	}
 	return e
 }
@@ -135,13 +149,16 @@ func (w *Watcher) survives(name string, c *tableCopy, s *ddl.Statement, changed 
 		return false
 
 	case s.Verb == ddl.Alter && w.normalize(s.Altered) == name:
-		return !changed(c.original)
+		return !changed(c.original) && c.addChange(s.Change)
 
-	case !c.maySwapIn(s):
+	case !c.maySwapIn(s), s.Change != nil:
 		return false
 
 	case w.newName(s, name) == c.original:
-		e.Swapped = append(e.Swapped, c.original)
+		if e.Swapped == nil {
+			e.Swapped = map[string][]*ddl.TableChange{}
+		}
+		e.Swapped[c.original] = c.changes
 		if retired != "" {
 			e.Shadows = append(e.Shadows, retired)
 		}
@@ -157,6 +174,18 @@ func (w *Watcher) survives(name string, c *tableCopy, s *ddl.Statement, changed 
 		e.Shadows = append(e.Shadows, retired)
 	}
 	return true
+}
+
+// addChange reports whether the tools still copy every value after a change of the copy. They match
+// columns by name, and only CHANGE is known to make all of them follow a new name.
+func (c *tableCopy) addChange(change *ddl.TableChange) bool {
+	if change == nil {
+		return true
+	}
+
+	c.changes = append(c.changes, change)
+	isRenameColumn := func(clause ddl.ColumnChange) bool { return clause.New != "" && clause.Type == nil }
+	return len(c.changes) <= maxChanges && !slices.ContainsFunc(change.Columns, isRenameColumn)
 }
 
 // newName returns the name that a statement gives to a table, or "".
@@ -180,10 +209,10 @@ func (w *Watcher) vacates(s *ddl.Statement, table string) bool {
 func (w *Watcher) addCopy(s *ddl.Statement, e *Effect) {
 	name := w.normalize(s.Tables[0])
 
-	c := new(tableCopy)
+	c := &tableCopy{like: w.normalize(s.Like)}
 	if s.ByGhost {
 		c.byGhost = true
-		c.original = w.normalize(s.Like)
+		c.original = c.like
 		e.Shadows = append(e.Shadows, name)
 	}
 
@@ -192,6 +221,20 @@ func (w *Watcher) addCopy(s *ddl.Statement, e *Effect) {
 	}
 	if len(w.copies) < maxCopies {
 		w.copies[name] = c
+	}
+}
+
+// claimForSpirit handles the CREATE TABLE of Spirit's checkpoint table, which follows that of the
+// copy, and precedes the copy's rows.
+func (w *Watcher) claimForSpirit(s *ddl.Statement, e *Effect) {
+	original := w.normalize(s.SpiritFor)
+	schema, table := source.SplitName(original)
+	name := source.FullName(schema, "_"+table+"_new")
+
+	if c := w.copies[name]; c != nil && c.original == "" && c.like == original {
+		c.original = original
+		c.bySpirit = true
+		e.Shadows = append(e.Shadows, name, w.normalize(s.Tables[0]))
 	}
 }
 

@@ -2,6 +2,7 @@ package shadow
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +18,7 @@ func replay(steps []string) (swapped []string) {
 	for _, step := range steps {
 		if step[0] != '+' && step[0] != '-' {
 			s := ddl.Parse(step, "shop", ddl.Dialect{})
-			swapped = append(swapped, w.ObserveStatement(&s).Swapped...)
+			swapped = slices.AppendSeq(swapped, maps.Keys(w.ObserveStatement(&s).Swapped))
 			continue
 		}
 
@@ -51,6 +52,15 @@ func ghost() []string {
 	}
 }
 
+func spirit() []string {
+	return []string{
+		"CREATE TABLE `_t_new` LIKE `t`",
+		"CREATE TABLE `_t_chkpnt` (id int PRIMARY KEY, copier_watermark TEXT, checksum_watermark TEXT)",
+		"+_t_new",
+		"RENAME TABLE `t` TO `_t_old`, `_t_new` TO `t`",
+	}
+}
+
 func TestWatcher_NeedsEveryStep(t *testing.T) {
 	all := percona()
 	if got := replay(all); !slices.Equal(got, []string{"shop.t"}) {
@@ -71,6 +81,9 @@ func TestWatcher_NeedsMarksOfTool(t *testing.T) {
 		mark  string
 	}{
 		{percona(), 1, "pt_osc_"},
+		{spirit(), 0, "LIKE `t`"},
+		{spirit(), 1, "checksum_"},
+		{spirit(), 1, "_chkpnt"},
 		{ghost(), 0, "/* gh-ost */"},
 		{ghost(), 2, "/* gh-ost */"},
 		{ghost(), 3, "/* gh-ost */"},
@@ -96,6 +109,9 @@ func TestWatcher_ForgetsCopyInDoubt(t *testing.T) {
 		{percona(), 5, "ALTER TABLE other ADD UNIQUE (id)", true},
 		{percona(), 5, "DROP TRIGGER other.pt_osc_shop_t_del", true},
 		{ghost(), 2, "-_t_gho", true},
+		{ghost(), 1, "ALTER TABLE _t_gho CHANGE name title text", true},
+		{spirit(), 1, "ALTER TABLE _t_new MODIFY id bigint, ALGORITHM=COPY", true},
+		{spirit(), 3, "-_t_new", true},
 
 		{percona(), 1, "+_t_new", false},
 		{percona(), 3, "+_t_new", false},
@@ -113,6 +129,10 @@ func TestWatcher_ForgetsCopyInDoubt(t *testing.T) {
 		{percona(), 1, "ALTER TABLE _t_new ADD CONSTRAINT c CHECK (id > 0)", false},
 		{percona(), 1, "ALTER TABLE _t_new DROP PRIMARY KEY, ADD PRIMARY KEY (code)", false},
 		{percona(), 1, "ALTER TABLE _t_new PARTITION BY LIST (id) (PARTITION p VALUES IN (1))", false},
+		{percona(), 1, "ALTER TABLE _t_new ADD FOREIGN KEY (shop) REFERENCES shops (id)", false},
+		{percona(), 1, "ALTER TABLE _t_new RENAME COLUMN name TO title", false},
+		{percona(), 1, "ALTER TABLE _t_new NOVELTY", false},
+		{spirit(), 1, "+_t_new", false},
 		{ghost(), 3, "+_t_gho", false},
 		{ghost(), 3, "CREATE TABLE t (id int)", false},
 	} {

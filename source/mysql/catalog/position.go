@@ -1,0 +1,113 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// maxReadAttempts limits how often ReadAtPosition starts again because DDL has intervened.
+const maxReadAttempts = 5
+
+// ReadAtPosition returns the columns and unique indexes of tables, and a position of the binlog at
+// which the tables had them. It leaves out a table that the user does not see, that is locked, or
+// that keeps changing.
+//
+// The server sends DDL to its readers before the catalog shows it. awaitDDL makes sure that the
+// result includes the statements that were read, at the cost of a query for each table.
+func (q *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL bool) (map[string]*Table, binlog.Position, error) {
+	c, err := q.Server.Connect(ctx)
+	if err != nil {
+		return nil, binlog.Position{}, err
+	}
+	defer c.Close()
+
+	if err := c.Exec(ctx, "reading the definitions of tables", "SET lock_wait_timeout = 1"); err != nil {
+		return nil, binlog.Position{}, err
+	}
+	if awaitDDL {
+		if tables, err = withoutLockedTables(ctx, c, tables); err != nil {
+			return nil, binlog.Position{}, err
+		}
+	}
+
+	return readUntilStable(ctx, c, tables)
+}
+
+// readUntilStable reads the tables until the binlog has stood still during one reading, or until
+// two readings agree. The position between those two is then theirs.
+func readUntilStable(ctx context.Context, c *server.Session, tables []string) (map[string]*Table, binlog.Position, error) {
+	var earlier map[string]*Table
+	before, err := c.CurrentPosition(ctx)
+	if err != nil {
+		return nil, before, err
+	}
+
+	for attempt := 1; ; attempt++ {
+		found, err := readTables(ctx, c, tables)
+		if err != nil {
+			return nil, before, err
+		}
+
+		after, err := c.CurrentPosition(ctx)
+		switch {
+		case err != nil:
+			return nil, before, err
+		case before.HasReached(after), reflect.DeepEqual(found, earlier):
+			return found, before, nil
+		case attempt == maxReadAttempts:
+			maps.DeleteFunc(found, func(name string, t *Table) bool { return !reflect.DeepEqual(t, earlier[name]) })
+			return found, before, nil
+		}
+
+		earlier, before = found, after
+	}
+}
+
+func readTables(ctx context.Context, c *server.Session, tables []string) (map[string]*Table, error) {
+	PrefetchDescribe(ctx, c, tables)
+
+	found := map[string]*Table{}
+	for _, name := range tables {
+		t, err := findWithUniqueIndexes(ctx, c, name)
+		switch {
+		case server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
+		case err != nil:
+			return nil, err
+		case t != nil:
+			found[name] = t
+		}
+	}
+
+	return found, nil
+}
+
+// withoutLockedTables waits for the DDL that is being committed on some tables. SHOW CREATE TABLE
+// waits only for an exclusive lock that has been granted, and so never queues behind a migration.
+func withoutLockedTables(ctx context.Context, c *server.Session, tables []string) ([]string, error) {
+	show := func(table string) []string {
+		return []string{"SHOW CREATE TABLE " + server.QuoteTable(source.SplitName(table))}
+	}
+	c.Prefetch(ctx, tables, show)
+
+	var unlocked []string
+	for _, table := range tables {
+		_, err := c.QueryStrings(ctx, readingDefinition+table, show(table)[0])
+		switch {
+		case server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
+		case err != nil && !errors.As(err, new(*mysql.MyError)):
+			return nil, err
+		default:
+			unlocked = append(unlocked, table)
+		}
+	}
+
+	return unlocked, nil
+}

@@ -1,0 +1,173 @@
+package ddl
+
+import (
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
+
+// ColumnType is the part of a column's definition that decides which values the column can hold.
+// It has only what the text says: the server adds a default character set, for example.
+type ColumnType struct {
+	Name               string   // in lower case, and as the catalog spells the common synonyms
+	Arguments          []string // the length, the precision and scale, or the labels
+	Unsigned, Zerofill bool
+	Charset, Collation string
+	NotNull            bool
+	AutoIncrement      bool
+	Expression         string // of a generated column; good only for comparing two statements
+}
+
+// ParseColumnType parses a column's definition after its name, such as "int unsigned not null".
+func ParseColumnType(sql string) ColumnType {
+	p := clauseParser{&parser{rest: lex(sql, Dialect{})}}
+	return p.parseColumn().ColumnType
+}
+
+// HasLabels reports whether the type is an ENUM or a SET.
+func (t ColumnType) HasLabels() bool { return t.Name == "enum" || t.Name == "set" }
+
+// String returns a text from which ParseColumnType restores the type.
+func (t ColumnType) String() string {
+	text := t.Name
+	if len(t.Arguments) > 0 {
+		text += "(" + strings.Join(slicesx.Map(t.Arguments, quoteUnlessPlain), ",") + ")"
+	}
+
+	add := func(present bool, attribute string) {
+		if present {
+			text += " " + attribute
+		}
+	}
+	add(t.Unsigned, "unsigned")
+	add(t.Zerofill, "zerofill")
+	add(t.Charset != "", "charset "+quoteUnlessPlain(t.Charset))
+	add(t.Collation != "", "collate "+quoteUnlessPlain(t.Collation))
+	add(t.Expression != "", "as ("+quoteUnlessPlain(t.Expression)+")")
+	add(t.NotNull, "not null")
+	add(t.AutoIncrement, "auto_increment")
+
+	return text
+}
+
+// quoteUnlessPlain returns text in a form that the lexer reads as one token.
+func quoteUnlessPlain(text string) string {
+	isPlain := text != "" && !strings.ContainsFunc(text, func(r rune) bool { return r >= 0x80 || !isIdentifierByte(byte(r)) })
+	if isPlain {
+		return text
+	}
+	return "'" + strings.NewReplacer(`\`, `\\`, "'", "''").Replace(text) + "'"
+}
+
+// column is a column's definition after its name.
+type column struct {
+	ColumnType
+
+	primary, unique bool
+	checked         bool // it has a CHECK or a foreign key
+	first           bool
+	after           string
+}
+
+// parseColumn parses a column's definition. The result has no Name if no type comes next.
+func (p clauseParser) parseColumn() (c column) {
+	if len(p.rest) == 0 || p.rest[0].kind != wordToken {
+		return c
+	}
+
+	p.parseTypeName(&c)
+	if p.acceptPunct("(") {
+		for len(p.rest) > 0 && !p.acceptPunct(")") {
+			if !p.acceptPunct(",") {
+				c.Arguments = append(c.Arguments, p.parseValue())
+			}
+		}
+	}
+
+	for !p.atEndOfClause() {
+		p.parseColumnAttribute(&c)
+	}
+	return c
+}
+
+// parseTypeName resolves the synonyms that frameworks write. Any other one passes for a type of
+// its own.
+func (p clauseParser) parseTypeName(c *column) {
+	switch {
+	case p.accept("INTEGER"):
+		c.Name = "int"
+	case p.accept("BOOL"), p.accept("BOOLEAN"):
+		c.Name = "tinyint"
+	case p.accept("NUMERIC"), p.accept("DEC"):
+		c.Name = "decimal"
+	case p.accept("CHARACTER", "VARYING"), p.accept("CHAR", "VARYING"):
+		c.Name = "varchar"
+	case p.accept("CHARACTER"):
+		c.Name = "char"
+	case p.mariaDB && p.accept("JSON"):
+		c.Name, c.Charset = "longtext", "utf8mb4"
+	case p.accept("SERIAL"):
+		c.Name, c.Unsigned = "bigint", true
+		c.makeSerial()
+	default:
+		c.Name = strings.ToLower(p.parseValue())
+	}
+}
+
+func (c *column) makeSerial() { c.NotNull, c.AutoIncrement, c.unique = true, true, true }
+
+// parseColumnAttribute parses one attribute, or skips a token that decides nothing.
+func (p clauseParser) parseColumnAttribute(c *column) {
+	switch {
+	case p.accept("UNSIGNED"):
+		c.Unsigned = true
+	case p.accept("ZEROFILL"):
+		c.Unsigned, c.Zerofill = true, true
+	case p.accept("CHARACTER", "SET"), p.accept("CHAR", "SET"), p.accept("CHARSET"):
+		c.Charset = p.parseCharsetName()
+	case p.accept("BYTE"):
+		c.Charset = "binary"
+	case p.accept("COLLATE"):
+		c.Collation = strings.ToLower(p.parseValue())
+	case p.accept("NOT", "NULL"):
+		c.NotNull = true
+	case p.accept("AUTO_INCREMENT"):
+		c.AutoIncrement = true
+	case p.accept("SERIAL", "DEFAULT", "VALUE"):
+		c.makeSerial()
+	case p.accept("AS"):
+		c.Expression = p.parseExpression()
+
+	case p.accept("UNIQUE"):
+		p.accept("KEY")
+		c.unique = true
+	case p.accept("KEY"): // with or without PRIMARY
+		c.primary = true
+	case p.accept("CHECK"):
+		c.checked = true
+	case p.accept("REFERENCES"):
+		p.parseTableName()
+		c.checked = true
+
+	case p.accept("FIRST"):
+		c.first = true
+	case p.accept("AFTER"):
+		c.after, _ = p.parseIdentifier()
+
+	default:
+		p.accept("DEFAULT") // whose value may be a name that looks like an attribute
+		p.skipTokenOrParenGroup()
+	}
+}
+
+// parseExpression returns the tokens in the next parentheses, separated by spaces.
+func (p clauseParser) parseExpression() string {
+	before := p.rest
+	p.skipTokenOrParenGroup()
+
+	tokens := before[:len(before)-len(p.rest)]
+	if len(tokens) > 2 {
+		tokens = tokens[1 : len(tokens)-1]
+	}
+	return strings.Join(slicesx.Map(tokens, func(t token) string { return t.text }), " ")
+}

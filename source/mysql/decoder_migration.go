@@ -1,0 +1,83 @@
+package mysql
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/ddl"
+	"github.com/kafkasync/kafkasync/source/mysql/migration"
+)
+
+// followMigration finds what a statement does to the rows of tables that keep their names.
+func (h *statementHandler) followMigration(ctx context.Context, s *ddl.Statement) error {
+	for _, table := range h.normalizeNames(s.Discard) {
+		if h.selector.Captures(table) {
+			h.coverage.QueueGap(ctx, capture.CauseDiscarded, table)
+		}
+	}
+
+	for _, table := range h.normalizeNames(s.Repaired) {
+		if err := h.followRepair(ctx, table); err != nil {
+			return err
+		}
+	}
+
+	if s.Change == nil {
+		return nil
+	}
+	return h.followChange(ctx, migration.Change{Table: h.normalizeName(s.Change.Table), Statements: []*ddl.TableChange{s.Change}})
+}
+
+func (h *statementHandler) followChange(ctx context.Context, c migration.Change) error {
+	c.Published = h.tables.published[c.Table]
+	return h.definitions.ObserveChange(ctx, c)
+}
+
+// followRepair handles REPAIR TABLE, which drops the rows that it cannot recover. InnoDB repairs
+// nothing, but the server logs the statement all the same.
+func (h *statementHandler) followRepair(ctx context.Context, table string) error {
+	if !h.coverage.IsStored(table) {
+		return nil
+	}
+
+	t, err := h.catalog.Find(ctx, table)
+	if err == nil && (t == nil || t.Engine != "InnoDB") {
+		h.coverage.QueueGap(ctx, capture.CauseRepaired, table)
+	}
+	return err
+}
+
+// isRenamedTable reports whether a table has got a name in RENAME TABLE, which also renames views,
+// and with IF EXISTS perhaps nothing. known means that the old name was that of a captured table.
+//
+// If the catalog no longer has the name, a later statement has dropped or renamed it. A table that
+// is merely hidden from the user gets its gap with its next rows, or when it becomes visible.
+func (h *statementHandler) isRenamedTable(ctx context.Context, name string, known bool) (bool, error) {
+	if known {
+		return true, nil
+	}
+
+	t, err := h.catalog.Find(ctx, name)
+	if t == nil {
+		return h.coverage.IsStored(name), err
+	}
+	return t.IsBaseTable(), err
+}
+
+// followDroppedViews takes the names in DROP VIEW out of the list of captured tables. With IF
+// EXISTS, the statement may also name a table, which stays.
+func (h *statementHandler) followDroppedViews(ctx context.Context, names []string) error {
+	var gone capture.RemovedTables
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !h.coverage.Exists(name) }) {
+		t, err := h.catalog.Find(ctx, name)
+		if err != nil {
+			return err
+		}
+		if t == nil || !t.IsBaseTable() {
+			gone.Tables = append(gone.Tables, name)
+		}
+	}
+
+	return h.coverage.MarkTablesAsDropped(ctx, gone)
+}

@@ -1,0 +1,191 @@
+package migration
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/definition"
+	"github.com/kafkasync/kafkasync/source/mysql/ddl"
+)
+
+// apply follows a statement. It judges names and keys at once, and marks the restated columns for
+// confirm. copied means that the statement has changed the copy of an online schema change.
+func (j *judge) apply(change *ddl.TableChange, copied bool) {
+	after, restated := j.applyColumns(change.Columns)
+	after.Binlog.Unconfirmed = true
+
+	if copied {
+		j.checkUniqueKeysOfCopy(after)
+	}
+	applyKeys(after, change)
+	j.moveToSameValues(after)
+
+	for _, column := range after.Columns {
+		to, isRestated := restated[column.ID]
+		if !isRestated && change.Charset != "" {
+			to = latestType(j.table, &column)
+		}
+		if change.Charset != "" && isText(to) {
+			to.Charset, to.Collation, isRestated = change.Charset, "", true
+		}
+
+		if isRestated {
+			j.mark(definition.Restatement{Column: column.ID, Type: to.String(), Lenient: change.Lenient || copied, Copied: copied})
+		}
+	}
+}
+
+// applyColumns returns the table with its new names and order of columns, and the types that the
+// clauses restate, by id.
+func (j *judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Table, restated map[int]ddl.ColumnType) {
+	after = j.table.Clone()
+	restated = map[int]ddl.ColumnType{}
+	lastID := highestID(j.table)
+
+	// The server drops first, wherever the clause stands.
+	for _, c := range clauses {
+		if dropped := findColumn(after, c.Old); dropped != nil && c.New == "" {
+			after.Columns = withoutColumn(after.Columns, dropped.ID)
+		}
+	}
+	kept := after.Clone() // the other clauses mean these names, so that two columns can swap theirs
+
+	for _, c := range clauses {
+		old := cmp.Or(findColumn(kept, c.Old), findColumn(after, c.Old))
+
+		switch {
+		case c.New == "":
+		case c.Old == "" && c.Optional && findColumn(after, c.New) != nil:
+		case c.Old == "":
+			lastID++
+			after.Columns = append(after.Columns, newColumn(c, lastID))
+			place(after, lastID, c)
+		case old != nil:
+			id := old.ID
+			after.ColumnWithID(id).Name = c.New
+			if c.Type != nil {
+				restated[id] = *c.Type
+			}
+			place(after, id, c)
+		case !c.Optional:
+			j.doubt("a statement has changed column %q, whose earlier definition is unknown", c.Old)
+		}
+	}
+
+	after.Binlog.Restated = slices.DeleteFunc(after.Binlog.Restated, func(r definition.Restatement) bool {
+		return after.ColumnWithID(r.Column) == nil
+	})
+	return after, restated
+}
+
+func newColumn(c ddl.ColumnChange, id int) definition.Column {
+	t := *c.Type
+	t.Expression = ""
+	return definition.Column{Name: c.New, ID: id, Type: t.String(), Expression: c.Type.Expression}
+}
+
+func withoutColumn(columns []definition.Column, id int) []definition.Column {
+	return slices.DeleteFunc(columns, func(c definition.Column) bool { return c.ID == id })
+}
+
+// place moves a column to where FIRST or AFTER puts it.
+func place(t *definition.Table, id int, c ddl.ColumnChange) {
+	if !c.First && c.After == "" {
+		return
+	}
+
+	moved := *t.ColumnWithID(id)
+	t.Columns = withoutColumn(t.Columns, id)
+
+	previous := idsOf(t, []string{c.After})[0]
+	at := 1 + slices.IndexFunc(t.Columns, func(other definition.Column) bool { return other.ID == previous })
+	t.Columns = slices.Insert(t.Columns, at, moved)
+}
+
+// applyKeys gives a table the keys that a statement adds, and takes dropped columns out of the
+// others. A dropped index stays until the catalog shows what serves as the key now.
+func applyKeys(t *definition.Table, change *ddl.TableChange) {
+	t.Binlog.PrimaryKey = remainingColumns(t, t.Binlog.PrimaryKey)
+	if change.PrimaryKey != nil {
+		t.Binlog.PrimaryKey = idsOf(t, change.PrimaryKey)
+	}
+
+	var unique [][]int
+	for _, key := range t.Binlog.UniqueKeys {
+		if key = remainingColumns(t, key); len(key) > 0 {
+			unique = append(unique, key)
+		}
+	}
+	for _, names := range change.UniqueKeys {
+		unique = append(unique, idsOf(t, names))
+	}
+	t.Binlog.UniqueKeys = unique
+}
+
+func remainingColumns(t *definition.Table, key []int) []int {
+	return slicesx.Filter(key, func(id int) bool { return id == 0 || t.ColumnWithID(id) != nil })
+}
+
+// checkUniqueKeysOfCopy looks for a unique index that has lost some of its columns. MySQL keeps the
+// index on the others, and the tools leave out the rows that then collide.
+func (j *judge) checkUniqueKeysOfCopy(after *definition.Table) {
+	for _, key := range slices.Concat(j.table.Binlog.UniqueKeys, [][]int{j.table.Binlog.PrimaryKey}) {
+		left := remainingColumns(after, key)
+
+		for _, column := range j.table.Columns {
+			if len(left) > 0 && slices.Contains(key, column.ID) && !slices.Contains(left, column.ID) {
+				j.loseRows("a unique index has lost column %q", column.Name)
+			}
+		}
+	}
+}
+
+// mark records a restated column. If an earlier statement has given it another type, the catalog
+// will never show that one, so it is judged by its text.
+func (j *judge) mark(r definition.Restatement) {
+	earlier := restatementOf(j.table, r.Column)
+
+	switch {
+	case earlier == nil:
+	case earlier.Type == r.Type:
+		r.Lenient = r.Lenient || earlier.Lenient
+		r.Copied = r.Copied || earlier.Copied
+	default:
+		j.retypeByText(*earlier, ddl.ParseColumnType(r.Type))
+		r.Copied = r.Copied || earlier.Copied // for a collation that the text does not show
+	}
+
+	after := j.table.Clone()
+	others := slices.DeleteFunc(after.Binlog.Restated, func(other definition.Restatement) bool { return other.Column == r.Column })
+	after.Binlog.Restated = append(others, r)
+	j.table = after
+}
+
+func (j *judge) retypeByText(r definition.Restatement, next ddl.ColumnType) {
+	column := j.table.ColumnWithID(r.Column)
+	from, to := ddl.ParseColumnType(column.Type), ddl.ParseColumnType(r.Type)
+
+	expression := column.Expression
+	if to.Expression != next.Expression {
+		expression += " " + to.Expression // differs from the catalog's in any case
+	}
+
+	to.Expression = ""
+	if isText(to) {
+		to.Charset, to.Collation = cmp.Or(to.Charset, from.Charset), cmp.Or(to.Collation, from.Collation)
+	}
+	j.retype(r, to, expression)
+}
+
+func restatementOf(t *definition.Table, id int) *definition.Restatement {
+	return slicesx.Find(t.Binlog.Restated, func(r definition.Restatement) bool { return r.Column == id })
+}
+
+// latestType returns a column's type as the last statement or else the catalog has it.
+func latestType(t *definition.Table, column *definition.Column) ddl.ColumnType {
+	if r := restatementOf(t, column.ID); r != nil {
+		return ddl.ParseColumnType(r.Type)
+	}
+	return ddl.ParseColumnType(column.Type)
+}
