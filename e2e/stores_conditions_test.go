@@ -331,7 +331,7 @@ func TestUpgrade_ConditionsPassBetweenReleases(t *testing.T) {
 
 	c.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), "")
 	c.plain = c.text
-	c.sites["a"].binary = release(t, lastRelease)
+	c.sites["a"].binary = release(t, conditionlessRelease)
 
 	c.configure(allProducts)
 	c.start(t, nodeIDs...)

@@ -18,7 +18,11 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-const lastRelease = "2664d9fe" // v0.9.0
+const lastRelease = "558956fc" // v0.10.0
+
+// conditionlessRelease is the last release whose stores have no conditions, and whose leader drops
+// the newer fields of a trace.
+const conditionlessRelease = "2664d9fe" // v0.9.0
 
 // touchesRelease is the last release whose stores need touches, and touchRules are the rules that
 // it needs for storeQuery.
@@ -198,7 +202,7 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 func TestUpgrade_NeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	for _, commit := range []string{"445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", lastRelease} {
+	for _, commit := range []string{"445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", conditionlessRelease, lastRelease} {
 		t.Run(commit, func(t *testing.T) { upgradesWithoutReindex(t, release(t, commit)) })
 	}
 }

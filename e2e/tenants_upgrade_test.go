@@ -125,7 +125,7 @@ func TestUpgrade_WaitUnderOldLeaderNeedsNoPass(t *testing.T) {
 
 	ctx := context.WithoutCancel(t.Context())
 	newStores := s.prepare(ctx, "stores")
-	s.binary = release(t, lastRelease)
+	s.binary = release(t, conditionlessRelease)
 	launch(t, "the old node", s.prepare(ctx, "run", "--stores=false"))
 	launch(t, "kafkasync stores", newStores)
 	s.holds("the initial load", want, "--strict")

@@ -15,7 +15,9 @@ import (
 func TestUpgrade_ResumesFromDataDirectoryOfEveryRelease(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	for _, commit := range []string{"e6c76fc", "8f12fd7", touchesRelease, "445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", lastRelease} {
+	for _, commit := range []string{
+		"e6c76fc", "8f12fd7", touchesRelease, "445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", conditionlessRelease, lastRelease,
+	} {
 		t.Run(commit, func(t *testing.T) {
 			url, topic, brokers := devtest.Database(t), devtest.Topic(t), devtest.Kafka(t).Brokers()
 			execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
