@@ -61,7 +61,7 @@ $(ZIG):
 # The tiers that make test runs beside the unit tests. See internal/dev/tier.
 TIERS     ?= smoke
 # The areas that make slow runs.
-AREA      ?= postgres mysql kafka repair stores targets control simulation delivery examples planted
+AREA      ?= postgres mysql kafka repair migrations stores targets control simulation delivery examples planted
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.

@@ -43,6 +43,7 @@ const (
 	MySQL      Tier = "mysql"
 	Kafka      Tier = "kafka"
 	Repair     Tier = "repair"
+	Migrations Tier = "migrations"
 	Stores     Tier = "stores"
 	Targets    Tier = "targets"
 	Control    Tier = "control"
@@ -66,7 +67,7 @@ const (
 func gateTiers() []Tier { return []Tier{Smoke, Integration} }
 
 func areas() []Tier {
-	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Simulation, Delivery, Examples, Planted}
+	return []Tier{Postgres, MySQL, Kafka, Repair, Migrations, Stores, Targets, Control, Simulation, Delivery, Examples, Planted}
 }
 
 func allTiers() []Tier { return slices.Concat(gateTiers(), areas(), []Tier{Soak, Model, Clusters}) }

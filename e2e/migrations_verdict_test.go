@@ -1,0 +1,135 @@
+package e2e_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// judge compares what each table's migrations have caused with what they had to cause. It ends the
+// test after a round with a failure, because later rounds would repeat it.
+func (w *migrationWorld) judge() {
+	status := w.awaitRepairs()
+
+	var resent, migrations int
+	for _, table := range w.tables {
+		migrations += len(table.kinds)
+		if table.copy.resends() > table.resendsBefore {
+			resent++
+		}
+
+		w.report(table, w.judgeResends(table, &status), w.judgeNotices(table, &status))
+	}
+	w.t.Logf("%d migrations have caused resends of %d tables", migrations, resent)
+
+	if !w.t.Failed() {
+		w.requireAllIsWell()
+	}
+
+	w.backfillStaleTables()
+	for _, table := range w.tables {
+		rows, err := table.copy.read(w.migrator)
+		must(w.t, err)
+
+		if diff := table.copy.diff(rows); diff != "" {
+			w.report(table, "got a stale consumer, want it equal to the table: "+diff)
+		}
+	}
+
+	if w.t.Failed() {
+		w.t.FailNow()
+	}
+	w.beginCounting()
+}
+
+func (w *migrationWorld) report(table *migratedTable, problems ...string) {
+	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+	if len(problems) == 0 {
+		return
+	}
+
+	var names []string
+	for _, kind := range table.kinds {
+		names = append(names, kind.name)
+	}
+
+	w.t.Errorf("seed %d, round %d, %s, after %q: %s\n%s",
+		w.seed, w.round, table.name, names, strings.Join(problems, "; "), table.describe())
+}
+
+// expected merges the table's migrations of this round.
+func (m *migratedTable) expected() (all migrationKind) {
+	for _, kind := range m.kinds {
+		all.resend = max(all.resend, kind.resend)
+		all.notice = max(all.notice, kind.notice)
+		all.leavesStale = all.leavesStale || kind.leavesStale
+	}
+	return all
+}
+
+func (w *migrationWorld) judgeResends(table *migratedTable, status *migrationStatus) (problem string) {
+	got := table.copy.resends() - table.resendsBefore
+
+	switch want := table.expected().resend; {
+	case want == needed && got == 0:
+		return "got no resend, want one"
+	case want == needless && got > 0:
+		return fmt.Sprintf("got %d needless resends, want none; the repairs' causes are %q", got, status.causes(w.qualified(table)))
+	}
+	return ""
+}
+
+func (s *migrationStatus) causes(table string) (causes []string) {
+	for _, r := range s.Repairs {
+		if r.Table == table {
+			causes = append(causes, r.Cause)
+		}
+	}
+	return causes
+}
+
+func (w *migrationWorld) judgeNotices(table *migratedTable, status *migrationStatus) (problem string) {
+	want := table.expected().notice
+	if want != needless && table.rule.notices == "" {
+		table.mayHaveNotice = true // the status shows a notice for a week
+	}
+
+	i := slices.IndexFunc(status.Notices, func(n migrationNotice) bool { return n.Table == w.qualified(table) })
+
+	switch {
+	case i < 0 && want == needed:
+		return "got no notice, want one"
+	case i < 0:
+		return ""
+	case !table.mayHaveNotice:
+		return fmt.Sprintf("got the notice %+v, want none", status.Notices[i])
+	}
+	return contains("the notice's fix", status.Notices[i].Fix, "kafkasync backfill start")
+}
+
+// requireAllIsWell shows that no migration leaves work for an operator, even one with a notice.
+func (w *migrationWorld) requireAllIsWell() {
+	eventually(w.t, time.Minute, func() string {
+		out, _, _ := w.cluster.any().command(w.t, "status")
+		return contains("the status", out, "All is well")
+	})
+}
+
+// backfillStaleTables does what a notice advises.
+func (w *migrationWorld) backfillStaleTables() {
+	resends := map[*migratedTable]int{}
+	for _, table := range w.tables {
+		if table.expected().leavesStale {
+			resends[table] = table.copy.resends()
+			w.cluster.any().mustRun(w.t, "backfill", "start", w.db.name, "--table", w.qualified(table))
+		}
+	}
+
+	for table, before := range resends {
+		w.awaitResend(table, before)
+	}
+
+	w.awaitRepairs()
+	w.awaitConsumer()
+}

@@ -1,0 +1,302 @@
+package e2e_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+)
+
+// settleLimit exceeds twice the minute for which the sweep of a replaced table waits.
+const settleLimit = 3 * time.Minute
+
+// migrationSetup describes a migrationWorld.
+type migrationSetup struct {
+	db     *migratedDB
+	binary flavour
+	seed   uint64
+	kinds  []migrationKind // each gets a table that it fits
+	rules  []ruleOptions
+	given  []*migratedTable // further tables, which exist already
+
+	// mark returns a migration of a marker that must cause a resend: see settle.
+	mark func(*tableModel) []string
+}
+
+// migrationWorld is a database with many small tables, three nodes, and a consumer of the Go
+// library. There are no delay messages, which would hide a missing resend.
+type migrationWorld struct {
+	migrationSetup
+
+	t       *testing.T
+	random  *rand.Rand
+	cluster *testCluster
+	round   int
+
+	tables, markers []*migratedTable
+
+	migrator, writer sqlSession
+	consumerConfig   consumer.Config
+	consumer         *consumer.Consumer
+}
+
+// newMigrationWorld creates the tables and the config files. It starts nothing.
+func newMigrationWorld(t *testing.T, setup migrationSetup) *migrationWorld {
+	w := &migrationWorld{
+		migrationSetup: setup,
+		t:              t,
+		random:         rand.New(rand.NewPCG(setup.seed, 0)),
+		tables:         setup.given,
+		migrator:       setup.db.connect(),
+		writer:         setup.db.connect(),
+	}
+
+	for i, kind := range setup.kinds {
+		if table := w.createTable(fmt.Sprint("t", i), kind); table != nil {
+			w.tables = append(w.tables, table)
+		}
+	}
+	for _, name := range []string{"marker1", "marker2", "marker3"} {
+		w.markers = append(w.markers, w.createTable(name, migrationKind{fits: when(isPartitioned)}))
+	}
+
+	brokers := devtest.Kafka(t).Brokers()
+	topic := devtest.Topic(t)
+	w.consumerConfig = consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic}
+	w.cluster = newTestCluster(t, setup.binary, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", brokers), w.pipeline(topic))
+	return w
+}
+
+// createTable draws a table that a kind fits. It returns nil if the kind is for another database.
+func (w *migrationWorld) createTable(name string, kind migrationKind) *migratedTable {
+	for range 2000 {
+		model := drawTable(name, w.db.flavour, w.rules, w.random)
+		if !kind.fitsTable(model) {
+			continue
+		}
+
+		table := &migratedTable{tableModel: model, copy: newTableCopy(model.query()), kinds: []migrationKind{kind}}
+		w.migrate(table, model.setUp())
+		return table
+	}
+	return nil
+}
+
+// migrate runs statements, without writes beside them.
+func (w *migrationWorld) migrate(table *migratedTable, statements []string) {
+	for _, statement := range statements {
+		w.runSteps([]migrationStep{{table: table, statement: statement}})
+	}
+}
+
+func (w *migrationWorld) allTables() []*migratedTable { return slices.Concat(w.tables, w.markers) }
+
+func (w *migrationWorld) qualified(table *migratedTable) string {
+	return w.db.schema + "." + table.name
+}
+
+// pipeline returns the config of the pipeline. The seed decides whether it has a wildcard.
+func (w *migrationWorld) pipeline(topic string) string {
+	wildcard := w.random.IntN(2) == 0
+	w.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, w.db.namelessBinlog)
+
+	rule := func(match, options string) string {
+		return fmt.Sprintf("\n  - {match: %q, topic: %s, delay: 0, %s}", match, topic, options)
+	}
+
+	text := fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  tables:", w.db.name, w.db.flavour, w.db.url)
+	for _, table := range w.allTables() {
+		if !wildcard || table.rule.yaml != "" {
+			text += rule(w.qualified(table), table.rule.yaml)
+		}
+	}
+
+	if wildcard {
+		text += rule(w.db.schema+".*", "")
+	}
+	return text
+}
+
+// start starts the nodes and the consumer, and waits for the initial snapshot.
+func (w *migrationWorld) start() {
+	w.cluster.start(w.t, nodeIDs...)
+	w.cluster.leader(w.t)
+	w.awaitRepairs()
+
+	copies := map[string]*tableCopy{}
+	for _, table := range w.allTables() {
+		copies[w.qualified(table)] = table.copy
+	}
+	w.consumer = startCopying(w.t, w.consumerConfig, w.db.connect(), copies)
+
+	for _, table := range w.allTables() {
+		w.awaitResend(table, 0)
+	}
+
+	w.awaitRepairs()
+	w.awaitConsumer()
+	w.beginCounting()
+}
+
+func (w *migrationWorld) beginCounting() {
+	for _, table := range w.tables {
+		table.resendsBefore = table.copy.resends()
+	}
+}
+
+// settle returns once the consumer has all that the migrations so far will ever cause.
+//
+// No status says that kafkasync has looked at a table and found nothing. So a marker table is
+// migrated last, and its resend is awaited. A second marker shows that a whole look has begun after
+// the round.
+func (w *migrationWorld) settle() {
+	w.cluster.leader(w.t)
+
+	for _, marker := range w.markers[:2] {
+		before := marker.copy.resends()
+		w.migrate(marker, w.mark(marker.tableModel))
+		w.awaitResend(marker, before)
+	}
+
+	w.awaitRepairs()
+	w.awaitConsumer()
+}
+
+// sometimesAwaitLook lets kafkasync see tables in the middle of their migrations, which are over too
+// quickly otherwise. It asks the status, because the consumer cannot load such tables.
+func (w *migrationWorld) sometimesAwaitLook() {
+	if w.random.IntN(2) == 0 {
+		return
+	}
+
+	marker := w.markers[2]
+	began := time.Now().Truncate(time.Millisecond)
+	w.migrate(marker, w.mark(marker.tableModel))
+
+	eventually(w.t, settleLimit, func() string {
+		status, err := w.status()
+		isNew := func(r api.Repair) bool { return r.Table == w.qualified(marker) && r.Ended.After(began) }
+
+		if err != nil || !slices.ContainsFunc(status.Repairs, isNew) {
+			return fmt.Sprintf("got no repair of %s (%v), want one", marker.name, err)
+		}
+		return ""
+	})
+
+	w.note("kafkasync has caught up")
+}
+
+func (w *migrationWorld) awaitResend(table *migratedTable, before int) {
+	eventually(w.t, settleLimit, func() string {
+		if table.copy.resends() > before {
+			return ""
+		}
+
+		status, err := w.status()
+		return fmt.Sprintf("%s: got no resend, want one\npipeline: %+v (%v)\nconsumer: %+v\n%s",
+			table.name, status.Problems, err, w.consumer.Status(), table.describe())
+	})
+}
+
+// migrationStatus is the status, as a client of the HTTP API reads it.
+type migrationStatus struct {
+	Pipelines []api.Pipeline
+	Gaps      []api.Gap
+	Backfills []api.Backfill
+	Repairs   []api.Repair
+	Problems  []api.Problem
+	Notices   []migrationNotice
+}
+
+type migrationNotice struct{ Table, Cause, Fix string }
+
+// status fails the test if the pipeline has stopped.
+func (w *migrationWorld) status() (status migrationStatus, _ error) {
+	_, body, err := w.cluster.any().get(w.t.Context(), "/api/status")
+	if err != nil {
+		return status, err
+	}
+
+	if err := json.Unmarshal(body, &status); err != nil || len(status.Pipelines) != 1 {
+		return status, fmt.Errorf("got the status %s, want one with a pipeline", body)
+	}
+
+	switch p := status.Pipelines[0]; p.State {
+	case "streaming":
+		return status, nil
+	case "stopped":
+		w.t.Fatalf("got a stopped pipeline, want no migration to stop it: %s\n%s", p.Error, w.describeNamed(p.Error))
+	}
+	return status, fmt.Errorf("the pipeline is %s: %s", status.Pipelines[0].State, status.Pipelines[0].Error)
+}
+
+// describeNamed describes the tables that a text names.
+func (w *migrationWorld) describeNamed(text string) (described string) {
+	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" .,:;\"`", r) })
+	for _, table := range w.allTables() {
+		if slices.Contains(words, table.name) {
+			described += table.describe() + "\n"
+		}
+	}
+	return described
+}
+
+// awaitRepairs waits until every table is captured, and has neither a gap nor a running backfill.
+func (w *migrationWorld) awaitRepairs() (status migrationStatus) {
+	eventually(w.t, settleLimit, func() string {
+		var err error
+		if status, err = w.status(); err != nil {
+			return err.Error() + "\n" + w.describeNamed(err.Error())
+		}
+
+		for _, table := range w.allTables() {
+			if pending := status.pendingWork(w.qualified(table)); pending != "" {
+				return fmt.Sprintf("%s: got %s, want it repaired\n%s", table.name, pending, table.describe())
+			}
+		}
+		return ""
+	})
+	return status
+}
+
+func (s *migrationStatus) pendingWork(table string) string {
+	for _, b := range s.Backfills {
+		if b.Table == table && b.State == "running" {
+			return fmt.Sprintf("the backfill %+v", b)
+		}
+	}
+
+	for _, g := range s.Gaps {
+		if g.Table == table {
+			return fmt.Sprintf("the gap %+v", g)
+		}
+	}
+
+	for _, u := range s.Pipelines[0].Uncovered {
+		if u.Table == table {
+			return "a table that is not captured: " + u.Why
+		}
+	}
+
+	if !slices.Contains(s.Pipelines[0].Tables, table) {
+		return "a table that is not captured"
+	}
+	return ""
+}
+
+func (w *migrationWorld) awaitConsumer() {
+	ctx, cancel := context.WithTimeout(w.t.Context(), settleLimit)
+	defer cancel()
+
+	if err := consumer.Barrier(ctx, w.consumerConfig); err != nil {
+		w.t.Fatalf("waiting for the consumer: %v: %+v", err, w.consumer.Status())
+	}
+}
