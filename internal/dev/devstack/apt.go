@@ -57,18 +57,20 @@ func aptGet(ctx context.Context, args ...string) error {
 
 // rubyPackages returns the Debian packages of ComponentRuby. Nothing comes from RubyGems.
 func rubyPackages() []string {
-	return []string{"ruby", "ruby-activerecord", "ruby-railties", "puma", "ruby-pg", "ruby-sqlite3", "ruby-ffi", "librdkafka1"}
+	return []string{"ruby", "ruby-activerecord", "ruby-railties", "puma", "ruby-pg", "ruby-mysql2", "ruby-sqlite3", "ruby-ffi", "librdkafka1"}
 }
 
-func rubyInstalled() bool {
-	for _, name := range rubyPackages() {
+func rubyInstalled() bool { return debianPackagesInstalled(rubyPackages()) && isOnPath("ruby") }
+
+func debianPackagesInstalled(names []string) bool {
+	for _, name := range names {
 		// dpkg adds the architecture to the names of some packages.
 		found, err := filepath.Glob("/var/lib/dpkg/info/" + name + "[.:]*list")
 		if err != nil || len(found) == 0 {
 			return false
 		}
 	}
-	return isOnPath("ruby")
+	return true
 }
 
 func installRuby(ctx context.Context, log io.Writer) error {

@@ -46,6 +46,8 @@ const (
 	ComponentDebezium Component = "debezium"
 
 	ComponentPerconaToolkit Component = "percona-toolkit" // for pt-online-schema-change
+	// ComponentPostgresTools is pg_partman and pg_repack, for an installed ComponentPostgres.
+	ComponentPostgresTools Component = "postgresql-tools"
 
 	ComponentDebootstrap Component = "debootstrap" // see InstallDebianRoot
 	ComponentNspawn      Component = "nspawn"      // systemd-nspawn, which boots such a root
@@ -61,6 +63,7 @@ type installer struct {
 func installers() map[Component]installer {
 	all := map[Component]installer{
 		ComponentPostgres:       {isPostgresInstalled, installPostgres},
+		ComponentPostgresTools:  {postgresToolsInstalled, installPostgresTools},
 		ComponentKafka:          {kafkaInstalled, installKafka},
 		ComponentDebezium:       {debeziumInstalled, installDebezium},
 		ComponentMySQL:          {flavourMySQL().installed, flavourMySQL().install},

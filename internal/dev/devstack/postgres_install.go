@@ -72,6 +72,30 @@ func installPostgres(ctx context.Context, log io.Writer) error {
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
 
+// postgresToolPackages returns Debian's packages of pg_partman and pg_repack for the system's server.
+func postgresToolPackages() ([]string, error) {
+	bin, err := systemPostgresBinDir()
+	if err != nil {
+		return nil, err
+	}
+
+	server := "postgresql-" + filepath.Base(filepath.Dir(bin))
+	return []string{server + "-partman", server + "-repack"}, nil
+}
+
+func postgresToolsInstalled() bool {
+	packages, err := postgresToolPackages()
+	return err == nil && debianPackagesInstalled(packages)
+}
+
+func installPostgresTools(ctx context.Context, log io.Writer) error {
+	packages, err := postgresToolPackages()
+	if err != nil {
+		return err
+	}
+	return aptInstall(ctx, log, packages...)
+}
+
 // postgresUserIfRoot returns the credentials of the user postgres if this process runs as root,
 // because Postgres refuses to run as root. Otherwise it returns nil.
 func postgresUserIfRoot() (*syscall.Credential, error) {
