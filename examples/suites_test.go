@@ -77,13 +77,7 @@ func TestRailsShop_MigratesAndDumpsWhileStoreRuns(t *testing.T) {
 	p.run(t, "bin/rails", "db:create", "db:migrate", "VERSION=20261101000000")
 	sql(database, "INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 1, 'teapot')")
 
-	node := exec.CommandContext(t.Context(), "env", "PGUSER=postgres", "PGDATABASE="+database, "kafkasync", "run", "--ephemeral")
-	node.Dir, node.Env, node.Stderr = p.dir, p.env, t.Output()
-	node.Cancel, node.WaitDelay = func() error { return node.Process.Signal(syscall.SIGTERM) }, waitLimit
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Wait() }) // it reports the canceled context
+	p.startNode(t, "env", "PGUSER=postgres", "PGDATABASE="+database, "kafkasync", "run", "--ephemeral")
 	for _, task := range []string{"db:migrate", "db:migrate:redo"} {
 		p.run(t, "bin/rails", task)
 		p.run(t, "env", "kafkasync", "store", "wait", "search_entries", "--strict", "--timeout", "3m")
