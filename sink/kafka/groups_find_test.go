@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -10,11 +11,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func ofProducts(expected ...string) kafka.GroupQuery {
@@ -146,5 +151,90 @@ func TestGroups_StayConnectedIfGroupIsDenied(t *testing.T) {
 
 	if got := handshakes.Load(); got >= polls {
 		t.Errorf("got %d new connections in %d polls, want fewer than one for each", got, polls)
+	}
+}
+
+// The status takes a start beyond a group's offset for a loss.
+func TestFind_ShowsDeletionButNotCompactionAsNewStart(t *testing.T) {
+	tier.Set(t, tier.Kafka)
+	t.Parallel()
+	const messages = 100
+
+	devtest.InstallComponents(t, devstack.ComponentKafka)
+	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Settings: map[string]string{
+		"log.cleaner.enable": "true", "log.cleaner.backoff.ms": "100", "log.cleaner.dedupe.buffer.size": "4194304",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := broker.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+
+	cfg := kafka.Config{Brokers: []string{broker.Brokers()}, Topics: kafka.Topics{Create: true, Partitions: 1, Config: map[string]string{
+		"cleanup.policy": "compact,delete", "segment.ms": "1", "min.cleanable.dirty.ratio": "0",
+	}}}
+	out := open(t, cfg, kafka.Options{})
+	for range messages {
+		if err := out.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit(t, cfg, "indexer", "products", 1)
+
+	groups := newGroups(t, cfg)
+	start := func() int64 {
+		_, listing := findGroups(t.Context(), t, groups)
+		return listing.Groups[0].Topics[0].Starts[0]
+	}
+
+	devtest.Eventually(t, time.Minute, func() string {
+		if oldest := oldestOffset(t, cfg, "products"); oldest < messages/2 {
+			return fmt.Sprintf("got the record %d, want it compacted away", oldest)
+		}
+		return ""
+	})
+	if got := start(); got != 0 {
+		t.Errorf("after compaction: got the start %d, want 0", got)
+	}
+
+	deleteRecords(t, cfg, "products", messages)
+	if got := start(); got != messages {
+		t.Errorf("after a deletion: got the start %d, want %d", got, messages)
+	}
+}
+
+func newFranzClient(t *testing.T, cfg kafka.Config, options ...kgo.Opt) *kgo.Client {
+	t.Helper()
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(cfg.Brokers...))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client
+}
+
+func oldestOffset(t *testing.T, cfg kafka.Config, topic string) int64 {
+	t.Helper()
+	client := newFranzClient(t, cfg, kgo.ConsumeTopics(topic))
+	defer client.Close()
+
+	fetches := client.PollFetches(t.Context())
+	if err := fetches.Err(); err != nil {
+		t.Fatal(err)
+	}
+	return fetches.Records()[0].Offset
+}
+
+func deleteRecords(t *testing.T, cfg kafka.Config, topic string, before int64) {
+	t.Helper()
+	client := newFranzClient(t, cfg)
+	defer client.Close()
+
+	request := kmsg.NewPtrDeleteRecordsRequest()
+	request.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}}}
+	if _, err := request.RequestWith(t.Context(), client); err != nil {
+		t.Fatal(err)
 	}
 }
