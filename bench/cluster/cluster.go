@@ -37,7 +37,7 @@ func (o *Options) AddFlags(flags *flag.FlagSet) {
 	flags.BoolVar(&o.secure, "sasl-ssl", false, "the connectors of the part cluster use SASL_SSL to Kafka")
 
 	flags.DurationVar(&o.delay, "cluster-delay", 45*time.Second,
-		"the `delay` in the part cluster; each case runs that long before it is measured")
+		"the `delay` in the part cluster; each case runs that long before it is measured. Topics take full turns only with 5m")
 	flags.StringVar(&o.cases, "cluster", "", "measure these `cases` of the part cluster alone: "+strings.Join(caseNames(), ", "))
 	flags.StringVar(&o.contenders, "contenders", "",
 		"measure these `contenders` of the part cluster alone: "+strings.Join(contenderNames(), ", "))

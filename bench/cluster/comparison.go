@@ -40,7 +40,10 @@ func stages() [][]workload {
 			{"far", 30, 500, 3, far},
 			{"statement", 1, 0, 0, far},
 		},
-		{{"wide", 100, 500, 3, near}},
+		{
+			{"wide-light", 100, 100, 3, near},
+			{"wide", 100, 500, 3, near},
+		},
 	}
 }
 
