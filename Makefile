@@ -61,7 +61,9 @@ $(ZIG):
 # The tiers that make test runs beside the unit tests. See internal/dev/tier.
 TIERS     ?= smoke
 # The areas that make slow runs.
-AREA      ?= postgres mysql kafka repair migrations stores targets control simulation delivery examples planted
+AREA      ?= postgres mysql kafka repair migrations stores targets control simulation delivery deploy examples planted
+# The areas that it leaves out, such as deploy, which needs root and namespaces.
+SKIP      ?=
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.
@@ -99,8 +101,8 @@ test: compile test-servers ## The unit, simulated and smoke tests; CI adds RACE=
 	@bin/servers -share kafka,opensearch env TEST_TIERS=$(TIERS) DEVTEST_GATE=1 DEVTEST_LIMIT=10m \
 		$(GO_TEST) -timeout 20m $(PACKAGES)
 
-slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects one
-	@$(MAKE) --keep-going $(addprefix slow-,$(AREA))
+slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects one, SKIP=deploy omits one
+	@$(MAKE) --keep-going $(addprefix slow-,$(filter-out $(SKIP),$(AREA)))
 
 slow-%: compile test-servers
 	@internal/dev/tier/area.sh $* $(CURDIR)/bin/servers -share kafka,opensearch,registry \

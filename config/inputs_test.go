@@ -101,7 +101,7 @@ func TestPassword_KeepsFinalLineBreakAndNamesItsVariable(t *testing.T) {
 
 func TestLoadCopy_NamesTheOriginalInProblems(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy.yaml")
-	if err := os.WriteFile(path, []byte(minimal+"nmae: x\n"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(minimal+"unknown: x\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 

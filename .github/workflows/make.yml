@@ -23,8 +23,8 @@ jobs:
     container:
       image: golang:1.26-bookworm
       # An init process reaps the children of killed servers, and Postgres needs more than Docker's 64 MB of shared memory.
-      # The cluster tests create namespaces.
-      options: --init --shm-size=1g ${{ inputs.arguments == 'clusters' && '--privileged' || '' }}
+      # The cluster and deployment tests create namespaces.
+      options: --init --shm-size=1g ${{ contains(fromJSON('["clusters", "slow AREA=deploy"]'), inputs.arguments) && '--privileged' || '' }}
     steps:
       - uses: actions/checkout@v7
         with: {persist-credentials: false, fetch-depth: 0} # the upgrade test builds an earlier release from the history

@@ -15,7 +15,8 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
-          - slow RACE=-race
+          - slow RACE=-race SKIP=deploy
+          - slow AREA=deploy
           - stall
           - soak
           - chaos SOURCE=postgres

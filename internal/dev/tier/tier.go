@@ -49,6 +49,7 @@ const (
 	Control    Tier = "control"
 	Simulation Tier = "simulation"
 	Delivery   Tier = "delivery"
+	Deploy     Tier = "deploy"
 	Examples   Tier = "examples"
 	Planted    Tier = "planted"
 )
@@ -67,7 +68,7 @@ const (
 func gateTiers() []Tier { return []Tier{Smoke, Integration} }
 
 func areas() []Tier {
-	return []Tier{Postgres, MySQL, Kafka, Repair, Migrations, Stores, Targets, Control, Simulation, Delivery, Examples, Planted}
+	return []Tier{Postgres, MySQL, Kafka, Repair, Migrations, Stores, Targets, Control, Simulation, Delivery, Deploy, Examples, Planted}
 }
 
 func allTiers() []Tier { return slices.Concat(gateTiers(), areas(), []Tier{Soak, Model, Clusters}) }

@@ -21,7 +21,7 @@ type Obstacle struct {
 func (u Unit) ObstacleToReading(path string) *Obstacle {
 	target, err := filepath.EvalSymlinks(path)
 	if err != nil || containingDir(path, u.providedPaths()) != "" {
-		return nil //nolint:nilerr // whoever opens the file reports that it is missing
+		return nil // whoever opens the file reports that it is missing
 	}
 
 	id := u.identity()
