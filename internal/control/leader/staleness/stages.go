@@ -235,8 +235,9 @@ func (r *stageReader) inPass() []waiting {
 		return r.release(api.StagePass)
 	}
 
+	// A background pass leaves out the tenants that await a pass.
 	var compared time.Time
-	if p.Last != nil && p.Last.Held == 0 {
+	if p.Last != nil && p.Last.Held == 0 && (r.gen.Definition.Tenants == nil || !p.Last.IsRoutineDriftCheck()) {
 		compared = p.Last.Began
 	}
 	if p.Partial != nil && !p.Partial.OnlyMissing && p.NeedsOnlySomeTenants() && !r.gen.HasUnhandledSchemaChange() {

@@ -4,9 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestOldestOf_LongBoundHidesNoOverdueStage(t *testing.T) {
@@ -38,6 +41,25 @@ func TestLargeLookup_IsWithinBoundWhileItMakesProgress(t *testing.T) {
 				t.Errorf("stalled for %s: got %v of %v s, want an hour and the verdict %d", stalled, got.StaleSeconds, got.StaleBoundSeconds, want)
 			}
 		}
+	}
+}
+
+func TestPass_OfTenantStaysDueAfterBackgroundPass(t *testing.T) {
+	now := time.Now()
+	committed := now.Add(-time.Minute)
+
+	gen := &record.Generation{Definition: record.Definition{Tenants: &source.Tenants{Match: "*"}}}
+	gen.RequestPass("a child row was deleted", source.Commit{}, source.ScopeOf("a", false))
+	gen.Passes.Last = &record.ReconciliationRun{ID: 1, Began: now, Ended: now}
+
+	r := &stageReader{
+		measurement:         &measurement{Meter: New(registry.New(&config.Config{}, nil, nil), nil, nil)},
+		generationStaleness: newGenerationStaleness("a", waitingSince(api.StagePass, committed, 0), now),
+		known:               &record.Record{Served: gen},
+		gen:                 gen,
+	}
+	if got := r.inPass(); len(got) != 1 || !got[0].Since.Equal(committed) {
+		t.Errorf("got %+v, want the tenant's commit of a minute ago", got)
 	}
 }
 
