@@ -55,6 +55,10 @@ func (p *reconciliation) isEmptied(name string) bool {
 // learnOfDrops waits for a census and for the pipeline, if the suspects have so many deletes that a
 // guard may withhold them. The pass can notice a drop or a truncate before either has.
 func (p *reconciliation) learnOfDrops(ctx context.Context) {
+	if known := &p.cfg.Leader.CachedState().Record; known.Next != nil || known.Served.Phase() != record.Following {
+		return // a catch-up would wait for this very pass, or for the reindex
+	}
+
 	var deletes int64
 	for id, one := range p.suspects {
 		if !one.want.exists && !p.isDrop(id) && !p.tenants.withheld[tenant.Of(id)] {

@@ -144,12 +144,15 @@ func (w *call) expectsQuickReconciliation(known *record.Record) bool {
 		return false
 	}
 
-	if p := &gen.Passes; p.NeedsOnlySomeTenants() && cmp.Or(p.ReasonForRequestedRun(), p.Regular) != "" && gen.Definition.Tenants != nil {
+	p := &gen.Passes
+	_, damaged := w.needOfDamage(gen)
+	onlySomeTenants := gen.Definition.Tenants != nil && p.NeedsOnlySomeTenants() && !damaged
+	if onlySomeTenants && cmp.Or(p.ReasonForRequestedRun(), p.Regular) != "" {
 		return p.Partial == nil || p.Partial.Work <= maxQuickReconciliation
 	}
 
 	work := gen.LoadWork
-	if last := gen.Passes.Last; last != nil {
+	if last := p.Last; last != nil {
 		work = cmp.Or(last.Work, work)
 	}
 	return work <= maxQuickReconciliation && (work > 0 || known.Rows <= maxQuickReconciliationRows)
