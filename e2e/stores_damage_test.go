@@ -146,7 +146,9 @@ func (s *damageSite) reportsAndRepairs(how string, damage func(ids []string, loo
 	s.awaitStore("damage", isReported)
 	s.t.Logf("%d of %d documents deleted %s: reported after %s", len(ids), s.rows, how, reported.Sub(began).Round(100*time.Millisecond))
 
-	s.awaitStore("the end of the damage", func(one *api.Store) bool { return one.SpotChecks != nil && one.Damage == nil && s.hasAll(ids) })
+	s.awaitStore("the end of the damage", func(one *api.Store) bool {
+		return one.SpotChecks != nil && one.Damage == nil && !one.MayBeDamaged() && s.hasAll(ids)
+	})
 	s.t.Logf("%s: repaired after %s", how, time.Since(began).Round(time.Second))
 
 	if after := s.store(); after.Generation != before.Generation || after.Drift != nil {
