@@ -21,10 +21,14 @@ func TestBusyTenant_DoesNotStarveRepairOfDamage(t *testing.T) {
 		s.deleteDocumentsOf("t_b", storeRows)
 		s.until(noticeWithin+15*time.Second, "the documents of t_b", func() bool { return s.differenceIn("t_b") == "" })
 
-		s.deleteDocumentsOf("t_b", storeRows) // this repair would have to back off
-		s.waits(api.WaitForStore{Strict: true})
-		if problem := s.differenceIn("t_b"); problem != "" {
-			t.Errorf("after a strict wait: %s", problem)
+		for range 3 { // these repairs would have to back off
+			sleep(2 * time.Second)
+			s.deleteDocumentsOf("t_b", storeRows)
+			s.waits(api.WaitForStore{Strict: true})
+
+			if problem := s.differenceIn("t_b"); problem != "" {
+				t.Fatalf("after a strict wait: %s", problem)
+			}
 		}
 	})
 }
