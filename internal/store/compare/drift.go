@@ -58,7 +58,8 @@ func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err err
 			wait.For(ctx, p.cfg.LossDelay)
 		}
 
-		if p.staleDocumentsAreExpected() || p.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
+		isCaughtUp := !p.staleDocumentsAreExpected() && p.cfg.CatchUp(ctx) == nil
+		if !isCaughtUp || p.staleDocumentsAreExpected() {
 			// The mismatches may be changes that have not reached the store yet, so report none,
 			// and leave the deletes to a later reconciliation. If the pipeline merely lags,
 			// deleting now could needlessly trip the delete guard. If it has missed changes, a
