@@ -1,7 +1,9 @@
 package postgres
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -163,5 +165,46 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	}
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
 		t.Errorf("got restart %s and confirmed %s, want both set and in this order", s.Restart, s.ConfirmedFlush)
+	}
+}
+
+// afterQuery is a pgx.QueryTracer that calls a function once, after the first query with some text.
+type afterQuery struct {
+	text    string
+	then    func()
+	matches bool
+}
+
+func (a *afterQuery) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	a.matches = a.then != nil && strings.Contains(data.SQL, a.text)
+	return ctx
+}
+
+func (a *afterQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {
+	if a.matches {
+		a.then()
+		a.then = nil
+	}
+}
+
+func TestList_PartitionDroppedMeanwhileKeepsItsKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	application := pgtest.Connect(t, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)", "CREATE TABLE low PARTITION OF t DEFAULT")
+
+	settings := application.Config()
+	tracer := &afterQuery{text: "WITH RECURSIVE tree", then: func() { pgtest.Exec(t, application, "DROP TABLE low") }}
+	settings.Tracer = tracer
+	conn, err := pgx.ConnectConfig(t.Context(), settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close(t.Context(), conn)
+
+	_, found, err := catalog.List(t.Context(), conn, func(name string) bool { return name == "public.t" })
+	if err != nil || tracer.then != nil {
+		t.Fatalf("got %v, want a listing during which the partition is dropped", err)
+	}
+	if keyless := found[0].RelationWithBadIdentity(); keyless != nil {
+		t.Errorf("got %s without a replica identity, want all partitions with their keys", keyless.Name)
 	}
 }

@@ -257,6 +257,18 @@ func TestUnpublish_RemovesKeylessTableThatBecamePartition(t *testing.T) {
 	}
 }
 
+func TestUnpublish_RemovesCapturedTableThatBecamePartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, partitionedTable)
+	p := db.begin(t, columns{"public.t": nil, "public.spare": nil})
+
+	db.run(t, attachSpare)
+	eventually(t, func() bool { return query(t, db.url, "SELECT count(*)::text FROM pg_publication_rel") == "1" })
+
+	db.run(t, "INSERT INTO spare VALUES (31)")
+	p.wants(t, "public.t c id=31")
+}
+
 func TestUnpublish_SaysThatUpdatesFailWhileTableIsLocked(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE other (id int PRIMARY KEY)")

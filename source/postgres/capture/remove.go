@@ -27,9 +27,6 @@ type tableReleaser interface {
 // unpublishUnneededTables removes from the publication the tables that were added only for a
 // store's query and that no store needs any more. The user did not ask to publish these tables, and
 // so would not remove them.
-//
-// A table stays if another program may use the publication, or if the statement fails. The only
-// cost is that the server keeps decoding the table's rows.
 func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *Publication, log *slog.Logger) {
 	rules, ok := pb.selector.(tableReleaser)
 	if !ok {
@@ -38,21 +35,24 @@ func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn
 
 	// The captured tables would lack a member that still waits for older transactions.
 	for _, m := range p.Members {
-		if !rules.IsNoLongerNeededByStores(m.Name) {
-			continue
+		if rules.IsNoLongerNeededByStores(m.Name) {
+			pb.unpublishUnneededTable(ctx, conn, p, m.Name, log)
 		}
+	}
+}
 
-		var foreign bool
-		var slots []string
-		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
-		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
-			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, server.QuoteTable(m.Name)))
-		}
+// unpublishUnneededTable removes a member from the publication. It stays if another program may use
+// the publication, or if the statement fails. The cost is that the server keeps decoding its rows.
+func (pb *Publisher) unpublishUnneededTable(ctx context.Context, conn *pgx.Conn, p *Publication, table string, log *slog.Logger) {
+	var foreign bool
+	var slots []string
+	err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
+	if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
+		err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, server.QuoteTable(table)))
+	}
 
-		if err != nil {
-			log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
-				"table", m.Name, "err", err)
-		}
+	if err != nil {
+		log.InfoContext(ctx, "a table could not be removed from the publication, although nothing needs it there", "table", table, "err", err)
 	}
 }
 
@@ -95,6 +95,13 @@ func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *
 	partitions, err := inv.publication.ListPartitionsAmongMembers(ctx, conn, inv.hasTable)
 	if err != nil {
 		return nil, err
+	}
+
+	// No rule matches a partition, and as a member it could not be made unlogged or lose its key.
+	for i := range partitions {
+		if t := &partitions[i]; t.HasUsableReplicaIdentity() {
+			ct.publisher.unpublishUnneededTable(ctx, conn, inv.publication, t.Name, ct.log)
+		}
 	}
 
 	clear(ct.problems)

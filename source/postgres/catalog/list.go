@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jackc/pgx/v5"
@@ -43,11 +44,7 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 
 // ListByOID is like List, but its cost depends only on the given tables.
 func ListByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]Table, error) {
-	found, err := queryTables(ctx, conn, tablesSQL+` AND c.oid = ANY($1::oid[]) ORDER BY n.nspname, c.relname`, oids)
-	if err != nil {
-		return nil, err
-	}
-	return found, loadDefinitions(ctx, conn, found)
+	return queryDefinitions(ctx, conn, tablesSQL+` AND c.oid = ANY($1::oid[]) ORDER BY n.nspname, c.relname`, oids)
 }
 
 // ListPartitionsByOID returns those of the relations that are partitions, as if they were tables.
@@ -55,12 +52,34 @@ func ListPartitionsByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]
 	if len(oids) == 0 {
 		return nil, nil
 	}
+	return queryDefinitions(ctx, conn, partitionsSQL, oids)
+}
 
-	found, err := queryTables(ctx, conn, partitionsSQL, oids)
-	if err != nil {
-		return nil, err
+func queryDefinitions(ctx context.Context, conn *pgx.Conn, sql string, oids []uint32) (found []Table, _ error) {
+	err := inOneSnapshot(ctx, conn, func() (err error) {
+		if found, err = queryTables(ctx, conn, sql, oids); err != nil {
+			return err
+		}
+		return loadDefinitions(ctx, conn, found)
+	})
+	return found, err
+}
+
+// inOneSnapshot lets all queries of read see the same catalog, unless conn is in a transaction. A
+// partition that is dropped between the query for partitions and that for their indexes would seem
+// to have no key, and its table would be taken out of the publication.
+func inOneSnapshot(ctx context.Context, conn *pgx.Conn, read func() error) error {
+	if conn.PgConn().TxStatus() != 'I' {
+		return read()
 	}
-	return found, loadDefinitions(ctx, conn, found)
+
+	var failed error
+	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
+	err := pgx.BeginTxFunc(ctx, conn, options, func(pgx.Tx) error {
+		failed = read()
+		return failed
+	})
+	return cmp.Or(failed, server.Classify(err, "listing the tables"))
 }
 
 // byNameSQL uses subqueries, so that the server looks up each table by schema and name. With a
@@ -154,9 +173,11 @@ func LookUp(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
 
 // LoadPartitions adds the partitions of a single table.
 func (t *Table) LoadPartitions(ctx context.Context, conn *pgx.Conn) error {
-	leaves, err := queryPartitions(ctx, conn, t.OID)
-	t.Leaves = leaves[t.OID]
-	return err
+	return inOneSnapshot(ctx, conn, func() error {
+		leaves, err := queryPartitions(ctx, conn, t.OID)
+		t.Leaves = leaves[t.OID]
+		return err
+	})
 }
 
 // LoadColumnsAndIndexes adds the columns and indexes of a single table.
