@@ -83,7 +83,7 @@ func createKafkaStartupCache(ctx context.Context, libs string) error {
 }
 
 // DebeziumVersion is the version of the connectors in ComponentDebezium.
-const DebeziumVersion = "3.6.1" // the same as in debezium.pom.xml, which a test checks
+const DebeziumVersion = "3.7.1" // the same as in debezium.pom.xml, which a test checks
 
 //go:embed debezium.pom.xml
 var debeziumPOM []byte
