@@ -10,9 +10,10 @@ import (
 // definitionsQuery uses a view, a function and enum labels: see createDefinitions.
 func definitionsQuery() ddlQuery {
 	return ddlQuery{
-		name:   "defined",
-		sql:    "SELECT i.id, i.tick, r.factor, shared.gross(i.id) + 0 AS gross, i.mood FROM $.items i JOIN shared.rate r ON r.id = 1",
-		fields: []string{"factor", "gross", "mood"},
+		name: "defined",
+		sql: "SELECT i.id, i.tick, k.c, r.factor, shared.gross(i.id) + 0 AS gross, i.mood " +
+			"FROM $.items i JOIN $.kinds k ON k.kind = i.kind JOIN shared.rate r ON r.id = 1",
+		fields: []string{"c", "factor", "gross", "mood"},
 	}
 }
 
