@@ -116,7 +116,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: ghcr.io/kafkasync/kafkasync:v0.9.0
+          image: ghcr.io/kafkasync/kafkasync:v0.10.0
           args: [run, --log-format, json]
           env:
             - name: KAFKASYNC_NODE
