@@ -157,7 +157,16 @@ func TestMigration_ResendsExactlyTheTablesWhoseRowsChanged(t *testing.T) {
 func TestMigration_NeedsNoColumnNamesInBinlog(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, testMigrations)
+	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
+		testMigrations(t, server)
+
+		// These messages take nothing from the primary key.
+		db := newSwapDatabase(t, server)
+		p := db.begin(t, columns{"t": {"name"}, "done": nil})
+		db.run(t, "UPDATE t SET name = id", "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id, name)")
+		db.catchUp(t, p)
+		p.wantGaps(t)
+	})
 }
 
 // The server is the judge here: a table must be resent if the text of a value has changed.

@@ -90,7 +90,7 @@ func (t *tableCache) buildDefinitionWithoutNames(ctx context.Context, m *replica
 		}
 	}
 
-	if err == nil && d.table != nil && asOf != nil && !decodeAlike(current, stored, d.table) {
+	if err == nil && d.table != nil && asOf != nil && !t.decodeAlike(current, stored, d.table) {
 		t.observer.recordCatalogDefinition(table, current.Substitute, *asOf)
 	}
 	return d, err
@@ -118,15 +118,21 @@ func (t *tableCache) guessLayout(ctx context.Context, m *replication.TableMapEve
 
 // decodeAlike reports whether two descriptions of a table give the same messages. The columns that
 // only stores read do not count, because DDL that changes those starts a pass.
-func decodeAlike(current, stored *rows.TableInfo, table *source.Table) bool {
-	if stored == nil || len(stored.Columns) != len(current.Columns) || !slices.Equal(stored.PrimaryKey, current.PrimaryKey) {
+func (t *tableCache) decodeAlike(current, stored *rows.TableInfo, table *source.Table) bool {
+	if stored == nil || len(stored.Columns) != len(current.Columns) {
 		return false
 	}
 
+	then := stored.Definition()
 	needed := table.Columns[:len(table.Columns)-table.Optional]
+	neededThen, err := t.selector.WantedColumns(table.Name, then.Columns, then.PrimaryKey)
+	hasSameKey := slices.Equal(t.selector.Key(table.Name, then.PrimaryKey), t.selector.Key(table.Name, table.PrimaryKey))
+	if err != nil || !hasSameKey || !slices.Equal(needed, neededThen) {
+		return false
+	}
+
 	for i, column := range current.Columns {
-		isNeeded := slices.Contains(needed, column.Name) || slices.Contains(needed, stored.Columns[i].Name)
-		if isNeeded && !reflect.DeepEqual(column, stored.Columns[i]) {
+		if slices.Contains(needed, column.Name) && !reflect.DeepEqual(column, stored.Columns[i]) {
 			return false
 		}
 	}
