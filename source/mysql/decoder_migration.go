@@ -57,6 +57,9 @@ func (h *statementHandler) isRenamedTable(ctx context.Context, name string, know
 	if known {
 		return true, nil
 	}
+	if isShown, err := h.catalog.AwaitDDL(ctx, name); err != nil || !isShown {
+		return true, err
+	}
 
 	t, err := h.catalog.Find(ctx, name)
 	if t == nil {

@@ -23,15 +23,12 @@ const maxReadAttempts = 5
 // The server sends DDL to its readers before the catalog shows it. awaitDDL makes sure that the
 // result includes the statements that were read, at the cost of a query for each table.
 func (q *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL bool) (map[string]*Table, binlog.Position, error) {
-	c, err := q.Server.Connect(ctx)
+	c, err := q.connectWithLockTimeout(ctx)
 	if err != nil {
 		return nil, binlog.Position{}, err
 	}
 	defer c.Close()
 
-	if err := c.Exec(ctx, "reading the definitions of tables", "SET lock_wait_timeout = 1"); err != nil {
-		return nil, binlog.Position{}, err
-	}
 	if awaitDDL {
 		if tables, err = withoutLockedTables(ctx, c, tables); err != nil {
 			return nil, binlog.Position{}, err
@@ -39,6 +36,32 @@ func (q *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL b
 	}
 
 	return readUntilStable(ctx, c, tables)
+}
+
+// AwaitDDL makes sure that the catalog shows the statements on a name that were read. It returns
+// false if the name stays locked.
+func (q *Client) AwaitDDL(ctx context.Context, name string) (bool, error) {
+	c, err := q.connectWithLockTimeout(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+
+	unlocked, err := withoutLockedTables(ctx, c, []string{name})
+	return len(unlocked) > 0, err
+}
+
+func (q *Client) connectWithLockTimeout(ctx context.Context) (*server.Session, error) {
+	c, err := q.Server.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := c.Exec(ctx, "reading the definitions of tables", "SET lock_wait_timeout = 1"); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
 }
 
 // readUntilStable reads the tables until the binlog has stood still during one reading, or until

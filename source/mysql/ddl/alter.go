@@ -119,7 +119,7 @@ func (a *alterParser) parseClause() bool {
 			a.skipRestOfClause()
 		}
 
-	case a.accept("FORCE"), a.accept("DISABLE", "KEYS"), a.accept("ENABLE", "KEYS"),
+	case a.accept("FORCE"), a.accept("DISABLE", "KEYS"), a.accept("ENABLE", "KEYS"), a.accept("SECONDARY_LOAD"), a.accept("SECONDARY_UNLOAD"),
 		a.accept("WITH", "VALIDATION"), a.accept("WITHOUT", "VALIDATION"), a.accept("WITH", "SYSTEM", "VERSIONING"):
 	default:
 		return a.parseTableOption()
