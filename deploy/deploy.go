@@ -4,5 +4,5 @@
 //
 // The tests check that each file passes its linter, that its nodes match the mounted config file,
 // that the program accepts its command lines, and that the alerts fire when they should. The area
-// deploy runs the package under systemd, and applies the manifests.
+// deploy runs the package under systemd, builds and runs the image, and applies the manifests.
 package deploy

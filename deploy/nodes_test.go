@@ -43,6 +43,7 @@ type service struct {
 	Environment map[string]any
 	Volumes     []string
 	Image       string
+	Healthcheck struct{ Test []string }
 }
 
 // composeServices returns the services of a compose file.
