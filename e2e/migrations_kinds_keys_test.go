@@ -20,9 +20,9 @@ func hasID(ids ...*idType) tableTest {
 func keyKinds() []migrationKind {
 	return []migrationKind{
 		{name: "replace the key by itself", statements: oneStatement(replaceKey)},
-		{name: "lengthen a key", fits: when(hasID(textID)), statements: retypeID(longID)},
-		{name: "int key to bigint", fits: when(onMySQL, hasID(intID)), statements: retypeID(bigintID)},
-		{name: "move a key that no message has", fits: when(keyedByCode), statements: oneStatement(moveKey)},
+		{name: "lengthen a key", fits: when(hasID(textID)), needsNames: true, statements: retypeID(longID)},
+		{name: "int key to bigint", fits: when(onMySQL, hasID(intID)), needsNames: true, statements: retypeID(bigintID)},
+		{name: "move a key that no message has", fits: when(keyedByCode), needsNames: true, statements: oneStatement(moveKey)},
 
 		{name: "rename the key and back", fits: when(mayRenameID), resend: allowed, statements: func(m *tableModel) []string {
 			aside := m.fresh("aside")
@@ -36,7 +36,7 @@ func keyKinds() []migrationKind {
 		},
 		{name: "int key to bigint by a rewrite", fits: when(onPostgres, hasID(intID)), resend: needed, statements: retypeID(bigintID)},
 		{name: "int key to text", fits: when(hasID(intID)), resend: needed, noWrites: true, statements: retypeID(textID)},
-		{name: "give a key more decimals", fits: when(hasID(decimalID)), resend: needed, statements: retypeID(centsID)},
+		{name: "give a key more decimals", fits: when(keyedByPrimaryKey, hasID(decimalID)), resend: needed, statements: retypeID(centsID)},
 		{name: "give a key a time zone", fits: when(hasID(localTimeID)), resend: needed, statements: retypeID(utcTimeID)},
 		{name: "renumber the key", fits: when(onPostgres, hasID(bigintID)), resend: needed, statements: oneStatement(func(m *tableModel) string {
 			return m.alter("ALTER id TYPE bigint USING id + 1000000")

@@ -27,6 +27,9 @@ type migrationKind struct {
 	resend, notice expectation
 	// leavesStale is set if the consumer keeps rows until an operator starts a backfill.
 	leavesStale bool
+	// needsNames allows a resend if the binlog has no column names. Unread rows may then be decoded
+	// with a key that they did not have.
+	needsNames bool
 
 	noWrites      bool // a write of the application would make the next statement fail
 	noTransaction bool // Postgres cannot run the statements in one transaction
@@ -117,6 +120,9 @@ func harmlessKinds() []migrationKind {
 		{name: "more digits", fits: when(hasType("price", "decimal(10,2)")), statements: oneStatement(func(m *tableModel) string {
 			return m.retype("price", "decimal(12,2)")
 		})},
+		{name: "more decimals", fits: when(onMySQL, hasType("price", "decimal(10,2)")), statements: oneStatement(func(m *tableModel) string {
+			return m.retype("price", "decimal(11,3)")
+		})},
 		{name: "int to bigint", fits: when(onMySQL, hasType("n", "int")), statements: oneStatement(func(m *tableModel) string {
 			return m.retype("n", "bigint")
 		})},
@@ -151,7 +157,7 @@ func newColumnKinds() []migrationKind {
 	return []migrationKind{
 		{name: "add a column", statements: add("int")},
 		{name: "add a column with a default", statements: add("int DEFAULT 5", "int NOT NULL DEFAULT 5")},
-		{name: "add a column in front", fits: when(onMySQL), statements: add("int DEFAULT 3 FIRST", "int AFTER id")},
+		{name: "add a column in front", fits: when(onMySQL), needsNames: true, statements: add("int DEFAULT 3 FIRST", "int AFTER id")},
 		{name: "add a column that rewrites", fits: when(onPostgres), resend: needed, statements: add("int DEFAULT random() * 9")},
 	}
 }
@@ -191,7 +197,9 @@ func valueKinds() []migrationKind {
 			m.columns["opt"].rest = fmt.Sprint("DEFAULT ", m.next())
 			return []string{m.alter("RENAME COLUMN opt TO %s", spare), m.alter("ADD COLUMN %s", m.define("opt"))}
 		}},
-		{name: "change a scale", resend: needed, statements: oneStatement(changeScale)},
+		{name: "fewer decimals", fits: when(lacksType("price", "decimal(10,1)")), resend: needed, statements: oneStatement(func(m *tableModel) string {
+			return m.retype("price", "decimal(10,1)")
+		})},
 		{name: "round and restore a scale", resend: needed, statements: func(m *tableModel) []string {
 			before := m.columns["price"].sqlType
 			return []string{m.retype("price", "decimal(10,0)"), m.retype("price", before)}
@@ -202,13 +210,8 @@ func valueKinds() []migrationKind {
 		{name: "varchar to char", fits: when(hasType("a", "varchar")), resend: needed, statements: oneStatement(func(m *tableModel) string {
 			return m.retype("a", "char(30)")
 		})},
-		{name: "add or remove a time zone", resend: needed, statements: oneStatement(func(m *tableModel) string {
-			local, zoned := m.either("timestamp", "datetime"), m.either("timestamptz", "timestamp NULL")
-			return m.retype("seen", map[string]string{local: zoned, zoned: local}[m.columns["seen"].sqlType])
-		})},
-		{name: "convert values within a type", fits: when(onPostgres), resend: needed, statements: oneStatement(func(m *tableModel) string {
-			return m.retype("n", m.columns["n"].sqlType) + " USING n + 1"
-		})},
+		{name: "add or remove a time zone", resend: needed, statements: oneStatement(toggleTimeZone)},
+		{name: "convert values within a type", fits: when(onPostgres), resend: needed, statements: oneStatement(shiftByRewrite)},
 		{name: "int to bigint by a rewrite", fits: when(onPostgres, hasType("n", "int")), resend: needed, statements: oneStatement(func(m *tableModel) string {
 			return m.retype("n", "bigint")
 		})},
@@ -234,10 +237,16 @@ func valueKinds() []migrationKind {
 	}
 }
 
-// changeScale changes the text of every price.
-func changeScale(m *tableModel) string {
-	if strings.HasSuffix(m.columns["price"].sqlType, ",2)") {
-		return m.retype("price", "decimal(10,1)")
+// toggleTimeZone changes a type in a way that needs a resend in both directions.
+func toggleTimeZone(m *tableModel) string {
+	local, zoned := m.either("timestamp", "datetime"), m.either("timestamptz", "timestamp NULL")
+	if m.columns["seen"].sqlType == local {
+		return m.retype("seen", zoned)
 	}
-	return m.retype("price", "decimal(10,2)")
+	return m.retype("seen", local)
+}
+
+// shiftByRewrite changes every value of a Postgres column, and keeps its type.
+func shiftByRewrite(m *tableModel) string {
+	return m.retype("n", m.columns["n"].sqlType) + " USING n + 1"
 }

@@ -225,10 +225,11 @@ func (m *tableModel) create(name string) string {
 	sql := fmt.Sprintf("CREATE TABLE %s (%s)", name, strings.Join(body, ", "))
 	switch {
 	case m.partitioned && m.onPostgres():
-		sql += " PARTITION BY LIST (part)"
+		statements := []string{sql + " PARTITION BY LIST (part)"}
 		for _, part := range m.parts {
-			sql += "; " + m.createPartition(name, part)
+			statements = append(statements, m.createPartition(name, part))
 		}
+		sql = strings.Join(statements, "; ")
 	case m.partitioned:
 		sql += " " + m.partitioning()
 	case m.rule.codeKey != "" && m.onPostgres():
@@ -299,7 +300,8 @@ func (m *tableModel) write(table string) string {
 
 // query returns the consumer's query: the message key of each row, and the row as text.
 func (m *tableModel) query() string {
-	return fmt.Sprintf("SELECT concat(%s), concat_ws('|', %s) FROM %s", m.messageKey(), readColumns, m.name)
+	values := strings.Replace(readColumns, "price", "CAST(price AS decimal(12,3))", 1) // 1.5 equals 1.50
+	return fmt.Sprintf("SELECT concat(%s), concat_ws('|', %s) FROM %s", m.messageKey(), values, m.name)
 }
 
 // messageKey returns the arguments of concat that make a row's message key.

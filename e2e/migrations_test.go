@@ -20,6 +20,18 @@ func TestMigrations_ConsumerEqualsPostgresTables(t *testing.T) {
 	playQuickMigrations(t, "postgres")
 }
 
+func TestMigrations_ConsumerEqualsMySQLTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	playQuickMigrations(t, "mysql")
+}
+
+func TestMigrations_ConsumerEqualsMariaDBTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	playQuickMigrations(t, "mariadb")
+}
+
 // playQuickMigrations leaves out the kinds whose sweep waits for a minute.
 func playQuickMigrations(t *testing.T, flavour string) {
 	kinds := slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
@@ -49,7 +61,7 @@ func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 // playMigrations plays rounds, each with another outage.
 func playMigrations(t *testing.T, setup migrationSetup, rounds int) {
 	setup.rules = drawnRules
-	setup.mark = oneStatement(changeScale)
+	setup.mark = oneStatement(toggleTimeZone)
 
 	w := newMigrationWorld(t, setup)
 	w.start()

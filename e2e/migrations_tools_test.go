@@ -39,7 +39,7 @@ func newMaintainedWorld(t *testing.T, adminSQL string, create ...string) *mainta
 	w := &maintainedWorld{events: events}
 	w.migrationWorld = newMigrationWorld(t, migrationSetup{
 		db: db, binary: raced, seed: testSeed(t), rules: []ruleOptions{{}},
-		given: []*migratedTable{events}, mark: oneStatement(changeScale),
+		given: []*migratedTable{events}, mark: oneStatement(toggleTimeZone),
 	})
 	return w
 }

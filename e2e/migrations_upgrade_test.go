@@ -60,7 +60,7 @@ func kindsNamed(t *testing.T, names ...string) []migrationKind {
 
 func markForAnyRelease(m *tableModel) []string {
 	if m.onPostgres() {
-		return []string{changeScale(m)}
+		return []string{shiftByRewrite(m)}
 	}
 	return reloadPartition(m)
 }

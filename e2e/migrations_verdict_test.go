@@ -54,8 +54,14 @@ func (w *migrationWorld) report(table *migratedTable, problems ...string) {
 		names = append(names, kind.name)
 	}
 
-	w.t.Errorf("seed %d, round %d, %s, after %q: %s\n%s",
-		w.seed, w.round, table.name, names, strings.Join(problems, "; "), table.describe())
+	var logged []string
+	for _, n := range w.cluster.ran {
+		logged = append(logged, linesWith(n.Log(), "table="+w.qualified(table)+" ")...)
+	}
+	slices.Sort(logged) // each line starts with its timestamp
+
+	w.t.Errorf("seed %d, round %d, %s, after %q: %s\n%s\n%s",
+		w.seed, w.round, table.name, names, strings.Join(problems, "; "), table.describe(), strings.Join(logged, "\n"))
 }
 
 // expected merges the table's migrations of this round.
@@ -64,6 +70,7 @@ func (m *migratedTable) expected() (all migrationKind) {
 		all.resend = max(all.resend, kind.resend)
 		all.notice = max(all.notice, kind.notice)
 		all.leavesStale = all.leavesStale || kind.leavesStale
+		all.needsNames = all.needsNames || kind.needsNames
 	}
 	return all
 }
@@ -71,7 +78,12 @@ func (m *migratedTable) expected() (all migrationKind) {
 func (w *migrationWorld) judgeResends(table *migratedTable, status *migrationStatus) (problem string) {
 	got := table.copy.resends() - table.resendsBefore
 
-	switch want := table.expected().resend; {
+	want := table.expected().resend
+	if w.db.namelessBinlog && table.written && table.expected().needsNames {
+		want = max(want, allowed)
+	}
+
+	switch {
 	case want == needed && got == 0:
 		return "got no resend, want one"
 	case want == needless && got > 0:

@@ -109,20 +109,20 @@ func (w *migrationWorld) pipeline(topic string) string {
 	w.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, w.db.namelessBinlog)
 
 	rule := func(match, options string) string {
-		return fmt.Sprintf("\n  - {match: %q, topic: %s, delay: 0, %s}", match, topic, options)
+		return fmt.Sprintf("  - {match: %q, topic: %s, delay: 0, %s}", match, topic, options)
 	}
 
-	text := fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  tables:", w.db.name, w.db.flavour, w.db.url)
+	lines := []string{fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  tables:", w.db.name, w.db.flavour, w.db.url)}
 	for _, table := range w.allTables() {
 		if !wildcard || table.rule.yaml != "" {
-			text += rule(w.qualified(table), table.rule.yaml)
+			lines = append(lines, rule(w.qualified(table), table.rule.yaml))
 		}
 	}
 
 	if wildcard {
-		text += rule(w.db.schema+".*", "")
+		lines = append(lines, rule(w.db.schema+".*", ""))
 	}
-	return text
+	return strings.Join(lines, "\n")
 }
 
 // start starts the nodes and the consumer, and waits for the initial snapshot.

@@ -69,7 +69,7 @@ type watchedPipeline struct {
 	address  string
 	consumer consumer.Config
 	tables   []string // that existed at the start, without the markers
-	scale    int      // of the markers' prices
+	marks    int      // how often the markers were migrated
 
 	mu     sync.Mutex
 	sweeps map[string]map[int64]bool // by table
@@ -82,7 +82,7 @@ var markers = []string{"marker1", "marker2"}
 func startWatchedPipeline(t *testing.T, p *project, db *applicationDB) *watchedPipeline {
 	t.Helper()
 	for _, marker := range markers {
-		db.exec("CREATE TABLE " + marker + " (id int PRIMARY KEY, price decimal(20,0))")
+		db.exec("CREATE TABLE " + marker + " (id int PRIMARY KEY, price decimal(20,10))")
 		db.exec("INSERT INTO " + marker + " VALUES (1, 1)")
 	}
 
@@ -205,15 +205,15 @@ func (w *watchedPipeline) awaitRepairs(t *testing.T) (captured []string) {
 func (w *watchedPipeline) requireNoResend(t *testing.T, after string) {
 	t.Helper()
 
-	w.scale++
+	w.marks++
 	retype := "MODIFY price"
 	if w.db.flavour == "postgres" {
 		retype = "ALTER price TYPE"
 	}
 
 	for _, marker := range markers {
-		w.db.exec(fmt.Sprintf("ALTER TABLE %s %s decimal(20,%d)", marker, retype, w.scale))
-		devtest.Until(t, waitLimit, marker+" is resent", func() bool { return w.resends(w.db.schema+"."+marker) >= w.scale })
+		w.db.exec(fmt.Sprintf("ALTER TABLE %s %s decimal(20,%d)", marker, retype, 10-w.marks))
+		devtest.Until(t, waitLimit, marker+" is resent", func() bool { return w.resends(w.db.schema+"."+marker) >= w.marks })
 	}
 
 	w.awaitRepairs(t)
