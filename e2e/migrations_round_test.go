@@ -127,8 +127,9 @@ func (w *migrationWorld) planRound(kinds []migrationKind) (steps []migrationStep
 }
 
 // mayFollow reports whether the expectations of both kinds hold if they migrate a table in a row.
+// Without older rows, Postgres cannot prove a partition's new file harmless.
 func (k *migrationKind) mayFollow(first *migrationKind) bool {
-	return k.isHarmless() && !k.replacesRows && k.name != first.name
+	return k.isHarmless() && !k.replacesRows && !first.replacesRows && k.name != first.name
 }
 
 // plan returns the steps of one migration.
