@@ -204,12 +204,13 @@ func mayImport() map[string][]string {
 		"source/mysql/backfill":  {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/query":     {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/rows", "source/mysql/server", "source/sqltree", "source/trace", gomysql},
 		"source/mysql/capture":   {"internal/lib/slicesx", ".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/definition", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
+		"source/mysql/cascade":   {".", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/resume":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
-		"source/mysql/check":     {".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
+		"source/mysql/check":     {".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
-		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
+		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
@@ -281,7 +282,8 @@ func mayImport() map[string][]string {
 		"source/postgres/internal/pgtest": {"internal/dev/devstack/devtest", "source/postgres/server", pgx},
 
 		// Columns of every MySQL and MariaDB type, for binlog and backfill tests.
-		"source/mysql/internal/rowstest": {"source"},
+		"source/mysql/internal/rowstest":   {"source"},
+		"source/mysql/cascade/cascadetest": nil,
 
 		// Compares a row's streamed messages with those from a backfill.
 		"internal/datapath/route/routetest": {"source", "internal/datapath/route", "internal/datapath/schema"},
@@ -377,8 +379,9 @@ func mayImport() map[string][]string {
 		"bench/busy":     {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/dev/devstack", pgx},
 		"bench/large":    {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx", gomysql, pgx},
 		"bench/gap":      {"bench/database", "bench/poll", "bench/program", "bench/rig", "bench/shop", "bench/stream", "internal/control/api", embedded},
+		"bench/cascades": {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "consumer", "internal/control/api"},
 		"bench/overtake": {".", "bench/database", "bench/poll", "bench/report", "bench/rig", "consumer", embedded},
-		"bench":          {"bench/busy", "bench/cluster", "bench/gap", "bench/large", "bench/machine", "bench/overtake", "bench/program", "bench/report", "bench/rig", "bench/stores", "bench/stream", "internal/dev/devstack", "internal/lib/slicesx", kafka},
+		"bench":          {"bench/busy", "bench/cascades", "bench/cluster", "bench/gap", "bench/large", "bench/machine", "bench/overtake", "bench/program", "bench/report", "bench/rig", "bench/stores", "bench/stream", "internal/dev/devstack", "internal/lib/slicesx", kafka},
 	}
 }
 

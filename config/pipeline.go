@@ -39,7 +39,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	pipelines := make([]Pipeline, 0, len(entries))
 	for _, entry := range entries {
 		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share",
-			"repeat_share", "recover", "tables", "store_connections", "throttle", "bulk_loads")
+			"repeat_share", "recover", "tables", "store_connections", "throttle", "bulk_loads", "cascades")
 		name := r.readPipelineName(p, names)
 		c := Pipeline{Name: name.value}
 		r.readSource(p, name, cfg.Name, &c, &taken)
@@ -53,6 +53,9 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.08)
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		r.readLoadLimits(p, &c)
+
+		// Postgres logs its cascades, so the key does nothing there.
+		c.MySQL.FollowCascades = p.readOneOfTwoValues("cascades", "off", "follow") && c.Encoding.MySQL
 
 		const fix = "list the tables to capture, such as - match: public.*"
 		if needsRules {

@@ -31,7 +31,7 @@ func redactionClassOf(key string) redactionClass {
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones", "shared", "notices",
 		"pipeline", "table", "query_file", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
-		"store_connections", "bulk_loads", "replica_lag",
+		"store_connections", "bulk_loads", "replica_lag", "cascades",
 		"format", "subject", "schema_id", "avro_unions", "key_format", "size", "max":
 		return classPlain
 	case "url", "read_url":

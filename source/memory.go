@@ -193,6 +193,11 @@ const CauseRecreated = "the table was dropped and created again"
 // is stored in Raft and compared like an enum value.
 const CauseMigration = "after a migration, "
 
+// CauseCascade is the prefix of Gap.Cause for the changes of a foreign key that the source has
+// failed to follow. Stores learn of them by an Alteration, so such a gap starts no pass. Never
+// reword the text, because it is stored in Raft and compared like an enum value.
+const CauseCascade = "a cascade of a foreign key was not followed: "
+
 // Gap records that changes of a table may not have been published, so all of its rows must be
 // resent.
 type Gap struct {
@@ -201,6 +206,11 @@ type Gap struct {
 	// To is the position at which the gap was detected. It distinguishes gaps of the same table.
 	To    Position
 	Cause string // text for an operator
+}
+
+// StartsPass reports whether the stores that join the table need a pass because of the gap.
+func (g Gap) StartsPass() bool {
+	return !strings.HasPrefix(g.Cause, CauseMigration) && !strings.HasPrefix(g.Cause, CauseCascade)
 }
 
 // NoticeLifetime is how long a Notice is shown.

@@ -77,6 +77,36 @@ type ReplicaLagReporter interface {
 	ReplicaLag() time.Duration
 }
 
+// CascadeFollower is a Server that can add the changes which foreign keys make without logging
+// them.
+type CascadeFollower interface {
+	// Cascades does not block. follows is false unless the pipeline has `cascades: follow`.
+	Cascades() (_ Cascades, follows bool)
+}
+
+// CascadesOf is CascadeFollower.Cascades for any source.
+func CascadesOf(s any) (_ Cascades, follows bool) {
+	if follower, ok := s.(CascadeFollower); ok {
+		return follower.Cascades()
+	}
+	return Cascades{}, false
+}
+
+// Cascades is the state of a CascadeFollower. A cascade is the delete or the key change of one
+// parent row, for one foreign key. The counts begin with the process.
+type Cascades struct {
+	Followed, Missed uint64
+	RowsRead         uint64 // by all lookups
+
+	Views      int // the read views that are open
+	OldestView time.Duration
+
+	// Incomplete means that the user may not see all foreign keys, so that a cascade may be neither
+	// followed nor counted as missed.
+	Incomplete bool
+	Problems   []kafkasync.Fault
+}
+
 // ErrMayBeDemoted marks a capture problem that is only a warning: the server has every change,
 // unless another one has become the primary.
 var ErrMayBeDemoted = errors.New("if another server has taken over, its changes are not published")

@@ -90,6 +90,8 @@ type Alteration struct {
 	Dropped bool
 	// Added lists the new columns if the DDL has changed nothing else, and is otherwise empty.
 	Added []string
+	// Cascaded means that there was no DDL, but a cascade that the source has failed to follow.
+	Cascaded bool
 	// DroppedSchema replaces the other fields but Commit if a whole schema was dropped.
 	DroppedSchema string
 	// View or Function replaces the other fields but Commit if that name may have a new definition.
@@ -101,6 +103,7 @@ type Alteration struct {
 // Merge adds later DDL on the same table.
 func (a *Alteration) Merge(next *Alteration) {
 	a.Dropped = a.Dropped || next.Dropped
+	a.Cascaded = a.Cascaded && next.Cascaded
 
 	if len(a.Added) > 0 && len(next.Added) > 0 {
 		a.Added = slices.Concat(a.Added, next.Added)

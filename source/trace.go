@@ -124,6 +124,13 @@ func (t *Trace) MayUse(table, column string) bool {
 	return at < 0 || t.Tables[at].MayUse(column)
 }
 
+// VolatileDespiteCascades returns those of Volatile that remain if the pipeline follows cascades.
+func (t *Trace) VolatileDespiteCascades() []string {
+	return slices.DeleteFunc(slices.Clone(t.Volatile), func(why string) bool {
+		return slices.ContainsFunc(t.Tables, func(d Dependency) bool { return slices.Contains(d.Cascades, why) })
+	})
+}
+
 // MayCall reports whether the query may call a function, which is given as schema.name. The schema
 // is ignored, because the analysis does not resolve it.
 func (t *Trace) MayCall(function string) bool {
@@ -168,6 +175,11 @@ type Dependency struct {
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`
+	// Cascades lists those of Trace.Volatile that cease if the pipeline follows the cascades of the
+	// table's foreign keys. IgnoresCascades is set if it has such keys, but no document depends on
+	// following them. Both are set only by a store process that has "cascades: follow".
+	Cascades        []string `json:"cascades,omitempty"`
+	IgnoresCascades bool     `json:"ignores_cascades,omitempty"`
 	// Scanned is set if the query that loads documents scans this whole table. It is the estimated
 	// number of rows read per document.
 	Scanned int64 `json:"scanned,omitempty"`

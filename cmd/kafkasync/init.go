@@ -97,6 +97,8 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 		"set a librdkafka property as `KEY=VALUE`, for example for TLS or SASL; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil,
 		"capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; with --store, the tables that the query reads)")
+	flags.StringVar(&i.Cascades, "cascades", "",
+		"`MODE` follow publishes the rows that foreign keys change, if MySQL or MariaDB does not log them (default: ask, or off)")
 
 	flags.StringVar(&i.Store, "store", "",
 		"add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))

@@ -454,6 +454,23 @@ func TestCheck_AcceptsOnDeleteCascadeIfTableHasPeriodicBackfill(t *testing.T) {
 	p.wantNoProblem(t)
 }
 
+func TestCheck_OffersToFollowCascadesAndFindsWhatHindersIt(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckTarget(t, devtest.MariaDB(t))
+	p.do(t, fmt.Sprintf(`CREATE TABLE owners (id INT PRIMARY KEY);
+		CREATE TABLE parts (id INT PRIMARY KEY, owner INT, FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE);
+		REVOKE SELECT ON %s.* FROM %s; GRANT SELECT ON products TO %[2]s; GRANT SELECT ON parts TO %[2]s`, p.database, p.user))
+	p.rules.payload[p.table("parts")] = nil
+
+	if f := p.wantProblem(t, warns, "R09", "changes rows"); !strings.Contains(f.Fix, "cascades: follow") {
+		t.Errorf("got the fix %q, want the key in it", f.Fix)
+	}
+
+	p.cfg.FollowCascades = true
+	p.do(t, p.wantProblem(t, warns, "R09", "cascades through "+p.table("owners")).SQL)
+	p.wantNoProblem(t)
+}
+
 func TestCheck_SuggestedSQLMakesForeignKeysVisibleToUser(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckTarget(t, devtest.MariaDB(t))

@@ -29,6 +29,7 @@ type decoder struct {
 	statements *statementHandler
 	coverage   *capture.Tracker
 	captured   *capture.State
+	cascades   *cascades
 
 	payload            *events.Payload // the current compressed transaction, or nil
 	rowsAlreadyBatched int             // rows of the current event that earlier batches already contain
@@ -84,7 +85,7 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.TABLE_MAP_EVENT:
-		return dec.processOrBufferEvent(e, func() error { return dec.tables.handleTableMap(ctx, e) })
+		return dec.processOrBufferEvent(e, func() error { return dec.handleTableMap(ctx, e) })
 	case replication.WRITE_ROWS_EVENTv1, replication.UPDATE_ROWS_EVENTv1, replication.DELETE_ROWS_EVENTv1,
 		replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2,
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
@@ -147,6 +148,8 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 			return nil // the server has marked the event as safe to ignore
 		}
 
+		dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+
 		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
 			tables = dec.coverage.CapturedTables()
@@ -163,6 +166,8 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
+	dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+
 	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 		"the server has recorded in its binlog that changes are missing (an incident event)",
 		"changes that the server could not log",
@@ -188,6 +193,13 @@ func (dec *decoder) processOrBufferEvent(e *events.Event, do func() error) error
 	}
 
 	return do()
+}
+
+func (dec *decoder) handleTableMap(ctx context.Context, e *events.Event) error {
+	if err := dec.tables.handleTableMap(ctx, e); err != nil {
+		return err
+	}
+	return dec.cascades.observeTableMap(e)
 }
 
 // handleRowsEvent adds the rows of an event to the batch, continuing where the previous batch
@@ -226,7 +238,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		dec.tables.clearTableIDs()
 	}
 
-	return nil
+	return dec.cascades.observeRows(ctx, e, ends)
 }
 
 // insertsRows reports whether a rows event inserts its rows, rather than updating or deleting them.

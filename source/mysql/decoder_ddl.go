@@ -30,6 +30,7 @@ type statementHandler struct {
 	coverage       *capture.Tracker
 	copies         *shadow.Watcher
 	definitions    *migration.Follower
+	cascades       *cascades
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table

@@ -53,6 +53,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		return dec.endTransaction(e)
 
 	case ddl.Rollback:
+		dec.cascades.observeRollback(ctx)
 		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 		return dec.endTransaction(e)
 
@@ -60,6 +61,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
+		dec.cascades.observeRollback(ctx)
 		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint)...)
 		return nil
 
@@ -75,6 +77,11 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	default:
 	}
 
+	return dec.handleChangingStatement(ctx, b, e, s, vars, sql)
+}
+
+// handleChangingStatement handles DDL, or DML that was logged as a statement.
+func (dec *decoder) handleChangingStatement(ctx context.Context, b *source.Batch, e *events.Event, s ddl.Statement, vars statusVars, sql string) error {
 	if s.Edit != nil {
 		if err := dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql); err != nil {
 			return err
@@ -88,6 +95,9 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	dec.statements.addAlteredTables(b, &s)
 	dec.statements.addRedefinitions(b, &s)
 	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
+		return err
+	}
+	if err := dec.cascades.observeDDL(ctx, s, dec.statements.normalizeName); err != nil {
 		return err
 	}
 

@@ -217,6 +217,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 		dec.prepared.drop(dec.tx.xid)
 	}
 
+	dec.cascades.observeRollback(ctx)
 	dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
@@ -238,6 +239,7 @@ func (dec *decoder) endTransaction(e *events.Event) error {
 	}
 
 	dec.tables.clearTableIDs()
+	dec.cascades.observeCommit()
 	return dec.cursor.advancePosition(e)
 }
 

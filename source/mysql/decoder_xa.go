@@ -79,7 +79,7 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 		delete(branch.uncaptured, id)
 		if dec.captured.Selector.Captures(name) {
 			branch.tables[name] = true
-		} else {
+		} else if !dec.cascades.watches(name) {
 			branch.uncaptured[id] = true
 		}
 	}
@@ -244,6 +244,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
+			dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
 			dec.coverage.QueueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables()...)
 		}
 		return dec.endTransaction(e)
@@ -268,6 +269,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
+		dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
 		return dec.coverage.SkipUnreadableEvent(ctx, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 

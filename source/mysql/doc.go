@@ -37,6 +37,7 @@
 //   - An XA transaction logs its rows long before it commits or rolls back (decoder_xa.go).
 //   - Another table takes a table's name. Its rows may be different, unless the binlog has shown an
 //     online schema change (package shadow).
+//   - A foreign key changes rows that the binlog lacks (cascades.go, package cascade).
 //   - A table cannot be published, for example for lack of a key. It is skipped, and the other
 //     tables continue (package capture).
 //
@@ -55,6 +56,7 @@
 //   - backfill: the existing rows of tables
 //   - query: the queries of stores
 //   - capture: which tables are captured, and their gaps
+//   - cascade: the changes that foreign keys make
 //   - resume: on which server, and where, reading can resume
 //   - check: kafkasync check
 package mysql

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
+	"github.com/kafkasync/kafkasync/source/mysql/cascade"
 )
 
 // MaxPrepared exports maxPreparedXABytes to the tests in package mysql_test.
@@ -55,3 +56,6 @@ func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, er
 func QueryCheck(r source.Reader, s source.Stream) func(context.Context) (bool, error) {
 	return s.(*stream).dialer.Pin(r.(*backfill.Reader).Session).IsRunningQuery
 }
+
+// CascadeLimits returns the limits of the streams that are opened later, for a test to change.
+func (s *Source) CascadeLimits() *cascade.Limits { return &s.cascadeLimits }

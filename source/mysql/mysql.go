@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/cascade"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/check"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
@@ -57,6 +58,9 @@ type Source struct {
 	selector source.Selector
 	log      *slog.Logger
 
+	cascades      *cascade.Status // nil unless they are followed
+	cascadeLimits cascade.Limits
+
 	tables       atomic.Pointer[[]string]
 	streamServer atomic.Pointer[server.Pinned] // the server of the latest stream; nil before the first
 	problems     serverProblems
@@ -73,6 +77,7 @@ var _ interface {
 	source.ServerIdentifier
 	source.CatchUpChecker
 	source.EarlyLoader
+	source.CascadeFollower
 } = (*Source)(nil)
 
 // SystemSchemas returns the server's system databases. A rule captures their tables only if it
@@ -92,7 +97,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	dumps := dump.NewDumper(d, cfg.ServerID, o.TempDir)
 	captured := capture.NewState(o.Selector, o.Skips, o.Logger)
 
-	return &Source{
+	s := &Source{
 		dialer:   d,
 		dumps:    dumps,
 		resumer:  resume.NewResumer(d, dumps, captured, o.Logger),
@@ -100,7 +105,13 @@ func New(cfg Config, o Options) (*Source, error) {
 		captured: captured,
 		selector: o.Selector,
 		log:      o.Logger,
-	}, nil
+	}
+	if cfg.FollowCascades {
+		s.cascades = new(cascade.Status)
+		s.cascadeLimits = cascade.DefaultLimits()
+	}
+
+	return s, nil
 }
 
 // Tables returns the tables whose changes are read, as of the last Open. It returns nil before the

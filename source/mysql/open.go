@@ -64,7 +64,11 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
 	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
 
-	if err := st.syncStoredTables(ctx, listed); err != nil {
+	err = st.syncStoredTables(ctx, listed)
+	if err == nil {
+		err = s.followCascades(ctx, st, c)
+	}
+	if err != nil {
 		d.Close()
 		return nil, err
 	}

@@ -30,6 +30,7 @@ type stream struct {
 	coverage    *capture.Tracker    // likewise
 	catalog     *catalog.Client     // likewise
 	definitions *migration.Follower // likewise
+	cascades    *cascades           // likewise
 	semiSync    *semiSync
 	dialer      *server.Dialer
 
@@ -102,6 +103,10 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 func (s *stream) startMonitor(ctx context.Context) {
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.monitoring.Go(func() { s.monitor.run(ctx) })
+
+	if s.cascades != nil {
+		s.monitoring.Go(func() { s.cascades.follower.Run(ctx) })
+	}
 }
 
 // Next implements source.Stream.
@@ -161,7 +166,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 			until = s.flushDeadline()
 		}
 
-		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
+		if err := s.awaitInput(ctx, g.Busy(), s.cascades.earlierDeadline(until)); err != nil {
 			if g.IsWaiting() {
 				return nil // return the batch: its changes would not be read again
 			}
@@ -211,7 +216,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 		return err
 	}
 
-	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
+	if e, ok := s.takeCheckpoint(); ok {
 		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
 		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At)
@@ -234,6 +239,14 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	}
 
 	return s.dump.Classify(ended)
+}
+
+// takeCheckpoint returns the newest position at which a stream may resume, if it is new.
+func (s *stream) takeCheckpoint() (binlog.TransactionEnd, bool) {
+	if s.cascades.isBusy() {
+		return binlog.TransactionEnd{}, false
+	}
+	return s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint)
 }
 
 // flush stores the gaps and then the definitions, and reports whether the checkpoint may advance.
@@ -276,6 +289,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
+		s.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
 		s.coverage.QueueGap(ctx, capture.CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
@@ -302,6 +316,10 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		}
 	}
 
+	if err := s.cascades.observeListing(ctx, l.Tables); err != nil {
+		return err
+	}
+
 	s.definitions.ObserveListing(l.Tables)
 	s.definitions.ReadNewTables(ctx) // before a new table's gap starts a backfill
 	return s.coverage.CaptureNewlyVisibleTables(ctx, l)
@@ -315,12 +333,17 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 	for !b.IsFull() {
 		e := s.waiting
 		if e == nil {
+			if settled, err := s.cascades.settle(ctx, b, false); settled || err != nil {
+				return nil, err
+			}
+
 			next, ok, ended := s.dump.Queue.Pop()
 			if !ok && ended == nil && s.awaitRestOfTransaction(ctx, began) {
 				continue
 			}
 			if !ok {
-				return ended, nil
+				_, err := s.cascades.settle(ctx, b, true)
+				return ended, err
 			}
 			e = &next
 		}
@@ -378,6 +401,10 @@ func (s *stream) Close() error {
 		s.cancel()
 		s.dump.Close()
 		s.monitoring.Wait()
+
+		if s.cascades != nil {
+			s.cascades.follower.Close()
+		}
 
 		if s.waiting != nil {
 			s.waiting.Free()

@@ -51,6 +51,7 @@ type streamReader struct {
 	memory      *sourcetest.FakeState // of this run
 	lines       []string
 	txPositions []string
+	altered     []source.Alteration // only readUntilDone collects them
 	pos         source.Position
 }
 

@@ -108,6 +108,8 @@ func (d *Directory) generalize(trace *source.Trace, tenant string) *source.Trace
 
 	for i := range general.Tables {
 		t := &general.Tables[i]
+		t.Cascades = slicesx.Map(t.Cascades, inProse)
+
 		name, owner := d.tenants.Generalize(t.Table)
 		if owner == "" {
 			t.Lookups, t.Advice = nil, nil

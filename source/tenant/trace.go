@@ -104,6 +104,8 @@ func mergeDependency(into, other *source.Dependency) {
 	into.Mentioned = slicesx.SortedSet(slices.Concat(into.Mentioned, other.Mentioned))
 	into.Used = mergeUsed(into.Used, other.Used)
 	into.Untraced = cmp.Or(into.Untraced, other.Untraced)
+	into.Cascades = slicesx.SortedSet(into.Cascades, other.Cascades)
+	into.IgnoresCascades = into.IgnoresCascades && other.IgnoresCascades
 	into.Scanned = max(into.Scanned, other.Scanned)
 	if !reflect.DeepEqual(into.Filters, other.Filters) {
 		into.Filters = nil

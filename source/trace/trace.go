@@ -282,14 +282,23 @@ func (a *analysis) addTableFoundOnlyInQueryPlan(table string) {
 func (a *analysis) checkForeignKeyCascades(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
+		d.IgnoresCascades = slices.ContainsFunc(it.relation.Cascades, func(c Cascade) bool { return c.Followed })
+
 		for _, c := range it.relation.Cascades {
 			read := d.Reads.All || slices.ContainsFunc(a.columnsAndTheirInputs(it.relation, d.Reads.Columns), func(input *Column) bool {
 				return a.hasColumn(c.Columns, input.Name)
 			})
 			follows := a.unsupported == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
 				d.Untraced == "" && slicesx.All(d.Lookups, func(l source.Lookup) bool { return l.Direct && slices.Equal(l.Inputs, c.Columns) })
-			if (c.Deletes || read) && !follows {
-				a.markQueryVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
+			if !c.Deletes && !read || follows {
+				continue
+			}
+
+			why := "the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits"
+			a.markQueryVolatile(why)
+			d.IgnoresCascades = false
+			if c.Followed {
+				d.Cascades = slicesx.AppendNew(d.Cascades, why)
 			}
 		}
 	}

@@ -32,6 +32,7 @@ type PipelineMetrics struct {
 	GapsOpen      int
 	RetainedBytes int64 // WAL that the server retains for the pipeline
 	Backfills     BackfillCounts
+	Cascades      *Cascades // nil unless this node leads, and follows them
 	Paused        bool
 	Removed       bool // removed from the config file, but not dropped
 }

@@ -34,6 +34,7 @@ type Init struct {
 	Pipeline                            string
 	URL, PasswordVariable, PasswordFile string
 	Tables                              []string
+	Cascades                            string // follow, off, or "" to ask if there are any
 
 	// Kafka.
 	Brokers    string
@@ -107,16 +108,20 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 
-	cfg, err := d.parse(i.File)
-	if err != nil {
-		return nil, err
-	}
-	findings, err := checkUnlessInterrupted(ctx, i.File, cfg)
+	cfg, findings, err := d.check(ctx, i.File)
 	if err != nil {
 		return nil, err
 	}
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && isError(f.Finding) }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
+	}
+
+	if accepted, err := i.offerToFollowCascades(ctx, d, findings); err != nil {
+		return nil, err
+	} else if accepted {
+		if cfg, findings, err = d.check(ctx, i.File); err != nil {
+			return nil, err
+		}
 	}
 
 	if err := d.writeMappingForNewStore(ctx, cfg, i.File); err != nil {
@@ -130,6 +135,17 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	return d.buildResult(i.File, findings), nil
+}
+
+// check parses the draft, and inspects the servers that it names.
+func (d *configDraft) check(ctx context.Context, file string) (*config.Config, []Finding, error) {
+	cfg, err := d.parse(file)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	findings, err := checkUnlessInterrupted(ctx, file, cfg)
+	return cfg, findings, err
 }
 
 // checkUnlessInterrupted is CheckFile, but fails if ctx has ended: the findings are then wrong.
@@ -242,7 +258,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 		return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
 	}
 
-	d = &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
+	d = &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline, Cascades: i.Cascades}
 	if err := d.setDatabase(i.URL); err != nil {
 		return nil, err
 	}

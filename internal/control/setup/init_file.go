@@ -35,6 +35,7 @@ type configDraft struct {
 	Kind     string // postgres, mysql or mariadb
 	URL      string // without a password
 	Password string // a ${...} reference, or ""
+	Cascades string // the value of the key, or ""
 	Rules    []draftRule
 	Store    string // the store's YAML entry, or ""
 
@@ -91,6 +92,9 @@ pipelines:
         url: {{yaml .URL}}
 {{- if .Password}}
         password: {{yaml .Password}}
+{{- end}}
+{{- if .Cascades}}
+    cascades: {{yaml .Cascades}}   # follow publishes the rows that foreign keys change without a binlog event
 {{- end}}
 {{- if .Rules}}
     # When to publish existing rows. all: at the first start and after missed changes; gaps: only after missed changes; off: never.

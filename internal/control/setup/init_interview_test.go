@@ -152,6 +152,41 @@ func TestInit_OffersTablesOfMariaDB(t *testing.T) {
 	})
 }
 
+func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	unsetenv(t, "MYSQL_PASSWORD")
+
+	server := devtest.MariaDB(t)
+	name := devtest.DatabaseOnMySQL(t, server)
+	err := server.Exec(t.Context(), name, "CREATE TABLE authors (id int PRIMARY KEY); "+
+		"CREATE TABLE books (id int PRIMARY KEY, author int, FOREIGN KEY (author) REFERENCES authors (id) ON DELETE CASCADE)")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for answer, follows := range map[string]bool{"": true, "No": false} {
+		i := &Init{
+			File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
+			Brokers: embeddedKafka, URL: server.URL(name), Tables: []string{name + ".books"},
+		}
+
+		var result *Result
+		dialogue := []exchange{{"Database password", "", ""}, {"Follow cascades", "maybe", "yes or no"}, {"Follow cascades", answer, ""}}
+		converse(t, i, dialogue, func(ctx context.Context) (err error) {
+			result, err = i.Run(ctx)
+			return err
+		})
+
+		text, err := os.ReadFile(i.File)
+		if err != nil || strings.Contains(string(text), "cascades: follow") != follows {
+			t.Errorf("%q: got %v and\n%s\nwant the key: %t", answer, err, text, follows)
+		}
+		if warns := slices.ContainsFunc(result.Problems, func(f Finding) bool { return f.ID == "R09" }); warns == follows {
+			t.Errorf("%q: got %+v, want a warning only without the key", answer, result.Problems)
+		}
+	}
+}
+
 func TestInit_AsksAgainForMistypedTablePatterns(t *testing.T) {
 	var i Init
 	converse(t, &i, []exchange{

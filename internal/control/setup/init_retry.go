@@ -66,6 +66,7 @@ func (i *Init) commandLine() string {
 		{"password-file", i.PasswordFile},
 		{"brokers", i.Brokers},
 		{"tables", strings.Join(i.Tables, ",")},
+		{"cascades", i.Cascades},
 		{"pipeline", i.Pipeline},
 		{"data-dir", i.DataDir},
 		{"listen", i.Listen},

@@ -230,6 +230,10 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		if db, ok := m.Source.(source.Warner); ok {
 			shown.Warnings, shown.Notes = db.Warnings()
 		}
+		if cascades, problems := cascadesOf(m.Source); cascades != nil {
+			shown.Cascades = cascades
+			shown.Warnings = slices.Concat(shown.Warnings, problems)
+		}
 		if m.SlowedBy != nil {
 			shown.SlowedBy = m.SlowedBy()
 		}
@@ -289,7 +293,8 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	for _, m := range r.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
-			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes()}
+			cascades, _ := cascadesOf(m.Source)
+			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes(), Cascades: cascades}
 		}
 	}
 

@@ -129,6 +129,10 @@ func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 				"Recurring backfills (the refresh setting) that run normally are not counted.")
 	}
 
+	if f.Cascades != nil {
+		collectCascades(out, f.Cascades)
+	}
+
 	for at, n := range p.Changes {
 		out.with("table", at.Table).with("op", at.Op.String()).counter("pipeline_changes_total", float64(n),
 			"Changes published; op=r counts the rows that backfills have published.")
@@ -144,6 +148,16 @@ func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 		"Time from handing a batch to Kafka until the whole batch was acknowledged.")
 	out.histogram("pipeline_commit_to_publish_seconds", p.CommitToPublishSeconds,
 		"Time from a change's commit until Kafka had acknowledged it.")
+}
+
+func collectCascades(out samples, c *api.Cascades) {
+	for result, n := range map[string]uint64{"followed": c.Followed, "missed": c.Missed} {
+		out.with("result", result).counter("pipeline_cascades_total", float64(n),
+			"Deletes and key changes of parent rows whose cascades the binlog lacks, by result: followed or missed.")
+	}
+
+	out.counter("pipeline_cascade_rows_read_total", float64(c.RowsRead), "Rows that were read from the database to follow cascades.")
+	out.gauge("pipeline_cascade_view_age_seconds", c.OldestViewSeconds, "Age of the oldest read view that is kept to follow cascades; 0 if there is none.")
 }
 
 func collectDelay(out samples, d *api.DelayMetrics) {

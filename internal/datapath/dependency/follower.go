@@ -31,10 +31,17 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 			} else if gen.usesRedefined(&a) {
 				t.addReconciliation(to, a.Commit, cmp.Or(a.View, a.Function), "was redefined")
 			} else if gen.readsTable(a.Table) && !gen.ignores(&a) {
-				t.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
+				t.addReconciliation(to, a.Commit, a.Table, describeAlteration(&a))
 			}
 		}
 	}
+}
+
+func describeAlteration(a *source.Alteration) string {
+	if a.Cascaded {
+		return "may have been changed by a cascade that was not followed"
+	}
+	return "was altered or replaced"
 }
 
 // usesRedefined reports whether the query uses the view or function of some DDL. The trace's
@@ -46,11 +53,17 @@ func (gen *Generation) usesRedefined(a *source.Alteration) bool {
 	return slices.Contains(gen.Trace.Views, a.View) || a.Function != "" && gen.Trace.MayCall(a.Function)
 }
 
-// ignores reports whether DDL has only added columns that the query cannot use.
+// ignores reports whether DDL has only added columns that the query cannot use, or whether a missed
+// cascade concerns no document but its parent's.
 //
 // The trace may be older or newer than the DDL. But what changes the used columns starts a pass of
 // its own, because that is other DDL.
 func (gen *Generation) ignores(a *source.Alteration) bool {
+	if a.Cascaded && gen.Trace != nil {
+		return slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool {
+			return d.Table == gen.nameOf(a.Table) && d.IgnoresCascades
+		})
+	}
 	if len(a.Added) == 0 || gen.Trace == nil {
 		return false
 	}

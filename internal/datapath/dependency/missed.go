@@ -3,7 +3,6 @@ package dependency
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -121,11 +120,11 @@ func (t *Tracker) HandleMissedChanges(
 }
 
 // reconcileAfterGaps requests one pass for those gaps that are in a generation's joined tables. The
-// gap of a migration needs none, because the DDL itself starts a pass if it concerns the query.
+// gap of a migration or a cascade needs none, because HandleDDL starts one if it concerns the query.
 func (t *Tracker) reconcileAfterGaps(ctx context.Context, gen *Generation, gaps []source.Gap) error {
 	joined := slicesx.Map(tableDependenciesOf(t.cfg.Router, gen), func(e *tableDependency) string { return e.table })
 	gaps = slicesx.Filter(gaps, func(g source.Gap) bool {
-		return slices.Contains(joined, gen.nameOf(g.Table)) && !strings.HasPrefix(g.Cause, source.CauseMigration)
+		return slices.Contains(joined, gen.nameOf(g.Table)) && g.StartsPass()
 	})
 	if len(gaps) == 0 {
 		return nil

@@ -21,6 +21,8 @@ type Table struct {
 	// Unseen is set if the pipeline does not see the table's changes. The whole generation must
 	// then be compared with the query regularly.
 	Unseen bool
+	// CascadesFollowed is set if the pipeline publishes what foreign keys do to the table's rows.
+	CascadesFollowed bool
 	// Ignored are the columns that the query reads and that the table's rule ignores.
 	Ignored []string
 	Advice  []source.Advice
@@ -126,8 +128,13 @@ func TenantsChangingUnnoticed(trace *source.Trace, tables []Table) []string {
 // because the query calls now(). Its generation must then be compared with the query over and over.
 // It returns "" if the WAL or binlog shows every change to the result.
 func WhyResultMayChangeUnnoticed(trace *source.Trace, tables []Table) string {
-	if len(trace.Volatile) > 0 {
-		return trace.Volatile[0]
+	volatile := trace.Volatile
+	if slicesx.All(tables, func(t Table) bool { return t.CascadesFollowed }) {
+		volatile = trace.VolatileDespiteCascades()
+	}
+
+	if len(volatile) > 0 {
+		return volatile[0]
 	}
 	if at := slices.IndexFunc(tables, func(t Table) bool { return t.Unseen }); at >= 0 {
 		return tables[at].Name + ": " + tables[at].Reason

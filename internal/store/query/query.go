@@ -72,7 +72,7 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	if trace.VolatileIn != nil {
 		reconciled = "the documents of " + human.DescribeTenants(trace.VolatileIn) + " are"
 	}
-	for _, why := range trace.Volatile {
+	for _, why := range trace.VolatileDespiteCascades() {
 		add("S10", ok, "the query's results can change even if no captured table changes, so "+reconciled+" reconciled periodically", why, "")
 	}
 

@@ -108,6 +108,8 @@ func ReleasedTrace(whole *source.Trace) *source.Trace {
 	for i := range t.Tables {
 		d := &t.Tables[i]
 		d.Used = nil
+		d.Cascades = nil
+		d.IgnoresCascades = false
 
 		d.Lookups = slices.Clone(d.Lookups)
 		for j := range d.Lookups {

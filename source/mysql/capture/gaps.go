@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -31,7 +30,7 @@ func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) 
 			c.state.logGap(ctx, g)
 		}
 
-		if pending != "" && strings.HasPrefix(cause, source.CauseMigration) {
+		if pending != "" && !g.StartsPass() {
 			g.Cause = pending // which may have to start a pass in stores
 		}
 		c.pendingGaps[table] = g

@@ -28,23 +28,10 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 		return nil, err
 	}
 
-	// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID
-	// from gtid_owned to gtid_executed. A new table is visible after the second step, so the GTID
-	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
-	// moves between the two reads is not missed.
-	var owned gtid.Set
-	if !c.MariaDB && c.Server.GTID {
-		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
-			return nil, err
-		}
-	}
-
-	end, err := c.CurrentPosition(ctx)
+	end, err := EndOfBinlog(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-
-	end.Set = end.Set.Union(owned)
 	return &Listing{tables, end}, nil
 }
 
@@ -64,6 +51,25 @@ func findViews(ctx context.Context, prober rowProber, names, listed []string) (v
 	}
 
 	return views, nil
+}
+
+// EndOfBinlog returns a position that includes every transaction which a query has seen so far.
+//
+// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID from
+// gtid_owned to gtid_executed. A transaction is visible after the second step, so its GTID may be
+// in either variable. gtid_owned is read first, so that a GTID that moves between the two reads is
+// not missed.
+func EndOfBinlog(ctx context.Context, c *server.Session) (end binlog.Position, err error) {
+	var owned gtid.Set
+	if !c.MariaDB && c.Server.GTID {
+		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
+			return end, err
+		}
+	}
+
+	end, err = c.CurrentPosition(ctx)
+	end.Set = end.Set.Union(owned)
+	return end, err
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.

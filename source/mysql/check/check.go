@@ -119,7 +119,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 	tables.checkTableRules()
 	tables.checkTables()
 	tables.checkRowImages()
-	tables.checkCascades()
+	tables.checkCascades(ctx, c.conn)
 
 	c.checkExcessPrivileges(ctx)
 	c.checkBinlogAccess(ctx, tables.captured)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -247,51 +246,6 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName, server.QuoteName(column.Name), column.Type, column.Charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName, column.Collation)
 	}
-}
-
-// checkCascades reports the tables whose rows a foreign key changes without a binlog event.
-func (c *tableChecker) checkCascades() {
-	id := c.chooseByFlavour("M23", "R09")
-	if c.server.LogsCascades() {
-		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
-		return
-	}
-
-	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
-	if c.server.IsEnabled("innodb_native_foreign_keys") {
-		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
-	} else if c.dialer.MariaDB {
-		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
-	}
-
-	refreshes, _ := c.sel.(interface {
-		PeriodicBackfillInterval(table string) time.Duration
-	})
-
-	for _, t := range c.captured {
-		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName) > 0 {
-			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
-				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
-			continue
-		}
-
-		if t.ColumnGrantsOnly {
-			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				t.GrantSelectSQL(c.server.User),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
-		}
-
-		for _, link := range t.Cascades {
-			actions := strings.Join(link.Actions, ", ")
-			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
-				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
-					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
-					"which resends all rows once a day. %s",
-					t.QuotedName, server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName, actions, strings.Join(link.Parent, "."))
-		}
-	}
-
-	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
 }
 
 // checkRowImages checks that the row images of updates and deletes contain the columns that the

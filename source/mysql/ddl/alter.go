@@ -200,6 +200,10 @@ func (a *alterParser) parseDropClause() bool {
 	if a.peekKeyword("PRIMARY", "INDEX", "KEY", "CONSTRAINT") {
 		a.change.DropsIndex = true
 	}
+	if a.peekKeyword("FOREIGN", "CONSTRAINT") {
+		a.statement.MayDropForeignKey = true
+	}
+
 	a.skipRestOfClause()
 	return true
 }

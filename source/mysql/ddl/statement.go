@@ -61,6 +61,8 @@ type Statement struct {
 
 	Change *TableChange // nil if the statement changes no column or key
 
+	MayDropForeignKey bool // of Altered
+
 	DroppedViews []string // the names in DROP VIEW or DROP SEQUENCE
 
 	View     string // a view that is created or redefined

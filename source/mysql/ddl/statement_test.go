@@ -62,7 +62,7 @@ func TestParse_ClassifiesStatements(t *testing.T) {
 		"ALTER TABLE a DROP id, ADD b int COMMENT 'PRIMARY KEY' PRIMARY KEY":          {Verb: Alter, Altered: "shop.a", Constrained: "shop.a"},
 		"ALTER TABLE a ADD COLUMN b int, ADD INDEX (b), DROP INDEX c":                 {Verb: Alter, Altered: "shop.a", Added: []string{"b"}},
 		"ALTER TABLE a DROP PRIMARY KEY, RENAME COLUMN b TO id, ADD PRIMARY KEY (id)": {Verb: Alter, Altered: "shop.a", Constrained: "shop.a"},
-		"ALTER TABLE a DROP COLUMN `primary`, DROP FOREIGN KEY c":                     {Verb: Alter, Altered: "shop.a"},
+		"ALTER TABLE a DROP COLUMN `primary`, DROP FOREIGN KEY c":                     {Verb: Alter, Altered: "shop.a", MayDropForeignKey: true},
 		"ALTER TABLE a ADD UNIQUE KEY `PRIMARY KEY` (b), COMMENT 'PRIMARY KEY'":       {Verb: Alter, Altered: "shop.a", Constrained: "shop.a"},
 		"ALTER TABLE a MODIFY b enum('x') AFTER c":                                    {Verb: Alter, Altered: "shop.a"},
 		"ALTER TABLE a CONVERT TO CHARACTER SET utf8mb4":                              {Verb: Alter, Altered: "shop.a"},

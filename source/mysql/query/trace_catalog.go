@@ -26,12 +26,13 @@ type traceCatalog struct {
 
 	imageFix         faults.Fix // enables full row images; zero if they are enabled
 	unloggedCascades bool
+	followsCascades  bool
 
 	views, functions []string // those that the analysis has asked for
 }
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
-	c := &traceCatalog{session: conn.session, schema: schema}
+	c := &traceCatalog{session: conn.session, schema: schema, followsCascades: conn.dialer.FollowsCascades}
 
 	facts, err := c.session.Inspect(ctx)
 	if err != nil {
@@ -100,7 +101,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 
 	if c.unloggedCascades && r.Unlogged == "" {
 		err = t.LoadCascades(ctx, c.session)
-		r.Cascades = describeCascades(t)
+		r.Cascades = describeCascades(t, c.followsCascades)
 	}
 
 	return r, err
@@ -112,7 +113,7 @@ func qualify(defaultSchema string, path []string) (schema, name string) {
 	return path[max(len(path)-2, 0)], path[len(path)-1]
 }
 
-func describeCascades(t *catalog.Table) (all []trace.Cascade) {
+func describeCascades(t *catalog.Table, followed bool) (all []trace.Cascade) {
 	if t.ColumnGrantsOnly {
 		return []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
 	}
@@ -123,6 +124,7 @@ func describeCascades(t *catalog.Table) (all []trace.Cascade) {
 			Parent:        source.FullName(qualify(t.Schema, link.Parent)),
 			ParentColumns: link.ParentColumns,
 			Deletes:       slices.Contains(link.Actions, "ON DELETE CASCADE"),
+			Followed:      followed,
 		})
 	}
 

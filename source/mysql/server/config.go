@@ -38,6 +38,9 @@ type Config struct {
 
 	// ReadURL is the URL of a read replica, or "". ReadPassword is the password for that replica.
 	ReadURL, ReadPassword string
+
+	// FollowCascades is set by the pipeline's "cascades: follow": see package cascade.
+	FollowCascades bool
 }
 
 // parseAddress validates the settings and parses the URL. It reads the files that the URL names.

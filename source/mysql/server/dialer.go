@@ -30,6 +30,8 @@ type Dialer struct {
 	Hosts       []string // host:port
 	Application string   // the name under which the server shows the connections
 
+	FollowsCascades bool // see Config
+
 	cfg           Config
 	address       *address
 	tls           *renewed.FileCache[tlsSettings]
@@ -58,6 +60,8 @@ func NewDialer(cfg Config, pipeline, application string, log *slog.Logger) (*Dia
 		tls:         newReloadingTLSSettings(to.tls, cfg, log),
 		pipeline:    pipeline,
 		log:         log,
+
+		FollowsCascades: cfg.FollowCascades,
 	}, nil
 }
 

@@ -114,8 +114,8 @@ func (w *call) result() (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, what, "", cmp.Or(fix, "kafkasync store list"))
 	}
 
-	if w.skipped == "" && gen.Trace != nil && len(gen.Trace.Volatile) > 0 {
-		result.Except = append(result.Except, "results that change later without a logged write: "+gen.Trace.Volatile[0])
+	if volatile := volatileReasons(gen); w.skipped == "" && len(volatile) > 0 {
+		result.Except = append(result.Except, "results that change later without a logged write: "+volatile[0])
 	}
 	result.Except = append(result.Except, w.upstream.except...)
 
@@ -162,4 +162,15 @@ func (w *call) timeoutError(timeout time.Duration) error {
 	}
 
 	return &api.Refusal{Code: api.TimedOut, Fault: kafkasync.Fault{What: what, Fix: cmp.Or(fix, "kafkasync status")}}
+}
+
+// volatileReasons returns why a generation's documents can change without a logged write.
+func volatileReasons(gen *record.Generation) []string {
+	switch {
+	case gen.Trace == nil:
+		return nil
+	case gen.Passes.Regular == "": // so the pipeline follows whatever cascades there are
+		return gen.Trace.VolatileDespiteCascades()
+	}
+	return gen.Trace.Volatile
 }

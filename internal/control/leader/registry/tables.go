@@ -23,7 +23,7 @@ func (r *Registry) ClassifyTables(gen *record.Generation, m *supervisor.Pipeline
 	covered := cluster.TableNames(cluster.PipelineState(r.Raft, m.Name).Covered)
 	reasons := m.Source.CaptureProblems()
 
-	return dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
+	tables := dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
 		switch {
 		case gen.Definition.Tenants.Owns(table), slices.Contains(covered, table): // see UncapturedTenants
 			return ""
@@ -33,6 +33,12 @@ func (r *Registry) ClassifyTables(gen *record.Generation, m *supervisor.Pipeline
 		}
 		return "the table is not captured yet"
 	})
+
+	cascades, follows := source.CascadesOf(m.Source)
+	for i := range tables {
+		tables[i].CascadesFollowed = follows && !cascades.Incomplete
+	}
+	return tables
 }
 
 // MarkTracked updates the store's state once the pipeline tracks the tables

@@ -51,6 +51,9 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 	for _, note := range p.Notes {
 		all = append(all, ProgressLine{Text: "notes that " + note, Share: -1})
 	}
+	if c := p.Cascades; c != nil && (c.Views > 0 || c.Followed+c.Missed > 0) {
+		all = append(all, ProgressLine{Text: describeCascades(c), Share: -1})
+	}
 	if p.Throttle != nil {
 		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
 	}
@@ -154,4 +157,12 @@ func FormatRaftLag(n api.Node, leader string) string {
 	default:
 		return "not known"
 	}
+}
+
+func describeCascades(c *api.Cascades) string {
+	text := fmt.Sprintf("has followed %s and missed %s", human.Pluralize(int(c.Followed), "cascade"), human.WithCommas(int(c.Missed)))
+	if c.Views == 0 {
+		return text + "; no read view is open"
+	}
+	return text + fmt.Sprintf("; its oldest read view is %.1fs old", c.OldestViewSeconds)
 }

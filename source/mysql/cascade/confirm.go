@@ -1,0 +1,136 @@
+package cascade
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// confirm reads the candidates by key, and turns them into changes.
+//
+// It first waits for all transactions that the stream has read, and not only for the parents'. One
+// of them may have inserted a row with a candidate's key, which would otherwise seem to be gone.
+func (f *Follower) confirm(ctx context.Context) {
+	ctx, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime, errTooSlow)
+	defer cancel()
+
+	byTable := map[*table][]candidate{}
+	var tables []*table
+	for _, c := range f.round.candidates {
+		if byTable[c.table] == nil {
+			tables = append(tables, c.table)
+		}
+		byTable[c.table] = append(byTable[c.table], c)
+	}
+	tables = slicesx.Filter(tables, func(t *table) bool { return f.Coverage.Publishes(t.name) })
+
+	err := f.connection.use(ctx, func(c *server.Session) (err error) {
+		f.changes = nil
+		if len(tables) > 0 {
+			if err := awaitVisible(ctx, c, f.Cursor.ReadPosition()); err != nil {
+				return err
+			}
+		}
+
+		left := budget{2 * f.Limits.Rows, 2 * f.Limits.RoundBytes} // a changed key makes two candidates
+		for _, t := range tables {
+			current, err := t.readByKey(ctx, c, byTable[t], &left)
+			if err != nil {
+				return err
+			}
+
+			f.Status.rowsRead.Add(uint64(len(current)))
+			f.changes = append(f.changes, t.compare(byTable[t], current)...)
+		}
+
+		f.schema.consulted, err = c.CurrentPosition(ctx)
+		return err
+	})
+	if err != nil {
+		f.changes = nil
+		f.Status.missed.Add(uint64(f.round.traced))
+		f.misses.add(err, slicesx.Map(tables, func(t *table) string { return t.name })...)
+		return
+	}
+
+	f.Status.followed.Add(uint64(f.round.traced))
+	for i := range f.changes {
+		f.changes[i].Place = f.commit.Pos
+		f.changes[i].Committed = f.commit.At
+	}
+}
+
+// readByKey returns the rows that now have the keys of some candidates.
+func (t *table) readByKey(ctx context.Context, c *server.Session, candidates []candidate, b *budget) (current []row, err error) {
+	keys := map[rowID]row{}
+	for _, one := range candidates {
+		keys[t.idOf(one.row)] = one.row.pick(t.key)
+	}
+
+	for some := range slices.Chunk(slices.Collect(maps.Values(keys)), maxValuesPerStatement) {
+		found, err := t.selectRows(ctx, c, t.selectSQL(t.key, some, b.rows+1), b)
+		if err != nil {
+			return nil, err
+		}
+		current = append(current, found...)
+	}
+
+	return current, nil
+}
+
+// compare returns the changes that lead from each candidate to the current row with its key. A row
+// that is still as it was needs none: if it was gone meanwhile, the binlog has its insert.
+func (t *table) compare(candidates []candidate, current []row) []source.Change {
+	living := map[rowID]row{}
+	for _, r := range current {
+		living[t.idOf(r)] = r
+	}
+
+	var deletes, others []source.Change
+	known := map[rowID]bool{}   // the keys of the candidates
+	created := map[rowID]bool{} // those that a cascade has made
+	compared := map[string]bool{}
+
+	for _, c := range candidates {
+		id := t.idOf(c.row)
+		now := living[id]
+		known[id] = true
+
+		if now != nil && c.isNew && !created[id] {
+			created[id] = true
+			others = append(others, t.change(kafkasync.Created, nil, now))
+		}
+
+		encoded := c.row.encode()
+		switch {
+		case compared[encoded]:
+		case now == nil:
+			deletes = append(deletes, t.change(kafkasync.Deleted, c.row, nil))
+		case !slices.EqualFunc(c.row, now, isSameValue):
+			others = append(others, t.change(kafkasync.Updated, c.row, now))
+		}
+		compared[encoded] = true
+	}
+
+	// The server may store a new key in another form than its parent has, such as without padding.
+	for _, r := range current {
+		if !known[t.idOf(r)] {
+			others = append(others, t.change(kafkasync.Created, nil, r))
+		}
+	}
+
+	return append(deletes, others...)
+}
+
+func (t *table) change(op kafkasync.Op, old, now row) source.Change {
+	published := func(r row) row { return r[:min(len(r), len(t.published.Columns))] }
+	return source.Change{Table: t.published, Op: op, Old: published(old), New: published(now)}
+}
+
+func isSameValue(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }

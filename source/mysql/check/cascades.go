@@ -1,0 +1,89 @@
+package check
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/cascade"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+const noCascades = "no cascading foreign key (CASCADE or SET NULL) changes the captured tables"
+
+// checkCascades reports the tables whose rows a foreign key changes without a binlog event.
+func (c *tableChecker) checkCascades(ctx context.Context, conn *server.Session) {
+	switch id := c.chooseByFlavour("M23", "R09"); {
+	case c.server.LogsCascades():
+		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
+	case c.dialer.FollowsCascades:
+		c.checkFollowedCascades(ctx, conn, id)
+	default:
+		c.checkUnfollowedCascades(id)
+	}
+}
+
+// checkFollowedCascades reports what keeps "cascades: follow" from working.
+func (c *tableChecker) checkFollowedCascades(ctx context.Context, conn *server.Session, id string) {
+	tables, problems, err := cascade.Inspect(ctx, conn, c.sel, catalog.FullNames(c.captured))
+	if err != nil {
+		c.reportFailure(id, err)
+		return
+	}
+
+	for _, p := range problems {
+		c.WarnWithSQLFixf(id, "the server does not write cascaded changes to the binlog, so their rows arrive late or never",
+			faults.Fix{Text: p.Fix, SQL: p.SQL}, "%s", p.What)
+	}
+
+	if len(tables) == 0 {
+		c.Okf(id, noCascades)
+		return
+	}
+
+	if image := c.server.Variables["binlog_row_image"]; strings.EqualFold(image, "MINIMAL") {
+		c.WarnWithSQLFixf(id, "the binlog lacks the foreign keys of changed rows, so cascades often resend whole tables",
+			c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'"), "cascades cannot be followed with binlog_row_image = %s", image)
+	}
+	c.Okf(id, "the pipeline follows the cascades among %s", findings.JoinNames(tables))
+}
+
+func (c *tableChecker) checkUnfollowedCascades(id string) {
+	instead := ", or upgrade to MySQL 9.6 or later, which logs cascaded changes"
+	if c.server.IsEnabled("innodb_native_foreign_keys") {
+		instead = ", or set innodb_native_foreign_keys=OFF in the server's option file and restart the server"
+	} else if c.dialer.MariaDB {
+		instead = ""
+	}
+
+	refreshes, _ := c.sel.(interface {
+		PeriodicBackfillInterval(table string) time.Duration
+	})
+	const follow = "set cascades: follow in the pipeline, which finds these rows in a read view on the server"
+
+	for _, t := range c.captured {
+		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName) > 0 {
+			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", follow,
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
+			continue
+		}
+
+		if t.ColumnGrantsOnly {
+			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
+				t.GrantSelectSQL(c.server.User),
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
+		}
+
+		for _, link := range t.Cascades {
+			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
+				follow+". Otherwise set refresh: 1d in the table's rule, which resends all rows once a day"+instead,
+				"foreign key %s of %s (%s) changes rows when %s changes",
+				link.Name, t.FullName, strings.Join(link.Actions, ", "), strings.Join(link.Parent, "."))
+		}
+	}
+
+	c.Okf(id, noCascades)
+}
