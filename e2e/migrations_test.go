@@ -58,10 +58,14 @@ func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 	}
 }
 
-// playMigrations plays rounds, each with another outage.
+// playMigrations plays rounds, each with another outage. Even seeds follow cascades.
 func playMigrations(t *testing.T, setup migrationSetup, rounds int) {
 	setup.rules = drawnRules
 	setup.mark = oneStatement(toggleTimeZone)
+
+	if setup.followsCascades = setup.db.flavour != "postgres" && setup.seed%2 == 0; setup.followsCascades {
+		setup.kinds = withCascades(setup.kinds)
+	}
 
 	w := newMigrationWorld(t, setup)
 	w.start()

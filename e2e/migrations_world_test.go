@@ -27,6 +27,8 @@ type migrationSetup struct {
 	rules  []ruleOptions
 	given  []*migratedTable // further tables, which exist already
 
+	followsCascades bool
+
 	// mark returns a migration of a marker that must cause a resend: see settle.
 	mark func(*tableModel) []string
 }
@@ -112,7 +114,12 @@ func (w *migrationWorld) pipeline(topic string) string {
 		return fmt.Sprintf("  - {match: %q, topic: %s, delay: 0, %s}", match, topic, options)
 	}
 
-	lines := []string{fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  tables:", w.db.name, w.db.flavour, w.db.url)}
+	lines := []string{fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}", w.db.name, w.db.flavour, w.db.url)}
+	if w.followsCascades {
+		lines = append(lines, "  cascades: follow")
+	}
+
+	lines = append(lines, "  tables:")
 	for _, table := range w.allTables() {
 		if !wildcard || table.rule.yaml != "" {
 			lines = append(lines, rule(w.qualified(table), table.rule.yaml))
