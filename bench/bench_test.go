@@ -78,6 +78,9 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		}},
 		{"tenants", "-rest 0 -only tenants -tenants 3", []string{"| | 3 tenants | the same rows in one schema |", "| from `kill -9` of the leader until an edit arrives, s | "}},
 		{"busy", "-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000", []string{"| `counter` | ", "| `pgbench` | ", "| through a small seller, p50 ms | "}},
+		{"cascades", "-rest 0 -only cascades -source mariadb -rows 10 -txs 0 -rounds 1 -cascade-rows 60000 -cascade-for 1s", []string{
+			"| 10.0 rows read; ", " followed, 0 missed |", "| left to a gap or a notice after 50001 rows read; ",
+		}},
 		{"overtake", "-rest 0 -only overtake -products 10000", []string{"| `Overtake: false` | ", "| `Overtake: true` | "}},
 		{"reindex", "-rest 0 -only reindex -products 20000", []string{"| the primary | ", "| a replica | ", "replay is paused"}},
 		{"large", "-rest 0 -only large -large 3000", []string{"| the initial load | ", "| a category with a third of the products is renamed | "}},

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/bench/busy"
+	"github.com/kafkasync/kafkasync/bench/cascades"
 	"github.com/kafkasync/kafkasync/bench/cluster"
 	"github.com/kafkasync/kafkasync/bench/gap"
 	"github.com/kafkasync/kafkasync/bench/large"
@@ -28,12 +29,13 @@ type options struct {
 	out     string
 	command string // the command line, for the report
 
-	rounds  stream.Rounds
-	cluster cluster.Options
-	gap     gap.Repair
-	stores  stores.Options
-	large   large.Events
-	busy    busy.Options
+	rounds   stream.Rounds
+	cluster  cluster.Options
+	gap      gap.Repair
+	stores   stores.Options
+	large    large.Events
+	cascades cascades.Cases
+	busy     busy.Options
 }
 
 func parseFlags(args []string, out io.Writer) (*options, error) {
@@ -56,6 +58,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 	o.gap.AddFlags(flags)
 	o.stores.AddFlags(flags)
 	o.large.AddFlags(flags)
+	o.cascades.AddFlags(flags)
 	o.busy.AddFlags(flags)
 
 	if err := flags.Parse(args); err != nil {
@@ -64,7 +67,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 	o.Parts = partNames(o.selectedParts())
 
 	err := errors.Join(o.Validate(), o.validateParts(),
-		o.rounds.Validate(&o.Options), o.cluster.Validate(), o.large.Validate(), o.busy.Validate())
+		o.rounds.Validate(&o.Options), o.cluster.Validate(), o.large.Validate(), o.busy.Validate(), o.cascades.Validate())
 	if o.Runs(partGap) {
 		err = errors.Join(err, o.gap.Validate(&o.Options))
 	}

@@ -65,6 +65,7 @@ func (o *options) parts() []part {
 		{name: "delays", benchmark: cluster.Delays{Options: &o.cluster}, possible: hasCluster, when: ifNamed},
 		{name: partGap, benchmark: &o.gap, possible: onPostgres, when: ifNamed},
 		{name: "overtake", benchmark: overtake.Edits{}, possible: hasShop},
+		{name: "cascades", benchmark: &o.cascades, possible: !onPostgres, when: ifNamed},
 
 		{name: stores.PartStores, benchmark: indexers, possible: hasShop, needsEngine: true, peer: program.PGSync},
 		{name: stores.PartIndexers, benchmark: indexers, possible: hasShop, needsEngine: true, peer: program.PGSync},

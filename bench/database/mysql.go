@@ -54,11 +54,27 @@ type MySQL struct {
 }
 
 func startMySQL(ctx context.Context, tls bool) (Server, error) {
+	return startMySQLWith(ctx, mysqlConfig(tls, "innodb_redo_log_capacity"))
+}
+
+// StartWithUnloggedCascades starts "mysql" or "mariadb" so that its binlog lacks what foreign keys
+// do to their children.
+func StartWithUnloggedCascades(ctx context.Context, kind string, tls bool) (Server, error) {
+	if kind == "mariadb" {
+		return startMariaDB(ctx, tls)
+	}
+
+	cfg := mysqlConfig(tls, "innodb_redo_log_capacity")
+	cfg.Settings["loose_innodb_native_foreign_keys"] = "ON"
+	return startMySQLWith(ctx, cfg)
+}
+
+func startMySQLWith(ctx context.Context, cfg devstack.MySQLConfig) (Server, error) {
 	m := &MySQL{
 		labels: Labels{Server: "MySQL", Schema: Name + ".", Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
 		thread: "SELECT thread_os_id FROM performance_schema.threads WHERE processlist_",
 	}
-	return m.start(ctx, devstack.StartMySQL, mysqlConfig(tls, "innodb_redo_log_capacity"))
+	return m.start(ctx, devstack.StartMySQL, cfg)
 }
 
 func startMariaDB(ctx context.Context, tls bool) (Server, error) {
