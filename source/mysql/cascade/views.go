@@ -152,9 +152,7 @@ func (p *pool) tend(ctx context.Context) error {
 
 	for {
 		for _, v := range p.removeSpentViews() {
-			if v.finish(ctx); v.session != nil {
-				p.idle = append(p.idle, v.connection)
-			}
+			p.retire(ctx, v)
 		}
 
 		m, wanted := p.beginOpening()
@@ -163,10 +161,19 @@ func (p *pool) tend(ctx context.Context) error {
 		}
 
 		v, err := p.open(ctx, m)
-		p.endOpening(v, err)
+		if kept := p.endOpening(v, err); err == nil && !kept {
+			p.retire(ctx, v)
+		}
 		if err != nil || !wait.For(ctx, openPause) {
 			return err
 		}
+	}
+}
+
+// retire ends a view that is not in the pool, and keeps its connection for the next one.
+func (p *pool) retire(ctx context.Context, v *view) {
+	if v.finish(ctx); v.session != nil {
+		p.idle = append(p.idle, v.connection)
 	}
 }
 
@@ -229,15 +236,19 @@ func (p *pool) beginOpening() (m mark, wanted bool) {
 	return p.mark, true
 }
 
-func (p *pool) endOpening(v *view, err error) {
+// endOpening adds a new view to the pool, unless it has become useless while it was opened.
+func (p *pool) endOpening(v *view, err error) (kept bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.opening = noViews
 	p.problem = err
-	if err == nil {
-		p.views = append(p.views, v)
+	if err != nil || v.seen < p.needed {
+		return false
 	}
+
+	p.views = append(p.views, v)
+	return true
 }
 
 // open returns a view that shows everything up to a mark. Its boundaries are read on another

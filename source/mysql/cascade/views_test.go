@@ -74,6 +74,19 @@ func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 	}
 }
 
+func TestPool_ShowsNoViewThatBecameUselessWhileItOpened(t *testing.T) {
+	p := newPool(server.Pinned{}, time.Second)
+	p.advance(mark{1, positionAt(t, 10)}, 0)
+	m, _ := p.beginOpening()
+
+	p.advance(mark{2, positionAt(t, 11)}, 2)
+	p.endOpening(&view{seen: m.number}, nil)
+
+	if got, _, _ := p.describe(); got != 0 {
+		t.Errorf("got %d views, want none", got)
+	}
+}
+
 func TestMemory_ShrinksToWhatNoViewShows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m memory
