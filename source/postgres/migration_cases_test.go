@@ -52,6 +52,7 @@ func columnMigrations() []migrationCase {
 		{"a new index for the same key", plainTable, steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id)"), nothing},
 		{"CLUSTER", plainTable, steps("CLUSTER t USING t_pkey"), nothing},
 		{"a new column and a reload", plainTable, steps("ALTER TABLE t ADD color text; TRUNCATE t; INSERT INTO t VALUES (3, 13)"), nothing},
+		{"a reload, and then a new column", plainTable, steps("TRUNCATE t; INSERT INTO t VALUES (3, 13)", "ALTER TABLE t ADD color text"), nothing},
 		{"a renamed input of an expression", plainTable + "ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * code) STORED", steps("ALTER TABLE t RENAME code TO number"), nothing},
 		{"a converted column of an empty table", "CREATE TABLE t (id int PRIMARY KEY, code int)", steps("ALTER TABLE t ALTER code TYPE text"), nothing},
 
@@ -59,6 +60,7 @@ func columnMigrations() []migrationCase {
 		{"a column that is added again", plainTable, steps("ALTER TABLE t DROP name", "ALTER TABLE t ADD name text DEFAULT 'x'"), gap},
 		{"swapped names", plainTable, steps("ALTER TABLE t RENAME name TO x; ALTER TABLE t RENAME price TO name; ALTER TABLE t RENAME x TO price"), gap},
 		{"a conversion within one type", plainTable, steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "VACUUM FULL t"), gap},
+		{"a conversion after a reload", plainTable, steps("TRUNCATE t; INSERT INTO t VALUES (3, 13)", "ALTER TABLE t ALTER code TYPE int USING code * 2"), gap},
 		{"a conversion without a rewrite", plainTable + "ALTER TABLE t ALTER seen TYPE timestamp", steps("SET LOCAL TimeZone = 'UTC'; ALTER TABLE t ALTER seen TYPE timestamptz"), gap},
 		{"a renamed label", plainTable, steps("ALTER TYPE phase RENAME VALUE 'draft' TO 'new'"), gap},
 		{"a label that is renamed back", plainTable, steps("ALTER TYPE phase RENAME VALUE 'draft' TO 'new'; ALTER TYPE phase RENAME VALUE 'new' TO 'draft'"), gap},
@@ -80,6 +82,7 @@ func partitionMigrations() []migrationCase {
 		{"CLUSTER of a partition", partitionedTable, steps("CLUSTER low USING low_pkey"), nothing},
 		{"TRUNCATE of the table", partitionedTable, steps("TRUNCATE t"), nothing},
 		{"a reload of the table", partitionedTable, steps("TRUNCATE t", "INSERT INTO t VALUES (1), (21)"), nothing},
+		{"a reload, and then a new column in all", partitionedTable, steps("TRUNCATE t; INSERT INTO t VALUES (1)", "ALTER TABLE t ADD color text"), nothing},
 		{"TRUNCATE of an empty partition", partitionedTable, steps("TRUNCATE high"), nothing},
 		{"a dropped empty partition", partitionedTable, steps("DROP TABLE high"), nothing},
 		{"a new partition that is filled", partitionedTable, steps(createNext + "; INSERT INTO t VALUES (31)"), nothing},

@@ -41,7 +41,8 @@ func awaitVerdicts(t *testing.T, db *database, p *streamRecorder) {
 	})
 
 	eventually(t, func() bool {
-		horizon, err := strconv.ParseInt(string(p.memory.DefinitionsHorizon()), 10, 64)
+		oldest, _, _ := strings.Cut(string(p.memory.DefinitionsHorizon()), ",")
+		horizon, err := strconv.ParseInt(oldest, 10, 64)
 		return err == nil && horizon > newest
 	})
 }
@@ -149,6 +150,44 @@ func TestMigration_FirstRowOfPartitionIsStoredBeforePositionPassesIt(t *testing.
 
 	if got := outcomeOf(p.memory, "public.t"); got != gap {
 		t.Errorf("got %s, want %s", got, gap)
+	}
+}
+
+func TestMigration_TruncateIsStoredBeforePositionPassesIt(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil}
+	db := newDatabase(t, partitionedTable)
+	p := db.begin(t, selector)
+	awaitVerdicts(t, db, p)
+
+	db.run(t, "TRUNCATE t")
+	p.wants(t, "public.t t")
+	db.closeRecorder(t, p)
+
+	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	awaitVerdicts(t, db, p)
+
+	if got := outcomeOf(p.memory, "public.t"); got != nothing {
+		t.Errorf("got %s, want %s", got, nothing)
+	}
+}
+
+func TestMigration_OlderTransactionMayFillNewPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil}
+	db := newDatabase(t, partitionedTable)
+	p := db.begin(t, selector)
+	db.closeRecorder(t, p)
+
+	older := connectTo(t, db.url, "BEGIN", "SELECT pg_current_xact_id()")
+	db.run(t, likeNext+"; "+attachNext)
+	older.run(t, "INSERT INTO t VALUES (31)", "COMMIT")
+
+	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	awaitVerdicts(t, db, p)
+
+	if got := outcomeOf(p.memory, "public.t"); got != nothing {
+		t.Errorf("got %s, want %s", got, nothing)
 	}
 }
 

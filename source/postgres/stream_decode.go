@@ -43,6 +43,9 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
 			return err
 		}
+		if err := s.monitor.tracker.Writes.SaveTruncates(ctx); err != nil {
+			return err
+		}
 		s.reached.Store(uint64(s.at.LSN))
 		b.Pos = s.at.Encode()
 	}

@@ -70,7 +70,7 @@ func (w *Watch) judgeTable(
 	before := w.definitions.Get(idOf(oid))
 	after = o.succeed(before, r.catalog.Snapshot)
 
-	p := prover{conn: conn, writes: w.writes, table: oid, observed: o, before: before, horizon: w.horizon, deadline: deadline}
+	p := prover{conn: conn, writes: w.writes, table: oid, observed: o, before: before, horizon: w.writes.oldestXID(), deadline: deadline}
 	if err := p.examineFiles(ctx, after); err != nil {
 		return nil, v, err
 	}

@@ -89,7 +89,7 @@ func (p *prover) examineFile(ctx context.Context, was definition.File, is *defin
 	case isNew && !from.isBorn:
 		// Unless the WAL has had a row of the partition, all its rows came with it.
 		if was.Filled && isFirstFile {
-			is.Logged, err = p.ask(ctx, onlyNewerRowsSQL, size.Name, from.attachedBy)
+			is.Logged, err = p.ask(ctx, from.onlyLaterRowsSQL(), size.Name, from.attachedBy)
 		}
 	case p.writes.hasTruncated(p.table, from.writtenBy):
 		is.Logged = true
@@ -101,6 +101,15 @@ func (p *prover) examineFile(ctx context.Context, was definition.File, is *defin
 		is.Logged, err = p.ask(ctx, hasOlderRowOrNoneSQL, size.Name, uint32(p.horizon))
 	}
 	return err
+}
+
+// onlyLaterRowsSQL returns the query that asks whether all rows were written after the ATTACH. If
+// that transaction has also created the table, no other could write before it, however old.
+func (o origin) onlyLaterRowsSQL() string {
+	if o.createdBy == o.attachedBy {
+		return noRowOfTransactionSQL
+	}
+	return onlyNewerRowsSQL
 }
 
 // These queries take a relation's quoted name and a transaction id. The age of a frozen row's xmin
@@ -116,6 +125,8 @@ const (
 
 	// onlyNewerRowsSQL asks whether all rows were written after a transaction.
 	onlyNewerRowsSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE age(xmin) NOT BETWEEN 0 AND age('%[2]d'::xid) - 1)`
+
+	noRowOfTransactionSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE xmin = '%[2]d'::xid)`
 )
 
 // ask returns the answer to a query about a relation's rows. It returns false if the server rejects

@@ -74,7 +74,10 @@ type observed struct {
 
 // origin is what the catalog says of how a file came into its table.
 type origin struct {
-	writtenBy  uint32 // the transaction that wrote the relation's row in pg_class last
+	// writtenBy holds the transactions that wrote the rows of the relation and its indexes in
+	// pg_class last. Whatever replaces the file writes all of them, and other DDL only some.
+	writtenBy  []uint32
+	createdBy  uint32
 	attachedBy uint32 // the newest transaction that attached the partition or one above it
 	// isBorn is set if the partition and all above it were created with PARTITION OF, and so have
 	// never been outside the table.
@@ -200,7 +203,9 @@ const filesSQL = `WITH RECURSIVE tree (root, oid, attachment, attached_by, is_bo
 				WHERE a.attrelid = i.inhrelid AND a.attinhcount > 0 AND a.xmin = ctid.xmin AND a.cmin = ctid.cmin)
 		FROM tree t JOIN pg_class parent ON parent.oid = t.oid AND parent.relkind = 'p'
 		JOIN pg_inherits i ON i.inhparent = t.oid AND NOT i.inhdetachpending)
-	SELECT t.root, c.oid, c.relfilenode, t.attachment, c.relpersistence = 'u', c.xmin, t.attached_by, t.is_born
+	SELECT t.root, c.oid, c.relfilenode, t.attachment, c.relpersistence = 'u',
+		c.xmin || ARRAY(SELECT x.xmin FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid),
+		(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum = -1), t.attached_by, t.is_born
 	FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r'
 	ORDER BY c.oid`
 
@@ -208,12 +213,13 @@ func readFiles(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32]*
 	var oid uint32
 	var f definition.File
 	var from origin
-	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.attachedBy, &from.isBorn}
+	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.createdBy, &from.attachedBy, &from.isBorn}
 
 	rows, _ := tx.Query(ctx, filesSQL, oids) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		found[oid].Files = append(found[oid].Files, f)
 		found[oid].origins[f.Relation] = from
+		from.writtenBy = nil // so that the next Scan does not overwrite the stored slice
 		return nil
 	})
 	return err

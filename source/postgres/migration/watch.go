@@ -3,8 +3,9 @@
 // the result does not depend on whether the pipeline was running.
 //
 // A Watch (watch.go) reads the definitions of the tables that have changed (read.go, types.go).
-// Once the stream has passed that moment, and has reported its writes (writes.go), the Watch looks
-// for proof that a new file holds the logged rows (proof.go), and stores the verdict (judge.go).
+// Once the stream has passed that moment, and has reported its writes (writes.go, horizon.go), the
+// Watch looks for proof that a new file holds the logged rows (proof.go), and stores the verdict
+// (judge.go).
 package migration
 
 import (
@@ -61,8 +62,6 @@ type Watch struct {
 
 	definitions *definition.Set  // by OID
 	tables      map[uint32]Table // by OID
-	// horizon is the oldest transaction whose DDL the definitions may lack, or 0 if it is unknown.
-	horizon int64
 
 	compared map[uint32]tableVersion // the tables whose definitions were current at that version
 	scanned  Catalog                 // of the last scan that left nothing to do
@@ -86,11 +85,7 @@ func NewWatch(selector source.Selector, state source.PipelineState, writes *Writ
 		return nil, err
 	}
 
-	horizon, err := strconv.ParseInt(string(state.DefinitionsHorizon()), 10, 64)
-	if err != nil {
-		horizon = 0 // none is stored
-	}
-
+	writes.load(state)
 	return &Watch{
 		writes:      writes,
 		selector:    selector,
@@ -98,7 +93,6 @@ func NewWatch(selector source.Selector, state source.PipelineState, writes *Writ
 		start:       start,
 		log:         log,
 		definitions: definitions,
-		horizon:     horizon,
 		compared:    map[uint32]tableVersion{},
 	}, nil
 }
@@ -127,7 +121,6 @@ func (w *Watch) Track(ctx context.Context, conn *pgx.Conn, tables map[uint32]Tab
 
 	w.definitions.DeleteFunc(func(id string) bool { return !tracked[id] })
 	maps.DeleteFunc(w.compared, func(oid uint32, _ tableVersion) bool { return !tracked[idOf(oid)] })
-	w.writes.keepTruncatesOf(tables)
 	if w.pending != nil {
 		maps.DeleteFunc(w.pending.tables, func(oid uint32, _ *observed) bool { return !tracked[idOf(oid)] })
 	}
@@ -266,19 +259,9 @@ func (w *Watch) finish(ctx context.Context, r *reading) error {
 	return w.advanceHorizon(ctx, r.catalog.Snapshot)
 }
 
-// advanceHorizon stores that the definitions show all files that a snapshot could see.
 func (w *Watch) advanceHorizon(ctx context.Context, s server.Snapshot) error {
-	if s.OldestOpen == w.horizon {
-		return nil
-	}
-
-	if err := w.definitions.Save(ctx); err != nil {
+	if err := w.definitions.Save(ctx); err != nil { // an earlier attempt may have failed
 		return err
 	}
-	if err := w.state.SaveDefinitionsHorizon(ctx, source.Horizon(strconv.FormatInt(s.OldestOpen, 10))); err != nil {
-		return err
-	}
-
-	w.horizon = s.OldestOpen
-	return nil
+	return w.writes.advance(ctx, s)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"math"
-	"slices"
 	"sync"
 
 	"github.com/jackc/pglogrepl"
@@ -12,21 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/definition"
 )
 
-// maxTruncates is how many truncates of one table are remembered. A forgotten one can only cause a
-// needless gap.
-const maxTruncates = 16
-
 // Writes holds what the stream has seen of the tables' files. It implements pgoutput.Observer.
 //
 // Once a partition is truncated or dropped, only the WAL shows that it had rows. So the stream's
 // position does not pass a partition's first row until the Watch has stored that.
 type Writes struct {
+	*horizon
+
 	mu      sync.Mutex
 	known   map[uint32]bool // the partitions that are in unsaved or saving, or were stored since
 	unsaved firstRows
 	saving  firstRows
-	// truncates holds the ids of the transactions that have truncated each table, the oldest first.
-	truncates map[uint32][]uint32
 }
 
 // transaction is a committed transaction that has written a table.
@@ -43,7 +38,7 @@ type firstRows struct {
 
 // NewWrites returns the Writes of a new stream.
 func NewWrites() *Writes {
-	return &Writes{known: map[uint32]bool{}, truncates: map[uint32][]uint32{}}
+	return &Writes{horizon: &horizon{truncates: map[uint32][]uint32{}}, known: map[uint32]bool{}}
 }
 
 // PartitionWritten implements pgoutput.Observer.
@@ -60,15 +55,6 @@ func (w *Writes) PartitionWritten(table, partition, xid uint32, commit pglogrepl
 		w.unsaved = firstRows{byPartition: map[uint32]transaction{}, from: commit}
 	}
 	w.unsaved.byPartition[partition] = transaction{table, xid}
-}
-
-// TableTruncated implements pgoutput.Observer.
-func (w *Writes) TableTruncated(table, xid uint32) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	all := append(w.truncates[table], xid)
-	w.truncates[table] = all[max(0, len(all)-maxTruncates):]
 }
 
 // PositionLimit returns the LSN that the stream's position must not pass yet.
@@ -120,22 +106,4 @@ func (w *Writes) forget(partitions []uint32) {
 	for _, partition := range partitions {
 		delete(w.known, partition)
 	}
-}
-
-// hasTruncated reports whether the WAL has a truncate of the table in a transaction.
-func (w *Writes) hasTruncated(table, xid uint32) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Contains(w.truncates[table], xid)
-}
-
-// keepTruncatesOf forgets the truncates of all other tables.
-func (w *Writes) keepTruncatesOf(tables map[uint32]Table) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	maps.DeleteFunc(w.truncates, func(table uint32, _ []uint32) bool {
-		_, tracked := tables[table]
-		return !tracked
-	})
 }
