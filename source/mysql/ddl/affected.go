@@ -19,7 +19,7 @@ func (s *Statement) AffectedTables() []string {
 // NamedTables returns the tables that DDL is about. A table may be listed more than once.
 func (s *Statement) NamedTables() []string {
 	named := slices.Concat(s.Tables, s.Old, s.Discard, s.Dropped, s.Repaired, []string{s.Altered})
-	if s.Change != nil {
+	if s.Change != nil && s.Change.Table != s.Altered {
 		named = append(named, s.Change.Table)
 	}
 
