@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // span is a half-open range of WAL positions.
@@ -112,11 +113,20 @@ func (l *load) present(name string) tableLifetime {
 	return tableLifetime{}
 }
 
+// isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which reuses
+// a name, converts a key and attaches a partition. Such a gap excuses no logged change.
+func isGapOfAlteredTable(g api.Gap) bool {
+	return strings.HasPrefix(g.Cause, source.CauseMigration) && slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)
+}
+
 // excuses assigns the recorded gaps to the existing tables, and returns the resulting exemptions. A
 // gap of a table that the test has not altered is a violation.
 func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	gaps = slices.DeleteFunc(slices.Clone(gaps), isGapOfAlteredTable)
+
 	var problems []string
 	for _, g := range gaps {
 		name := strings.TrimPrefix(g.Table, "public.")

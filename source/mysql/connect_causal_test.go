@@ -74,7 +74,7 @@ func failCausalReads(ctx context.Context, client net.Conn, address string) {
 			return
 		}
 
-		if string(payload) == query+"SET SESSION wsrep_sync_wait = 0" {
+		if strings.HasPrefix(string(payload), query+"SET SESSION wsrep_sync_wait = 0") {
 			causal = false
 		}
 

@@ -234,7 +234,8 @@ func TestCheck_NamesProcessThatHoldsTemporarySlot(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot($1, 'pgoutput', true)", p.cfg.Slot); err != nil {
 		t.Fatal(err)
 	}
-	p.do(t, p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix)
+	fix := p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix
+	p.do(t, statementInComment(t, fix))
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 }
 

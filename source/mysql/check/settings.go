@@ -38,7 +38,7 @@ func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 
 	if image := f.Variables["binlog_row_metadata"]; !f.VariableIs("binlog_row_metadata", "FULL") {
 		c.WarnWithSQLFixf(c.chooseByFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
-			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
+			"Changes that are still unread when an ALTER TABLE runs may be recorded as a gap (missed changes)",
 			f.AdviceToSetVariables("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", f.name, image)
 	}
 	c.Okf(c.chooseByFlavour("M06", "R02"), "the binlog includes column names")
