@@ -57,7 +57,9 @@ func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	saveDefinitions(t, n, "tables")
 
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SkipChangesUpTo(ctx, "p9", "a lost slot") })
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return l.SkipChangesUpTo(ctx, "p9", "a lost slot")
+	})
 
 	wantDefinitions(t, n, "")
 }

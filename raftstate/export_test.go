@@ -2,6 +2,7 @@ package raftstate
 
 import (
 	"context"
+
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
