@@ -294,6 +294,7 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 				name: "a foreign key that deletes", only: mysql.MariaDB, severity: warns, id: "R09", what: "of_product", rules: capture("parts"),
 				cause: "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, " +
 					"CONSTRAINT of_product FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE ON UPDATE SET NULL)",
+				fix: "ALTER TABLE parts DROP FOREIGN KEY of_product",
 			},
 		}, func(c problemCase) bool { return c.only != "" && c.only != server.Flavour() })
 		for _, c := range all {
