@@ -11,7 +11,7 @@ func tablesToDefine(selector source.Selector, covered []source.Coverage) map[uin
 	tables := make(map[uint32]migration.Table, len(covered))
 	for _, c := range covered {
 		if c.Until == "" && !source.IsCapturedOnlyForStores(selector, c.Table) {
-			_, key := decodeCapturedTableID(c.ID)
+			key := primaryKeyOf(c.ID)
 			tables[parseOIDFromCapturedTableID(c.ID)] = migration.Table{Name: c.Table, PrimaryKey: key}
 		}
 	}

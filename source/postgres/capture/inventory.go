@@ -200,7 +200,7 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 	return string(addedAs) + strconv.FormatUint(uint64(addedByOID), 10) + "." + strconv.FormatUint(uint64(tableOID), 10) + "@" + publicationVersion
 }
 
-// membershipOf returns the first result of decodeCapturedTableID, without the cost of the second.
+// membershipOf returns the publication membership ID in a captured table's stored ID.
 func membershipOf(id string) string {
 	membership, _, _ := strings.Cut(id, "[")
 	return membership

@@ -36,18 +36,19 @@ func encodeCapturedTableID(membership string, key []string) (string, error) {
 	return membership + string(order), nil
 }
 
-// decodeCapturedTableID splits a captured table's stored ID, such as t16411.16385@742["id"], into
-// its publication membership ID and its primary key columns. key is nil if missing or malformed.
-func decodeCapturedTableID(id string) (membership string, key []string) {
+// primaryKeyOf returns the primary key columns in a captured table's stored ID, such as
+// t16411.16385@742["id"], or nil if they are missing or malformed.
+func primaryKeyOf(id string) []string {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
-		return id, nil
+		return nil
 	}
 
+	var key []string
 	if err := json.Unmarshal([]byte(id[at:]), &key); err != nil {
-		key = nil // written by another release, or by hand: treat the key as not known
+		return nil // written by another release, or by hand: treat the key as not known
 	}
-	return id[:at], key
+	return key
 }
 
 // primaryKeyHistory holds the current and former primary keys of each table. It is kept for the
@@ -106,7 +107,7 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 // tables.
 func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
 	for _, c := range captured {
-		_, key := decodeCapturedTableID(c.ID)
+		key := primaryKeyOf(c.ID)
 		o.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
