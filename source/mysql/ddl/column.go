@@ -56,7 +56,9 @@ func quoteUnlessPlain(text string) string {
 	if isPlain {
 		return text
 	}
-	return "'" + strings.NewReplacer(`\`, `\\`, "'", "''").Replace(text) + "'"
+
+	text = strings.ReplaceAll(text, `\`, `\\`)
+	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
 }
 
 // column is a column's definition after its name.
