@@ -44,29 +44,33 @@ func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	c, err := New(Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{
 		"security.protocol": "sasl_plaintext", "sasl.mechanism": "PLAIN", "sasl.username": "shop", "sasl.password": "hunter2",
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := untilRefused(func() error {
 		return c.cfg.explainKafkaError((&kafkaBroker{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct the sasl.* properties") || !isTransient(found) {
-		t.Errorf("got %v, want that the login is refused, and that Run goes on trying", found)
+		t.Errorf("got %v, want a transient authentication error", found)
 	}
+
 	found = untilRefused(func() error {
 		_, err := (&kafkaBroker{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
 		return c.cfg.explainKafkaError(err)
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {
-		t.Errorf("got %v for the dead-letter topic, want that the login is refused, and that Run goes on trying", found)
+		t.Errorf("dead-letter topic: got %v, want a transient authentication error", found)
 	}
+
 	cluster.Close()
 	found = c.cfg.explainKafkaError((&kafkaBroker{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
 	if !strings.Contains(found.Error(), "is unreachable") || !isTransient(found) {
-		t.Errorf("got %v once Kafka is away, want that it is unreachable", found)
+		t.Errorf("while Kafka is down: got %v, want a transient error that says unreachable", found)
 	}
 }
 
@@ -78,6 +82,7 @@ func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	expires := time.Now().Add(time.Hour)
 	devaws.RequireOAuthBearerTokens(cluster, func(token string) (time.Time, error) {
 		if token != "sesame" {
@@ -85,24 +90,28 @@ func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 		}
 		return expires, nil
 	})
+
 	cfg := Config{
 		Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", DeadLetters: "dead", Logger: slog.New(slog.DiscardHandler),
 		Token: func(context.Context) (string, time.Time, error) { return "sesame", expires, nil },
 	}
 	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "security.protocol must be SASL_SSL") {
-		t.Errorf("without SASL: got %v, want that Token would not be used", err)
+		t.Errorf("without SASL: got %v, want an error that asks for SASL_SSL", err)
 	}
+
 	cfg.Kafka = map[string]string{"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER"}
 	c, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	// A record without headers cannot be decoded, and goes to the dead-letter topic.
 	if err := Redrive(ctx, cfg, []DeadLetter{{Topic: "products", Key: []byte("1")}}); err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error)
 	go func() {
 		ended <- c.Run(ctx, HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
@@ -110,6 +119,7 @@ func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 	if err := Barrier(ctx, cfg); err != nil || cluster.PartitionInfo("dead", 0).HighWatermark == 0 {
 		t.Errorf("got %v, want the record in the dead-letter topic and its offset committed", err)
 	}
+
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("Run: got %v, want context.Canceled", err)

@@ -26,9 +26,11 @@ func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testin
 		defer cancel()
 		return consumer.Barrier(ctx, s.config())
 	}
+
 	if err := soon(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v of a consumer that has never run, want that the time is over", err)
+		t.Errorf("before the consumer's first run: got %v, want a timeout", err)
 	}
+
 	open := make(chan struct{})
 	run(t, s.config(), consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 		if batch[0].Partition == 1 {
@@ -40,10 +42,11 @@ func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testin
 	eventually(t, "partition 1 is named as behind", func() bool {
 		err := soon()
 		if err == nil || strings.Contains(err.Error(), "partition 0") {
-			t.Fatalf("got %v, want that partition 1 is behind", err)
+			t.Fatalf("got %v, want an error that names only partition 1", err)
 		}
 		return strings.Contains(err.Error(), "offset 10 of partition 1")
 	})
+
 	passed := make(chan error, 1)
 	go func() { passed <- consumer.Barrier(t.Context(), s.config()) }()
 	close(open)
@@ -53,15 +56,16 @@ func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testin
 			t.Error(err)
 		}
 		if got := s.committed(t, 3)[1]; got != 10 {
-			t.Errorf("the barrier was passed with %d of 10 done", got)
+			t.Errorf("got offset %d committed when Barrier returned, want 10", got)
 		}
 	case <-time.After(waitTimeout):
-		t.Error("the barrier does not open")
+		t.Error("got a blocked Barrier, want it to return")
 	}
+
 	cfg := s.config()
 	cfg.Topics = []string{"nobody-has-made-this"}
 	if err := consumer.Barrier(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "nobody-has-made-this") {
-		t.Errorf("got %v for a topic that is not there, want an error that names it", err)
+		t.Errorf("missing topic: got %v, want an error that names it", err)
 	}
 }
 
@@ -71,18 +75,21 @@ func TestBarrier_IgnoresOtherConsumerGroupsAndMessagesPublishedLater(t *testing.
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
+
 	var other recorder
 	cfg := s.config()
 	cfg.Name += "-other"
 	run(t, cfg, &other)
 	if err := consumer.Barrier(t.Context(), cfg); err != nil {
-		t.Errorf("got %v for the name that is done", err)
+		t.Errorf("consumer that has caught up: got %v, want nil", err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if err := consumer.Barrier(ctx, s.config()); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v of a name that has done nothing, want that the time is over: another one is done", err)
+		t.Errorf("consumer that has not started: got %v, want a timeout", err)
 	}
+
 	// Each message publishes the next one, so the consumer never reaches the end of the topic.
 	id := 10
 	endless := run(t, s.config(), consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
@@ -91,6 +98,7 @@ func TestBarrier_IgnoresOtherConsumerGroupsAndMessagesPublishedLater(t *testing.
 		return nil
 	}))
 	defer func() { _ = endless.end(t) }() // must end before the test's context, with which it publishes
+
 	ctx, cancel = context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := consumer.Barrier(ctx, s.config()); err != nil {
@@ -113,31 +121,34 @@ func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.
 		return nil
 	}))
 	<-inside
+
 	passed := make(chan error, 1)
 	go func() { passed <- consumer.Barrier(t.Context(), s.config()) }()
 	if err := first.end(t); !errors.Is(err, consumer.ErrDrain) {
-		t.Errorf("got %v, want that its handler did not end", err)
+		t.Errorf("got %v, want ErrDrain", err)
 	}
+
 	var second recorder
 	goOn := make(chan struct{})
 	run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		<-goOn
 		return second.Handle(ctx, batch)
 	}))
-	eventually(t, "somebody else has the partition", func() bool { return s.groupState(t) == "Stable" })
+	eventually(t, "the second process has the partition", func() bool { return s.groupState(t) == "Stable" })
 	select {
 	case err := <-passed:
-		t.Fatalf("the barrier is open (%v), and nobody has done anything", err)
+		t.Fatalf("got %v from Barrier, want it to block until the messages are handled", err)
 	default:
 	}
+
 	close(goOn)
 	select {
 	case err := <-passed:
 		if got := len(second.all()); err != nil || got != 10 {
-			t.Errorf("got %v with %d of 10 messages done", err, got)
+			t.Errorf("got %v with %d messages handled, want nil with 10", err, got)
 		}
 	case <-time.After(waitTimeout):
-		t.Error("the barrier does not open")
+		t.Error("got a blocked Barrier, want it to return")
 	}
 }
 
@@ -178,17 +189,20 @@ func testLagAndReset(t *testing.T, pool *group.Pool) {
 		}
 		return all[0].Behind() + all[1].Behind(), all[0].Done >= 0
 	}
+
 	if behind, begun := lag(); behind != 10 || begun {
 		t.Errorf("before it began: got %d behind, begun %t, want 10, false", behind, begun)
 	}
+
 	var first recorder
 	c := run(t, s.config().WithPool(pool), &first)
 	eventually(t, "all is done", func() bool { return s.committed(t, 2)[0] == 10 })
 	if behind, begun := lag(); behind != 0 || !begun {
 		t.Errorf("afterwards: got %d behind, begun %t, want 0, true", behind, begun)
 	}
+
 	if _, err := consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of the consumer's processes") {
-		t.Errorf("got %v while it runs, want that it has to be stopped", err)
+		t.Errorf("while the consumer runs: got %v, want an error that says to stop it", err)
 	}
 	_ = c.end(t)
 
@@ -196,6 +210,7 @@ func testLagAndReset(t *testing.T, pool *group.Pool) {
 	if err != nil || len(after) != 2 || after[0].Behind() != 10 {
 		t.Fatalf("got %+v (%v), want 10 behind", after, err)
 	}
+
 	var second recorder
 	c = run(t, s.config().WithPool(pool), &second)
 	eventually(t, "all is handed over again", func() bool { return len(second.all()) == 10 })
@@ -207,9 +222,11 @@ func testLagAndReset(t *testing.T, pool *group.Pool) {
 	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.At(now)); err != nil || after[0].Done != 10 {
 		t.Errorf("at a time: got %+v (%v), want offset 10", after, err)
 	}
+
 	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Latest()); err != nil || after[0].Done != 13 || after[0].Behind() != 0 {
 		t.Errorf("latest: got %+v (%v), want offset 13", after, err)
 	}
+
 	s.publish(t, 0, 60, 1)
 	var third recorder
 	run(t, s.config().WithPool(pool), &third)

@@ -30,11 +30,12 @@ func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 			[]string{"Config.Kafka must not set group.id: set Config.Name instead", "Config.Kafka must not set enable.auto.commit, because the consumer's delivery guarantees"},
 		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := consumer.New(tt.cfg)
 			if err == nil {
-				t.Fatal("got no error")
+				t.Fatal("got no error, want an invalid config")
 			}
 			for _, want := range tt.want {
 				if !strings.Contains(err.Error(), want) {
@@ -52,6 +53,7 @@ func TestRun_FailsOnUnknownKafkaProperty(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.Run(t.Context(), &recorder{}); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no.such.thing") {
 		t.Errorf("got %v, want an error that names the property", err)
 	}
@@ -64,17 +66,19 @@ func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	deps := strings.Fields(string(out))
 	if len(deps) < 50 {
-		t.Fatalf("go list found %d packages, want all that the library needs", len(deps))
+		t.Fatalf("got %d packages from go list, want at least 50", len(deps))
 	}
+
 	for _, d := range deps {
 		for _, bad := range []string{
 			"hashicorp", "bbolt", "jackc", "go-mysql", "database/sql", "prometheus", "spf13", "franz-go", "goccy",
 			"kafkasync/kafkasync/raftstate", "kafkasync/kafkasync/source", "kafkasync/kafkasync/internal/control/node", "kafkasync/kafkasync/internal/dev/devstack",
 		} {
 			if strings.Contains(d, bad) {
-				t.Errorf("an application that imports consumer compiles %s", d)
+				t.Errorf("got the dependency %s, want consumer to build without it", d)
 			}
 		}
 	}
@@ -84,13 +88,14 @@ func TestRun_StartsWhileKafkaIsDown(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	cfg := consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"socket.timeout.ms": "1000"}}
 	c := run(t, cfg, &recorder{})
-	eventually(t, "it says so", func() bool {
+	eventually(t, "the status shows the outage", func() bool {
 		err := c.Status().Err
 		return err != nil && strings.Contains(err.Error(), "Kafka at 127.0.0.1:1 is unreachable")
 	})
+
 	began := time.Now()
 	_ = c.end(t)
 	if d := time.Since(began); d > 30*time.Second {
-		t.Errorf("it took %s to end", d)
+		t.Errorf("got a shutdown of %s, want at most 30 s", d)
 	}
 }

@@ -26,7 +26,7 @@ type reject struct {
 	maxBatch atomic.Int32 // messages of the largest batch that was tried again
 }
 
-var errRefused = errors.New("the mapping does not take it")
+var errRefused = errors.New("the mapping rejects the document")
 
 func (r *reject) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	var failed []error
@@ -41,6 +41,7 @@ func (r *reject) Handle(ctx context.Context, batch []kafkasync.Message) error {
 		}
 		failed = append(failed, fmt.Errorf("indexing: %w", consumer.Failed(m, errRefused)))
 	}
+
 	return errors.Join(errors.Join(failed...), r.recorder.Handle(ctx, done))
 }
 
@@ -56,6 +57,7 @@ func (s *kafkaFixture) letters(t testing.TB, topic string, n int) []*kgo.Record 
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var found []*kgo.Record
@@ -83,6 +85,7 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	dead := s.topic + "-dead"
 	s.create(t, dead, 1)
+
 	bad := s.change(500)
 	bad.Delay, bad.Extra = 5*time.Minute, []kafkasync.Header{{Key: "trace", Value: []byte("x")}, {Key: "dead-error", Value: []byte("of an earlier life")}}
 	s.publish(t, 0, 0, 500)
@@ -95,13 +98,15 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 	cfg.Retries, cfg.DeadLetters = 3, dead
 	h := &reject{refused: row("500")}
 	c := run(t, cfg, h)
+
 	eventually(t, "all is committed", func() bool { return s.committed(t, 1)[0] == 1002 })
 	if got := h.offsets(0); len(got) != 1000 || slices.Contains(got, 500) || !slices.IsSorted(got) {
 		t.Errorf("got %d messages done, want the 1000 others once", len(got))
 	}
 	if h.tries.Load() != 4 || h.maxBatch.Load() != 1 {
-		t.Errorf("it was tried %d times, beside %d others: want 4 times and alone", h.tries.Load(), h.maxBatch.Load()-1)
+		t.Errorf("got %d attempts, beside %d other messages, want 4 and 0", h.tries.Load(), h.maxBatch.Load()-1)
 	}
+
 	letters := s.letters(t, dead, 2)
 	slices.SortFunc(letters, func(a, b *kgo.Record) int { return len(a.Value) - len(b.Value) })
 	first, second := headersOf(letters[1]), headersOf(letters[0])
@@ -109,9 +114,11 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 		first, second = second, first
 		letters[0], letters[1] = letters[1], letters[0]
 	}
+
 	if string(letters[1].Key) != "500" || string(letters[1].Value) != `{"id":500}` {
 		t.Errorf("got key %q, value %q, want those of the message", letters[1].Key, letters[1].Value)
 	}
+
 	for name, want := range map[string]string{
 		"op": "u", "table": "public.products", "delay": "300000", "trace": "x", "seq": fmt.Sprint(bad.Seq), "dead-consumer": s.topic, "dead-topic": s.topic,
 		"dead-partition": "0", "dead-offset": "500", "dead-attempts": "4", "dead-error": errRefused.Error(),
@@ -120,11 +127,13 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 			t.Errorf("header %s: got %q, want %q", name, first[name], want)
 		}
 	}
+
 	if second["seq"] != "none" || second["dead-offset"] != "1000" || !strings.Contains(second["dead-error"], "not a kafkasync message") {
-		t.Errorf("got %v, want the record with its headers and why it cannot be read", second)
+		t.Errorf("got %v, want the record's headers and the decoding error", second)
 	}
+
 	if n := c.Status().Buried; n != 2 {
-		t.Errorf("the status says %d, want 2", n)
+		t.Errorf("got %d dead letters in the status, want 2", n)
 	}
 }
 
@@ -136,19 +145,22 @@ func TestFailedMessage_IsRetriedForeverWithoutDeadLetterTopic(t *testing.T) {
 	cfg.Retries, cfg.RetryMax = 1, 10*time.Millisecond
 	var heal atomic.Bool
 	h := &reject{refused: func(m *kafkasync.Message) bool { return string(m.Key) == "4" && m.Partition == 0 && !heal.Load() }}
+
 	c := run(t, cfg, h)
-	eventually(t, "it is tried again and again", func() bool { return h.tries.Load() > 20 })
+	eventually(t, "the message is retried", func() bool { return h.tries.Load() > 20 })
+
 	s.publish(t, 1, 0, 10)
-	eventually(t, "what lies before it is committed, and so is the other partition", func() bool { return slices.Equal(s.committed(t, 2), []int64{4, 10}) })
-	eventually(t, "it shows", func() bool {
+	eventually(t, "all before the failed message is committed", func() bool { return slices.Equal(s.committed(t, 2), []int64{4, 10}) })
+	eventually(t, "the status shows the failure", func() bool {
 		p := c.Status().Partitions
 		return len(p) == 2 && errors.Is(p[0].Failing, errRefused) && p[0].Done == 4
 	})
 	if got := h.offsets(0); len(got) != 9 {
 		t.Errorf("got %v done, want the 9 others once", got)
 	}
+
 	heal.Store(true)
-	eventually(t, "it goes on", func() bool { return s.committed(t, 2)[0] == 10 })
+	eventually(t, "the partition is committed to its end", func() bool { return s.committed(t, 2)[0] == 10 })
 	if got := h.offsets(0); len(got) != 10 {
 		t.Errorf("got %v done, want each once", got)
 	}
@@ -160,13 +172,14 @@ func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
 	s.publish(t, 0, 0, 2)
 	s.raw(t, &kgo.Record{Topic: s.topic, Value: []byte(`{"id":7}`)})
 	s.publish(t, 0, 2, 2)
+
 	var r recorder
 	c := run(t, s.config(), &r)
-	eventually(t, "it shows", func() bool {
+	eventually(t, "the status shows the failure", func() bool {
 		p := c.Status().Partitions
 		return len(p) == 1 && p[0].Attempts > 2 && strings.Contains(p[0].Failing.Error(), "not a kafkasync message")
 	})
-	eventually(t, "what lies before it is committed", func() bool { return s.committed(t, 1)[0] == 2 })
+	eventually(t, "all before the record is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 }
 
 func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
@@ -174,6 +187,7 @@ func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"
+
 	if err := run(t, cfg, &recorder{}).wait(t); err == nil || !strings.Contains(err.Error(), "--create --topic "+cfg.DeadLetters) {
 		t.Errorf("got %v, want an error that says how to create it", err)
 	}

@@ -25,12 +25,14 @@ func TestFailedMessages_ExtractsPerMessageErrors(t *testing.T) {
 		{"a message of another batch", errors.Join(Failed(msgs[0], other), Failed(kafkasync.Message{Topic: "a", Offset: 9}, other)), []int64{3, 4, 5}},
 		{"the same offset of another partition", Failed(kafkasync.Message{Topic: "a", Partition: 1, Offset: 4}, other), []int64{3, 4, 5}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			b := batch{pending: append([]kafkasync.Message{}, msgs...), next: 6}
 			if err := b.keepOnlyFailedMessages(tt.err); !errors.Is(err, tt.err) {
-				t.Errorf("got %v, want what was wrong", err)
+				t.Errorf("got %v, want the handler's error", err)
 			}
+
 			var left []int64
 			for _, m := range b.pending {
 				left = append(left, m.Offset)

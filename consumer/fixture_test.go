@@ -71,10 +71,12 @@ func (s *kafkaFixture) create(t testing.TB, topic string, partitions int) {
 	one := kmsg.NewCreateTopicsRequestTopic()
 	one.Topic, one.NumPartitions, one.ReplicationFactor = topic, int32(partitions), 1
 	req.Topics = append(req.Topics, one)
+
 	resp := request[*kmsg.CreateTopicsResponse](t, s, req)
 	if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		t.Fatalf("creating topic %s: %v", topic, err)
 	}
+
 	s.awaitPartitions(t, topic, partitions)
 }
 
@@ -82,7 +84,7 @@ func (s *kafkaFixture) create(t testing.TB, topic string, partitions int) {
 // before the metadata has propagated.
 func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions int) {
 	t.Helper()
-	eventually(t, "the partitions are there", func() bool {
+	eventually(t, "the partitions exist", func() bool {
 		found := s.lookUp(t, topic)
 		return found.ErrorCode == 0 && len(found.Partitions) == partitions &&
 			!slices.ContainsFunc(found.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode != 0 })
@@ -103,6 +105,7 @@ func request[R kmsg.Response](t testing.TB, s *kafkaFixture, req kmsg.Request) R
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	for {
 		resp, err := s.client.Request(ctx, req)
 		if err == nil {
@@ -134,6 +137,7 @@ func (s *kafkaFixture) publish(t testing.TB, partition int32, first, n int) {
 	s.put(t, partition, all...)
 }
 
+// put writes messages to a partition.
 func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Message) {
 	t.Helper()
 	var records []*kgo.Record
@@ -145,9 +149,11 @@ func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Messa
 		}
 		records = append(records, r)
 	}
+
 	s.raw(t, records...)
 }
 
+// produce writes records as they are, without kafkasync's headers.
 func (s *kafkaFixture) raw(t testing.TB, records ...*kgo.Record) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -191,19 +197,22 @@ func run(t testing.TB, cfg consumer.Config, h consumer.Handler, prepare ...func(
 	if r.Consumer, err = consumer.New(cfg); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, do := range prepare {
 		do(r.Consumer)
 	}
+
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.WithoutCancel(t.Context()))
 	go func() {
 		defer close(r.done)
 		r.err = r.Run(ctx, h)
 	}()
+
 	t.Cleanup(func() {
 		_ = r.end(t)
 		if t.Failed() {
-			t.Logf("the consumer said:\n%s", r.log)
+			t.Logf("the consumer's log:\n%s", r.log)
 		}
 	})
 	return r
@@ -222,7 +231,7 @@ func (r *running) wait(t testing.TB) error {
 	case <-r.done:
 		return r.err
 	case <-time.After(waitTimeout):
-		t.Error("Run has not returned")
+		t.Errorf("Run has not returned after %s", waitTimeout)
 		return nil
 	}
 }
@@ -239,16 +248,20 @@ func (s *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) [
 	req.Group = s.topic
 	one := kmsg.NewOffsetFetchRequestTopic()
 	one.Topic = topic
+
 	group := kmsg.NewOffsetFetchRequestGroup()
 	group.Group = s.topic
 	asked := kmsg.NewOffsetFetchRequestGroupTopic()
 	asked.Topic = topic
+
 	for p := range int32(partitions) {
 		one.Partitions, asked.Partitions = append(one.Partitions, p), append(asked.Partitions, p)
 	}
 	req.Topics, group.Topics = append(req.Topics, one), append(group.Topics, asked)
 	req.Groups = append(req.Groups, group)
+
 	resp := request[*kmsg.OffsetFetchResponse](t, s, req)
+
 	found := slices.Repeat([]int64{-1}, partitions)
 	for _, g := range resp.Groups {
 		for _, t := range g.Topics {
@@ -316,6 +329,7 @@ func (r *recorder) offsets(partition int32) []int64 {
 	return found
 }
 
+// upTo returns the offsets from 0 to n, without n.
 func upTo(n int64) (all []int64) {
 	for i := range n {
 		all = append(all, i)

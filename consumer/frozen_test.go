@@ -94,6 +94,7 @@ func guardedSync(load func([]int64) (map[int64]string, error), upsert func(map[i
 func (g *guarded) serve(t *testing.T) string {
 	t.Helper()
 	mux := http.NewServeMux()
+
 	mux.HandleFunc("/load", func(w http.ResponseWriter, r *http.Request) {
 		var ids []int64
 		if err := json.NewDecoder(r.Body).Decode(&ids); err != nil {
@@ -102,6 +103,7 @@ func (g *guarded) serve(t *testing.T) string {
 		}
 		_ = json.NewEncoder(w).Encode(g.load(ids))
 	})
+
 	mux.HandleFunc("/upsert", func(w http.ResponseWriter, r *http.Request) {
 		var rows map[int64]stored
 		if err := json.NewDecoder(r.Body).Decode(&rows); err != nil {
@@ -110,12 +112,14 @@ func (g *guarded) serve(t *testing.T) string {
 		}
 		g.upsert(rows)
 	})
+
 	mux.HandleFunc("/woken", func(_ http.ResponseWriter, r *http.Request) {
 		select {
 		case <-g.woken:
 		case <-r.Context().Done():
 		}
 	})
+
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL
@@ -139,6 +143,7 @@ func runProcess(text string) error {
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
+
 	on := &kafkaFixture{brokers: s.Brokers, topic: s.Topic}
 	if s.Hold {
 		cfg := on.config() // a session that ends would start a second handler for each partition
@@ -149,6 +154,7 @@ func runProcess(text string) error {
 			return err
 		}))
 	}
+
 	var frozen atomic.Bool
 	h := guardedSync(func(ids []int64) (found map[int64]string, err error) {
 		err = ask(s.Store+"/load", ids, &found)
@@ -162,6 +168,7 @@ func runProcess(text string) error {
 		}
 		return ask(s.Store+"/upsert", rows, nil)
 	})
+
 	return runHandler(on.brief(), h)
 }
 
@@ -178,6 +185,7 @@ func ask(url string, question, answer any) error {
 	if err != nil {
 		return err
 	}
+
 	req, err := http.NewRequestWithContext(context.Background(), http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -187,6 +195,7 @@ func ask(url string, question, answer any) error {
 		return err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(resp.Body)
 		return fmt.Errorf("%s: %s", resp.Status, text)
@@ -209,6 +218,7 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 		// The row was loaded before the change in its message was visible.
 		{"the delay message", func(_ *kafkaFixture, first kafkasync.Message) kafkasync.Message { return delayMessage(first) }},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newKafkaFixture(t, 1)
@@ -223,20 +233,24 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 			s.put(t, 0, next)
 			run(t, s.config(), guardedSync(
 				func(ids []int64) (map[int64]string, error) { return g.load(ids), nil },
-				func(rows map[int64]stored) error { g.upsert(rows); return nil }))
+				func(rows map[int64]stored) error {
+					g.upsert(rows)
+					return nil
+				}))
 			want := stored{"new", consumer.Version(&next)}
 			eventually(t, "another process has stored the new row", func() bool { return g.get(1) == want })
-			eventually(t, "and committed it", func() bool { return s.committed(t, 1)[0] == 2 })
+			eventually(t, "the new row is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 
 			if err := p.Process.Signal(syscall.SIGCONT); err != nil {
 				t.Fatal(err)
 			}
 			close(g.woken)
-			eventually(t, "the process has written what it had", func() bool {
+			eventually(t, "the resumed process has tried to write the old row", func() bool {
 				g.mu.Lock()
 				defer g.mu.Unlock()
 				return len(g.refused) > 0
 			})
+
 			if got := g.get(1); got != want {
 				t.Errorf("got %+v stored, want %+v", got, want)
 			}
@@ -244,7 +258,7 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 				t.Errorf("got %+v refused, want %+v", g.refused[0], old)
 			}
 			if got := s.committed(t, 1)[0]; got != 2 {
-				t.Errorf("got offset %d committed, want 2: the frozen one has nothing to say any more", got)
+				t.Errorf("got offset %d committed, want 2: the frozen process must not commit", got)
 			}
 		})
 	}
@@ -261,6 +275,7 @@ func (s *kafkaFixture) process(t testing.TB, what spec) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var said syncBuffer
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), executable)
 	cmd.Env = append(os.Environ(), processVariable+"="+string(encoded))
@@ -270,6 +285,7 @@ func (s *kafkaFixture) process(t testing.TB, what spec) *exec.Cmd {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()

@@ -68,6 +68,7 @@ func TestID_ReadsEveryKeyType(t *testing.T) {
 		{"tombstone, a struct of one bool", id[struct{ On bool }](payload("true", "")), "{true}"},
 		{"tombstone, bool", id[bool](payload("true", "")), "true"},
 	}
+
 	for _, tt := range tests {
 		if tt.got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, tt.got, tt.want)
@@ -101,6 +102,7 @@ func TestID_ExplainsInvalidIDs(t *testing.T) {
 		{"no column type", id[complex64](payload("1", `{"A":1}`)), "complex64 cannot be the type of an id"},
 		{"not exported", id[struct{ a int }](payload("1", `{"a":1}`)), "is not exported"},
 	}
+
 	for _, tt := range tests {
 		if !strings.HasPrefix(tt.got, "error: ") || !strings.Contains(tt.got, tt.want) {
 			t.Errorf("%s: got %q, want an error that says %q", tt.name, tt.got, tt.want)
@@ -114,6 +116,7 @@ func TestIDs_ReturnsEachRowIDOfBatchOnce(t *testing.T) {
 	if err != nil || fmt.Sprint(got) != "[2 1]" {
 		t.Errorf("got %v, error %v, want 2 and 1", got, err)
 	}
+
 	batch = append(batch, kafkasync.Message{Topic: "products", Offset: 7, Op: kafkasync.Truncated})
 	if _, err = consumer.IDs[int](batch); err == nil || !strings.Contains(err.Error(), "offset 7 of partition 0 of topic products") {
 		t.Errorf("got %v, want an error that says where the truncate is", err)

@@ -35,6 +35,7 @@ func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 	if got := r.offsets(0); !slices.Equal(got, upTo(2500)) {
 		t.Errorf("partition 0: got %d offsets, want 0 to 2499 in order", len(got))
 	}
+
 	// Row 1 of partition 1 had two messages in one batch: only the newer one stays.
 	want.Partition, want.Offset = 1, 10
 	all := r.all()
@@ -44,8 +45,9 @@ func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 		t.Errorf("got %+v, want %+v", all, want)
 	}
 	if slices.Contains(r.offsets(1), 1) {
-		t.Error("the older message of the row was handed over beside the newer one")
+		t.Error("got both messages of row 1, want only the newer one")
 	}
+
 	if got := s.committed(t, 2); !slices.Equal(got, []int64{2500, 11}) {
 		t.Errorf("got %v committed, want all", got)
 	}
@@ -63,32 +65,38 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 5)
+
 	var failing atomic.Bool
 	failing.Store(true)
 	var tries atomic.Int32
 	var r recorder
 	broken := errors.New("the index is read-only")
+
 	c := run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		if batch[0].Partition == 0 && failing.Load() {
-			if tries.Add(1); len(batch) != 5 || batch[0].Offset != 0 {
+			tries.Add(1)
+			if len(batch) != 5 || batch[0].Offset != 0 {
 				t.Errorf("got %d messages from offset %d on, want the same 5 again", len(batch), batch[0].Offset)
 			}
 			return broken
 		}
 		return r.Handle(ctx, batch)
 	}))
-	eventually(t, "it was tried again", func() bool { return tries.Load() >= 3 })
+	eventually(t, "the batch is retried", func() bool { return tries.Load() >= 3 })
+
 	s.publish(t, 1, 0, 100)
 	eventually(t, "the other partition goes on", func() bool { return len(r.offsets(1)) == 100 && s.committed(t, 2)[1] == 100 })
-	eventually(t, "it shows", func() bool {
+	eventually(t, "the status shows the failure", func() bool {
 		p := c.Status().Partitions
 		return len(p) == 2 && errors.Is(p[0].Failing, broken) && p[0].Attempts >= 3 && p[1].Failing == nil && p[1].Done == 100
 	})
+
 	if got := s.committed(t, 2)[0]; got > 0 {
-		t.Errorf("got offset %d committed, want nothing of what failed", got)
+		t.Errorf("got offset %d committed, want no commit of the failed batch", got)
 	}
+
 	failing.Store(false)
-	eventually(t, "it goes on", func() bool { return s.committed(t, 2)[0] == 5 })
+	eventually(t, "the failed batch is committed", func() bool { return s.committed(t, 2)[0] == 5 })
 	if got := r.offsets(0); !slices.Equal(got, upTo(5)) {
 		t.Errorf("got %v, want each once more", got)
 	}
@@ -106,6 +114,7 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 	cfg := s.config()
 	cfg.Kafka["session.timeout.ms"] = strconv.FormatInt(session.Milliseconds(), 10)
 	s.publish(t, 0, 0, 1)
+
 	var r recorder
 	began := time.Now()
 	var calls atomic.Int32
@@ -115,18 +124,20 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 			select {
 			case <-time.After(session + 3*time.Second):
 			case <-ctx.Done():
-				t.Errorf("the partition was taken away after %s: %v", time.Since(began), context.Cause(ctx))
+				t.Errorf("got a canceled handler after %s (%v), want it to keep its partition", time.Since(began), context.Cause(ctx))
 			}
 		}
 		return r.Handle(ctx, batch)
 	}))
+
 	for n := 1; time.Since(began) < session+2*time.Second; n++ {
 		s.publish(t, 1, 0, 1)
 		eventually(t, "the other partition goes on", func() bool { return len(r.offsets(1)) == n })
 	}
-	eventually(t, "the slow one ends and is committed", func() bool { return s.committed(t, 2)[0] == 1 })
+
+	eventually(t, "the slow batch is committed", func() bool { return s.committed(t, 2)[0] == 1 })
 	if calls.Load() != 1 {
-		t.Errorf("it was handed over %d times, want once", calls.Load())
+		t.Errorf("got %d calls for the slow batch, want 1", calls.Load())
 	}
 }
 
@@ -135,6 +146,7 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 1)
 	s.publish(t, 1, 0, 1)
+
 	var first, second recorder
 	inside, release := make(chan struct{}, 2), make(chan struct{})
 	owner := run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
@@ -142,12 +154,13 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 		select {
 		case <-release:
 		case <-ctx.Done():
-			t.Errorf("the handler was told to stop: %v", context.Cause(ctx))
+			t.Errorf("got a canceled handler (%v), want it to finish", context.Cause(ctx))
 		}
 		return first.Handle(ctx, batch)
 	}))
 	<-inside
 	<-inside
+
 	joined := run(t, s.config(), &second)
 	// When the second consumer joins, the group moves a partition to it. The group's state does not
 	// show that: a cooperative group is Stable again before the partition is revoked.
@@ -155,13 +168,16 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	if len(second.all()) > 0 {
 		t.Errorf("got %v, want nothing before the first member has finished", second.all())
 	}
+
 	close(release)
 	eventually(t, "the second one has a partition", func() bool { return len(joined.Status().Partitions) == 1 })
+
 	s.publish(t, 0, 1, 1)
 	s.publish(t, 1, 1, 1)
-	eventually(t, "both are done by both", func() bool {
+	eventually(t, "each member has committed its partition", func() bool {
 		return slices.Equal(s.committed(t, 2), []int64{2, 2}) && len(second.all()) > 0
 	})
+
 	if n := len(first.all()) + len(second.all()); n != 4 {
 		t.Errorf("got %d messages handed over, want each of 4 once: %v and %v", n, first.all(), second.all())
 	}
@@ -194,6 +210,7 @@ func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 3)
+
 	inside := make(chan context.Context, 1)
 	var calls, written atomic.Int32
 	run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
@@ -206,11 +223,12 @@ func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
 		return nil
 	}))
 	ctx := <-inside
+
 	s.expel(t)
-	eventually(t, "the handler knows", func() bool { return errors.Is(context.Cause(ctx), consumer.ErrRevoked) })
-	eventually(t, "whoever has it now does all of it", func() bool { return s.committed(t, 1)[0] == 3 })
+	eventually(t, "the handler is canceled", func() bool { return errors.Is(context.Cause(ctx), consumer.ErrRevoked) })
+	eventually(t, "the new owner commits the batch", func() bool { return s.committed(t, 1)[0] == 3 })
 	if written.Load() != 1 {
-		t.Errorf("it was written %d times, want once", written.Load())
+		t.Errorf("got %d writes, want 1", written.Load())
 	}
 }
 
@@ -220,28 +238,33 @@ func TestStaticMember_RestartsWithoutRebalance(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	one, two := s.config(), s.config()
 	one.Instance, two.Instance = "one", "two"
+
 	var a, b, again recorder
 	first := run(t, one, &a)
 	second := run(t, two, &b)
 	eventually(t, "each has one partition", func() bool {
 		return len(first.Status().Partitions) == 1 && len(second.Status().Partitions) == 1
 	})
+
 	generation := s.generation(t)
 	mine := first.Status().Partitions[0].Partition
+
 	s.publish(t, mine, 0, 10)
-	eventually(t, "it is handed over", func() bool { return len(a.all()) == 10 })
+	eventually(t, "the messages are handled", func() bool { return len(a.all()) == 10 })
+
 	_ = first.end(t)
 	s.publish(t, mine, 10, 5)
 	third := run(t, one, &again)
-	eventually(t, "it goes on", func() bool { return len(again.all()) >= 5 })
+	eventually(t, "the restarted process resumes", func() bool { return len(again.all()) >= 5 })
 	if got := again.offsets(mine); !slices.Equal(got, []int64{10, 11, 12, 13, 14}) {
 		t.Errorf("got %v, want only what is new of partition %d", again.all(), mine)
 	}
+
 	if after := s.generation(t); after != generation {
 		t.Errorf("got generation %d, want the same %d: the group was rebalanced", after, generation)
 	}
 	if p := second.Status().Partitions; len(p) != 1 || p[0].Partition == mine {
-		t.Errorf("the other one has %v, want its own partition", p)
+		t.Errorf("got %v in the other process, want its own partition", p)
 	}
 	_ = third.end(t)
 }
@@ -259,7 +282,7 @@ func (s *kafkaFixture) generation(t testing.TB) int32 {
 			}
 		}
 	}
-	t.Fatal("nobody is in the group")
+	t.Fatal("got no member in the group, want one")
 	return 0
 }
 
@@ -269,6 +292,7 @@ func TestShutdown_FailsIfHandlerExceedsDrainTimeout(t *testing.T) {
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()
 	cfg.Drain = 50 * time.Millisecond
+
 	inside, told, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	c := run(t, cfg, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
 		close(inside)
@@ -278,12 +302,14 @@ func TestShutdown_FailsIfHandlerExceedsDrainTimeout(t *testing.T) {
 		return nil
 	}))
 	<-inside
+
 	if err := c.end(t); !errors.Is(err, consumer.ErrDrain) || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want ErrDrain and the context's error", err)
 	}
+
 	<-told
 	close(release)
 	if got := s.committed(t, 1)[0]; got > 0 {
-		t.Errorf("got offset %d committed, want nothing of what did not end", got)
+		t.Errorf("got offset %d committed, want no commit of the unfinished batch", got)
 	}
 }

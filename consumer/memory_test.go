@@ -23,6 +23,7 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 	const partitions, records = 4, 150_000
 	s, cluster := newKfakeFixture(t, partitions)
 	s.publishCopies(t, cluster, partitions, records/10, 10)
+
 	var (
 		mu       sync.Mutex
 		fetched  [partitions]int64
@@ -40,12 +41,14 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 		}
 		return nil, nil, false
 	})
+
 	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
 	memory := devtest.WatchMemory(t, p.Process.Pid)
 	eventually(t, "every partition has a handler that waits", func() bool {
 		said, _ := p.Stdout.(*syncBuffer)
 		return strings.Count(said.String(), "holding") == partitions
 	})
+
 	var furthest int64
 	eventually(t, "no fetch advances any more", func() bool {
 		mu.Lock()
@@ -53,6 +56,7 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 		furthest = slices.Max(fetched[:])
 		return time.Since(advanced) > 4*time.Second
 	})
+
 	const maxMB = 60
 	peak := memory.PeakMB()
 	t.Logf("%d MB at the most, after fetches up to offset %d of %d", peak, furthest, records)
@@ -73,6 +77,7 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 		t.Fatal(err)
 	}
 	t.Cleanup(s.client.Close)
+
 	produced := make(chan []byte, rows)
 	cluster.ControlKey(kmsg.Produce.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		select {
@@ -86,6 +91,7 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 	for i := range batches {
 		batches[i] = <-produced
 	}
+
 	id := s.lookUp(t, s.topic).TopicID
 	for round := int32(1); round < partitions*int32(copies); round++ {
 		for _, batch := range batches {

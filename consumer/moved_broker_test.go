@@ -29,6 +29,7 @@ func (l *movingListener) listen() net.Listener {
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(func() { _ = port.Close() })
+
 	go func() {
 		for conn, err := port.Accept(); err == nil; conn, err = port.Accept() {
 			select {
@@ -83,10 +84,12 @@ func TestRun_FollowsOnlyBrokerToNewAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	s := newKafkaFixtureOn(t, l.listen().Addr().String(), 1)
 	cfg := s.config()
 	cfg.Kafka = nil // the new client waits until the old one's session has expired
 	c := run(t, cfg, &recorder{})
+
 	s.publish(t, 0, 0, 1)
 	eventually(t, "the first commit", func() bool { return s.committed(t, 1)[0] == 1 })
 

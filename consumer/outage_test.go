@@ -24,8 +24,10 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = k.Close() })
+
 	s := newKafkaFixtureOn(t, k.Brokers(), 2)
 	s.publish(t, 0, 0, 5)
+
 	inside, release := make(chan struct{}), make(chan struct{})
 	var r recorder
 	first := true
@@ -38,31 +40,35 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 		return r.Handle(ctx, batch)
 	}))
 	<-inside
+
 	if err := k.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it says so", func() bool {
+	eventually(t, "the status shows the outage", func() bool {
 		err := c.Status().Err
 		return err != nil && strings.Contains(err.Error(), "unreachable")
 	})
+
 	close(release)
 	eventually(t, "the handler has ended meanwhile", func() bool { return len(r.all()) == 5 })
 	// Longer than the session timeout: the group has removed the member when it reconnects.
 	<-time.After(7 * time.Second)
+
 	if err := k.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.connect(t)
 	s.publish(t, 1, 0, 5)
 	s.publish(t, 0, 5, 5)
+
 	eventually(t, "all is done and committed", func() bool {
 		got := s.committed(t, 2)
 		return got[0] == 10 && got[1] == 5
 	})
-	eventually(t, "and nothing is wrong any more", func() bool { return c.Status().Err == nil })
+	eventually(t, "the status has no error", func() bool { return c.Status().Err == nil })
 	select {
 	case <-c.done:
-		t.Errorf("Run ended: %v", c.err)
+		t.Errorf("got %v from Run, want it to keep running", c.err)
 	default:
 	}
 }
@@ -79,6 +85,7 @@ func TestOutage_EveryMemberRejoins(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = k.Close() })
+
 	s := newKafkaFixtureOn(t, k.Brokers(), 6)
 	var all []*running
 	for group := range 10 {
@@ -95,11 +102,13 @@ func TestOutage_EveryMemberRejoins(t *testing.T) {
 		return !slices.ContainsFunc(all, func(c *running) bool { return len(held(c)) != 3 })
 	}
 	eventually(t, "all have three partitions each", shared)
+
 	for p := range int32(6) {
 		for range 20 {
 			s.publish(t, p, 0, 20)
 		}
 	}
+
 	if err := k.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -107,5 +116,6 @@ func TestOutage_EveryMemberRejoins(t *testing.T) {
 	if err := k.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "all have three partitions each again", shared)
 }

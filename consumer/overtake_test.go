@@ -17,9 +17,11 @@ func TestOvertake_EditPassesBlockedBacklog(t *testing.T) {
 		bulk[id].Committed = bulk[0].Committed // one transaction
 	}
 	s.put(t, 0, bulk...)
+
 	edit := s.change(9000)
 	edit.Pos = "0/26B3748"
 	s.put(t, 0, edit)
+
 	var edits atomic.Int64
 	passed := make(chan struct{})
 	cfg := s.config()
@@ -34,5 +36,6 @@ func TestOvertake_EditPassesBlockedBacklog(t *testing.T) {
 		}
 		return nil
 	}))
+
 	eventually(t, "the edit is handled early, and again in order", func() bool { return edits.Load() == 2 && r.Status().Handled == 2001 })
 }

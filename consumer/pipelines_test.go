@@ -121,6 +121,7 @@ func TestPipelines_IsolateKeepsWitnessesOfEachShard(t *testing.T) {
 	quiet, busy := newVersioned(), newVersioned()
 	ofQuiet, ofBusy := quiet.sync(), busy.sync()
 	ofQuiet.Isolate, ofBusy.Isolate = true, true
+
 	ofQuiet.Load = func(_ context.Context, ids []int64) (map[int64]string, error) {
 		switch {
 		case slices.Contains(ids, bad):

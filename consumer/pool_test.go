@@ -25,18 +25,21 @@ func TestAdminPool_KeepsOffsetsOfGroupsSeparate(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	s, pool := newKafkaFixtureOn(t, cluster.ListenAddrs()[0], 1), group.NewPool()
 	config := func(i int) consumer.Config {
 		cfg := s.config().WithPool(pool)
 		cfg.Name = fmt.Sprint("group-", i)
 		return cfg
 	}
+
 	for i := range groups {
 		if _, err := consumer.Reset(t.Context(), config(i), consumer.Latest()); err != nil {
 			t.Fatal(err)
 		}
 		s.publish(t, 0, i, 1)
 	}
+
 	cluster.RehashCoordinators() // the pool remembers the previous coordinators
 	var handled [groups]recorder
 	for i := range groups {
@@ -45,6 +48,7 @@ func TestAdminPool_KeepsOffsetsOfGroupsSeparate(t *testing.T) {
 		}
 		run(t, config(i), &handled[i])
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for i := range groups {
@@ -63,6 +67,7 @@ func TestAdminPool_ReusesConnections(t *testing.T) {
 		connections.Add(1)
 		return false
 	}})
+
 	cfg := s.config().WithPool(group.NewPool())
 	for i := range groups {
 		cfg.Name = fmt.Sprint("group-", i)
@@ -73,6 +78,7 @@ func TestAdminPool_ReusesConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if got := connections.Load(); got == 0 || got >= groups {
 		t.Errorf("got %d connections, want fewer than the %d groups", got, groups)
 	}
@@ -84,6 +90,7 @@ func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	admin := group.NewPool().Admin([]string{s.brokers}, s.topic, group.Settings{})
 	want := []rdkafka.Position{{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}
+
 	if err := admin.Commit(t.Context(), want[:1]); err != nil {
 		t.Fatal(err)
 	}
@@ -91,6 +98,7 @@ func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
 	if got, err := admin.Committed(t.Context(), asked, waitTimeout); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %+v (%v), want %+v", got, err, want)
 	}
+
 	for range 2 { // the second time, the group is missing
 		if err := admin.DeleteGroup(t.Context()); err != nil {
 			t.Fatal(err)

@@ -43,14 +43,19 @@ func TestPrimary_TellsStateOfPostgresTransactions(t *testing.T) {
 		}
 		return m, func() { execute(t, conn, "COMMIT") }
 	}
+
 	first, commitFirst := begin()
 	second, commitSecond := begin()
 	wantState(t, primary, "running", second)
+
 	commitSecond()
 	wantState(t, primary, "visible", second)
 	wantState(t, primary, "running", first, second)
-	futureID, futureLSN := kafkasync.Message{Xid: first.Xid + 1<<30, Pos: first.Pos}, kafkasync.Message{Xid: second.Xid, Pos: "FFFF/0"}
+
+	futureID := kafkasync.Message{Xid: first.Xid + 1<<30, Pos: first.Pos}
+	futureLSN := kafkasync.Message{Xid: second.Xid, Pos: "FFFF/0"}
 	wantState(t, primary, "running", futureID, first)
+
 	commitFirst()
 	wantState(t, primary, "visible", first, second)
 	wantState(t, primary, "unknown", first, futureID)
@@ -66,10 +71,12 @@ func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	// Without a replica, each commit waits until semi-synchronous replication is switched off.
 	server, err := devstack.StartMySQL(t.Context(), devstack.MySQLConfig{})
 	check(err)
 	t.Cleanup(func() { check(server.Close()) })
+
 	value := func(ctx context.Context, query string) (string, error) {
 		rows, err := server.Query(ctx, "", query)
 		if err != nil {
@@ -81,12 +88,14 @@ func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
 		answer, err := value(ctx, query)
 		return answer == "1", err
 	}
+
 	for _, sql := range []string{
 		"CREATE DATABASE shop", "CREATE TABLE shop.products (id int PRIMARY KEY)",
 		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON",
 	} {
 		check(server.Exec(t.Context(), "", sql))
 	}
+
 	var insert sync.WaitGroup
 	insert.Go(func() {
 		if err := server.Exec(t.Context(), "", "INSERT INTO shop.products VALUES (1)"); err != nil {
@@ -99,11 +108,13 @@ func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
 		m.Pos, _, _ = strings.Cut(owned, "#")
 		return err == nil && m.Pos != ""
 	})
+
 	uuid, _, _ := strings.Cut(m.Pos, ":")
 	old, lost := kafkasync.Message{Pos: uuid + ":1"}, kafkasync.Message{Pos: fmt.Sprint(uuid, ":", 1<<30)}
 	wantState(t, primary, "running", old, m, lost)
 	wantState(t, primary, "visible", old)
 	wantState(t, primary, "unknown", old, lost)
+
 	check(server.SetSemiSync(t.Context(), false))
 	insert.Wait()
 	wantState(t, primary, "visible", old, m)

@@ -57,11 +57,13 @@ func TestPositionReached_ComparesPositions(t *testing.T) {
 		{"file:" + uuid + ":binlog.000004:4", "binlog.000003:5000000000", true},
 		{"file:" + uuid + ":binlog.1000000:4", "binlog.999999:400", true},
 	}
+
 	for _, tt := range tests {
 		got, err := consumer.Reached(tt.position, tt.pos)
 		if err != nil || got != tt.want {
 			t.Errorf("a pipeline at %s has published %s: got %t (%v), want %t", tt.position, tt.pos, got, err, tt.want)
 		}
+
 		// The source's own comparison must agree.
 		kind, at, _ := strings.Cut(tt.position, ":")
 		switch kind {
@@ -69,13 +71,13 @@ func TestPositionReached_ComparesPositions(t *testing.T) {
 			ours, err := gtid.ParseSet(at)
 			theirs, err2 := gtid.ParseSet(tt.pos)
 			if err = errors.Join(err, err2); err != nil || ours.Contains(theirs) != got {
-				t.Errorf("%s and %s: the source says something else, or %v", at, tt.pos, err)
+				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result", at, tt.pos, err)
 			}
 		case "mariadb":
 			ours, err := gtid.ParseMariaPosition(at)
 			theirs, err2 := gtid.ParseMariaPosition(tt.pos)
 			if err = errors.Join(err, err2); err != nil || ours.Reached(theirs) != got {
-				t.Errorf("%s and %s: the source says something else, or %v", at, tt.pos, err)
+				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result", at, tt.pos, err)
 			}
 		}
 	}
@@ -89,20 +91,22 @@ func TestPositionReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 		"file:" + uuid + ":binlog.000003:157": "binlog.000003:157",
 	}
 	wrong := []string{"", "x", "0/", "/1", "0/1FFFFFFFF", "0-1", "0-1-1-1", "0-1-99999999999999999999", uuid, uuid + ":", uuid + ":5-3", uuid + ":x-y:1", uuid + ":1-2-3", "binlog:1", "binlog.x:1", "binlog.000003:"}
+
 	for position, fits := range places {
 		for _, pos := range places {
 			if _, err := consumer.Reached(position, pos); (err == nil) != (pos == fits) {
-				t.Errorf("%q at %q: got %v", pos, position, err)
+				t.Errorf("%q at %q: got %v, want an error exactly if the formats differ", pos, position, err)
 			}
 		}
 		for _, pos := range wrong {
 			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "expected a value such as ") {
-				t.Errorf("%q at %q: got %t (%v), want an error that says what would be right", pos, position, is, err)
+				t.Errorf("%q at %q: got %t (%v), want an error with an example", pos, position, is, err)
 			}
 		}
 	}
+
 	if _, err := consumer.Reached("file:"+uuid+":binlog.000003:157", "mysql-bin.000003:157"); err == nil {
-		t.Error("a file of another name: got no error")
+		t.Error("another binlog name: got nil, want an error")
 	}
 }
 
@@ -132,14 +136,16 @@ func TestAwait_TriesNextNodeIfOneHasNoLeader(t *testing.T) {
 	}
 	old, fresh := startNodeServer(t, status("", "738:1:0/FF")), startNodeServer(t, status("b", "738:1:0/200"))
 	p := consumer.Publisher{Nodes: []string{old, fresh}}
+
 	soon, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := p.Await(soon, "0/100"); err != nil {
-		t.Errorf("got %v, want what the node with a leader knows", err)
+		t.Errorf("got %v, want nil from the node with a leader", err)
 	}
+
 	p.Nodes = []string{old}
 	if err := p.Await(soon, "0/F0"); err != nil {
-		t.Errorf("got %v, want what is published at an old position to be published", err)
+		t.Errorf("got %v, want nil for a position that the partitioned node has reached", err)
 	}
 }
 
@@ -160,18 +166,20 @@ func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 		}
 		_, _ = fmt.Fprintf(w, `{"pipelines": [{"name": "blog", "position": "mysql:"}, {"name": "shop", "state": "streaming", "position": %q, "more": {}}]}`, position)
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		client := &http.Client{Transport: nodes{"away": away, "node": node}}
 		p := consumer.Publisher{Nodes: []string{"away", "http://node/"}, Pipeline: "shop", Token: "secret", Client: client}
 		if err := p.Await(t.Context(), "0/100"); err != nil || asked.Load() != 4 || down.Load() != 4 {
-			t.Errorf("got %v after %d looks, want to pass at the fourth one, with a node beside it that fails (%d times)", err, asked.Load(), down.Load())
+			t.Errorf("got %v after %d requests, and %d to the failing node, want nil after 4 of each", err, asked.Load(), down.Load())
 		}
+
 		soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		err := p.Await(soon, "7/0")
 		for _, want := range []string{"everything up to 7/0", `pipeline shop (state: streaming) has only reached position "738:1:0/101"`} {
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
-				t.Errorf("got %v, want that the time is over, and %q", err, want)
+				t.Errorf("got %v, want a timeout that says %q", err, want)
 			}
 		}
 	})
@@ -190,6 +198,7 @@ func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "expected a value such as 0/16B3748"},
 		{"no address", func(p *consumer.Publisher) { p.Nodes = []string{"a b"} }, "0/1", "Publisher.Nodes"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			p := p
@@ -200,9 +209,10 @@ func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 			}
 		})
 	}
+
 	var fault *kafkasync.Fault
 	p.Token = ""
 	if err := p.Await(t.Context(), "0/1"); !errors.As(err, &fault) || fault.Class != kafkasync.Stop {
-		t.Errorf("got %v without the token, want a fault that waiting does not mend", err)
+		t.Errorf("without the token: got %v, want a permanent fault", err)
 	}
 }

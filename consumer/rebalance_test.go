@@ -45,6 +45,7 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 			}
 			return nil
 		})
+
 		sent := 0
 		roundTrip := func() {
 			s.publish(t, 0, sent, 10)
@@ -55,6 +56,7 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 				return len(offsets) >= sent
 			})
 		}
+
 		cfg := s.config()
 		cfg.Drain = time.Hour
 		first := run(t, cfg, h)
@@ -62,6 +64,7 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 			s.publish(t, 1+p, 0, 1)
 		}
 		eventually(t, "the slow batches run", func() bool { return slow.Load() == 3 })
+
 		second := run(t, cfg, h)
 		// Do not wait for the second process to join. If it misses this round of the rebalance, the
 		// next round needs the first process, which is waiting for the slow batches.
@@ -72,12 +75,14 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 		for range 5 {
 			roundTrip()
 		}
+
 		release()
 		eventually(t, "the second process has its share", func() bool {
 			roundTrip()
 			return len(second.Status().Partitions) == 2
 		})
 		roundTrip()
+
 		mu.Lock()
 		defer mu.Unlock()
 		for i, offset := range offsets {
@@ -97,11 +102,13 @@ func TestStaticMember_ReadsTopicAddedAtRestart(t *testing.T) {
 		h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
 		first := run(t, cfg, h)
 		eventually(t, "the first release runs", func() bool { return len(first.Status().Partitions) == 2 })
+
 		first.cancel()
 		<-first.done
 		added := fmt.Sprint(s.topic, "-added")
 		s.create(t, added, 2)
 		cfg.Topics = append(cfg.Topics, added)
+
 		second := run(t, cfg, h, func(c *consumer.Consumer) { c.SetPollInterval(time.Second) })
 		eventually(t, "both topics are read", func() bool {
 			status := second.Status()

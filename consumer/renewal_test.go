@@ -28,17 +28,21 @@ func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "old")
+	cfg := Config{Kafka: map[string]string{"security.protocol": "SSL"}}
 	m := &groupMember{
-		run:    &run{Consumer: &Consumer{cfg: Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: new(status)}},
-		warned: map[string]time.Time{}, files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
+		run:    &run{Consumer: &Consumer{cfg: cfg, log: slog.New(slog.DiscardHandler), status: new(status)}},
+		warned: map[string]time.Time{},
+		files:  rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
 	}
+
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
 	if err := m.reportKafkaError(t.Context(), refused); err != nil {
-		t.Errorf("with the present certificate: got %v, want it to stay", err)
+		t.Errorf("before the renewal: got %v, want nil", err)
 	}
 	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
-		t.Errorf("the status: got %v, want that the certificate may be refused", err)
+		t.Errorf("got the status %v, want advice about the client certificate", err)
 	}
+
 	writeFile(t, cert, "new")
 	if err := m.reportKafkaError(t.Context(), refused); !errors.As(err, new(*rejoinError)) || !isTransient(err) {
 		t.Errorf("after the renewal: got %v, want the consumer to rejoin", err)
@@ -52,6 +56,7 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
+
 	keytab := filepath.Join(t.TempDir(), "keytab") // stands for any file: without TLS, librdkafka does not read it
 	writeFile(t, keytab, "old")
 	cfg := Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{"sasl.kerberos.keytab": keytab}}
@@ -61,17 +66,20 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 	}
 	s := opened.(*kafkaSender)
 	defer s.Close()
+
 	tooLarge := []broker.Record{{Value: make([]byte, 2<<20)}} // librdkafka refuses it at once
 	first := s.producer
 	if err := s.Send(t.Context(), tooLarge); err == nil || s.producer != first {
-		t.Errorf("after an error (%v) with the present files: got another producer, or no error", err)
+		t.Errorf("before the renewal: got %v, want an error and the same producer", err)
 	}
+
 	writeFile(t, keytab, "new")
 	if err := s.Send(t.Context(), tooLarge); err == nil || s.producer == first {
-		t.Errorf("after an error (%v) with renewed files: got the same producer, or no error", err)
+		t.Errorf("after the renewal: got %v, want an error and a new producer", err)
 	}
+
 	if err := s.Send(t.Context(), []broker.Record{{Value: []byte("{}")}}); err != nil {
-		t.Errorf("with the next producer: %v", err)
+		t.Errorf("with the new producer: got %v, want nil", err)
 	}
 }
 
@@ -86,12 +94,14 @@ func TestCertRenewal_MismatchedCertAndKeyDoNotStopConsumer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, _, err = c.broker.Join(t.Context())
 	if err == nil || c.isCertRenewalError(err) {
 		t.Errorf("at the start: got %v, want an error that ends Run", err)
 	}
+
 	c.missing = []string{} // it has joined before
 	if !c.isCertRenewalError(err) {
-		t.Errorf("later: %v ends Run", err)
+		t.Errorf("after a join: got the permanent error %v, want a renewal error", err)
 	}
 }

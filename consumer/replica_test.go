@@ -24,11 +24,13 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, primary) })
+
 	replica, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, replica) })
+
 	there, here := connect(t, primary), connect(t, replica)
 	execute(t, there, "CREATE TABLE products (id int)")
 	var before string
@@ -38,6 +40,7 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	if err := replica.WaitReplayed(t.Context(), before); err != nil {
 		t.Fatal(err)
 	}
+
 	execute(t, here, "SELECT pg_wal_replay_pause()")
 	// The commit record starts at or after this position. Read it after the pause: the primary also
 	// writes WAL on its own, so the replica may have passed an earlier position.
@@ -47,20 +50,23 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	batch := []kafkasync.Message{{Op: kafkasync.Created, Pos: before}, {Op: kafkasync.Updated}}
 
 	if err := consumer.AwaitReplica(t.Context(), batch, asking(there)); err != nil {
-		t.Errorf("the primary: %v", err)
+		t.Errorf("on the primary: got %v, want nil", err)
 	}
+
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if err := consumer.AwaitReplica(soon, batch, asking(here)); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), before) {
-		t.Errorf("got %v of a replica that stands still, want that it took too long for %s", err, before)
+		t.Errorf("on a paused replica: got %v, want a timeout that names %s", err, before)
 	}
+
 	execute(t, here, "SELECT pg_wal_replay_resume()")
 	if err := consumer.AwaitReplica(t.Context(), batch, asking(here)); err != nil {
-		t.Errorf("once it goes on: %v", err)
+		t.Errorf("after the replay: got %v, want nil", err)
 	}
+
 	var n int
 	if err := here.QueryRow(t.Context(), "SELECT count(*) FROM products").Scan(&n); err != nil || n != 1 {
-		t.Errorf("then the replica shows %d rows (%v), want 1", n, err)
+		t.Errorf("got %d rows on the replica (%v), want 1", n, err)
 	}
 }
 
@@ -115,6 +121,7 @@ func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			ask := func(ctx context.Context, query string) (bool, error) {
 				rows, err := server.Query(ctx, database, query)
 				if err != nil {
@@ -122,11 +129,13 @@ func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
 				}
 				return len(rows) == 1 && rows[0][0] == "1", nil
 			}
+
 			rows, err := server.Query(t.Context(), database, test.position)
 			if err != nil {
 				t.Fatal(err)
 			}
 			position := rows[0][0]
+
 			for pos, want := range map[string]bool{position: true, test.next(position): false} {
 				query, err := consumer.SeenQuery(pos)
 				if err != nil {
@@ -146,10 +155,11 @@ func TestReplicaCatchUpQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 			t.Errorf("%q: got the query %s, want an error", pos, query)
 		}
 	}
+
 	const file = "binlog.000003:1234"
 	batch := []kafkasync.Message{{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:7"}, {Pos: file}, {Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:8"}}
 	if err := consumer.AwaitReplica(t.Context(), batch, nil); err == nil || !strings.Contains(err.Error(), `"`+file+`"`) {
-		t.Errorf("got %v for a batch with a place in a file, want an error that names %s", err, file)
+		t.Errorf("got %v for a binlog file position, want an error that names %s", err, file)
 	}
 }
 
@@ -171,6 +181,7 @@ func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 			{Pos: source + ":100"}, {Pos: source + ":8", Delayed: time.Minute}, {Pos: other + ":39"}, {Pos: other + ":40"},
 		}, []string{source + ":8," + other + ":39-40"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var asked, want []string
@@ -178,6 +189,7 @@ func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 				asked = append(asked, query)
 				return true, nil
 			})
+
 			for _, pos := range tt.want {
 				query, err := consumer.SeenQuery(pos)
 				if err != nil {
@@ -185,8 +197,9 @@ func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 				}
 				want = append(want, query)
 			}
+
 			if err != nil || !slices.Equal(asked, want) {
-				t.Errorf("got asked %q (%v), want %q", asked, err, want)
+				t.Errorf("got the queries %q (%v), want %q", asked, err, want)
 			}
 		})
 	}

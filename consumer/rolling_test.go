@@ -21,6 +21,7 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 		cfg.Kafka["session.timeout.ms"] = "60000"
 		return run(t, cfg, &r)
 	}
+
 	all := make([]*running, members)
 	for i := range all {
 		all[i] = begin(i)
@@ -29,6 +30,7 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 		return !slices.ContainsFunc(all, func(c *running) bool { return len(held(c)) != partitions/members })
 	})
 	generation := s.generation(t)
+
 	sent := make([]int64, partitions)
 	publish := func(n int, to ...int32) {
 		for _, p := range to {
@@ -41,12 +43,14 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 			return !slices.ContainsFunc(of, func(p int32) bool { return int64(len(r.offsets(p))) < sent[p] })
 		})
 	}
+
 	for i := range all {
 		mine := held(all[i])
 		publish(200, mine...) // the process ends while it handles these messages
 		if err := all[i].end(t); err == nil {
 			t.Errorf("member %d: got no error, want that of its context", i)
 		}
+
 		publish(1, mine...)
 		for k, other := range all {
 			if k != i {
@@ -54,12 +58,14 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 				handled(fmt.Sprintf("member %d goes on while %d is away", k, i), held(other)...)
 			}
 		}
+
 		all[i] = begin(i)
 		handled(fmt.Sprintf("member %d goes on where it ended", i), mine...)
 		if again := held(all[i]); !slices.Equal(again, mine) {
 			t.Errorf("member %d: got partitions %d, want %d as before", i, again, mine)
 		}
 	}
+
 	if after := s.generation(t); after != generation {
 		t.Errorf("got generation %d, want the same %d: the group was rebalanced", after, generation)
 	}

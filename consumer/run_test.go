@@ -29,16 +29,19 @@ func TestRun_FailsWhileAnotherRunIsActive(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
+
 		for range 2 { // Run may be called again after it has returned
 			ctx, cancel := context.WithCancel(t.Context())
 			first := make(chan error)
 			go func() { first <- c.Run(ctx, h) }()
 			synctest.Wait()
+
 			for range 2 { // a refused Run does not release the first
 				if err := c.Run(ctx, h); !errors.Is(err, consumer.ErrRunning) {
 					t.Errorf("second Run: got %v, want ErrRunning", err)
 				}
 			}
+
 			cancel()
 			if err := <-first; !errors.Is(err, context.Canceled) {
 				t.Errorf("first Run: got %v, want context.Canceled", err)

@@ -42,6 +42,7 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 		requests[r.Key()].Add(1)
 		return false
 	}})
+
 	pool := group.NewPool().Standalone()
 	var handled [consumers]recorder
 	for i := range handled {
@@ -49,10 +50,13 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 		run(t, topic.config().WithPool(pool), &handled[i])
 		topic.publish(t, 0, 0, i+1)
 	}
+
 	for i := range handled {
 		awaitOffsets(t, &handled[i], upTo(int64(i+1)))
 	}
-	if connections, joins := requests[kmsg.ApiVersions].Load(), requests[kmsg.JoinGroup].Load(); connections >= consumers || joins > 0 {
+
+	connections, joins := requests[kmsg.ApiVersions].Load(), requests[kmsg.JoinGroup].Load()
+	if connections >= consumers || joins > 0 {
 		t.Errorf("got %d connections and %d joins, want fewer than %d and none", connections, joins, consumers)
 	}
 }
@@ -60,17 +64,21 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 func TestStandalone_GroupsOnOneTopicResumeAtTheirOwnOffsets(t *testing.T) {
 	t.Parallel()
 	s, _ := newKfakeFixture(t, 1)
-	steady, restarted := s.config().WithPool(group.NewPool().Standalone()), recorder{}
+	steady := s.config().WithPool(group.NewPool().Standalone())
 	other := steady
 	other.Name += "-restarted"
-	var all, before recorder
+
+	var all, before, restarted recorder
 	run(t, steady, &all)
 	first := run(t, other, &before)
+
 	s.publish(t, 0, 0, 3)
 	awaitOffsets(t, &before, upTo(3))
+
 	_ = first.end(t)
 	s.publish(t, 0, 3, 2)
 	awaitOffsets(t, &all, upTo(5))
+
 	run(t, other, &restarted)
 	awaitOffsets(t, &restarted, []int64{3, 4})
 }
@@ -81,8 +89,10 @@ func TestSharedKafkaClient_BlockedHandlerDoesNotStallOtherConsumers(t *testing.T
 	s, _ := newKfakeFixture(t, 1)
 	pool, other := group.NewPool().Standalone(), s.anotherTopic(t, "other")
 	s.publish(t, 0, 0, backlog)
-	blocked, called, release := s.config().WithPool(pool), make(chan struct{}, backlog), make(chan struct{})
+
+	blocked := s.config().WithPool(pool)
 	blocked.Memory = 1 << 20
+	called, release := make(chan struct{}, backlog), make(chan struct{})
 	var late, prompt recorder
 	run(t, blocked, consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		called <- struct{}{}
@@ -93,9 +103,11 @@ func TestSharedKafkaClient_BlockedHandlerDoesNotStallOtherConsumers(t *testing.T
 		return late.Handle(ctx, batch)
 	}))
 	<-called
+
 	run(t, other.config().WithPool(pool), &prompt)
 	other.publish(t, 0, 0, 3)
 	awaitOffsets(t, &prompt, upTo(3))
+
 	close(release)
 	awaitOffsets(t, &late, upTo(backlog))
 }
@@ -105,10 +117,12 @@ func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
 	s, cluster := newKfakeFixture(t, 1)
 	cfg := s.config().WithPool(group.NewPool().Standalone())
 	cfg.Topics = append(cfg.Topics, s.topic+"-later")
+
 	var handled recorder
 	run(t, cfg, &handled, func(c *consumer.Consumer) { c.SetPollInterval(100 * time.Millisecond) })
 	s.publish(t, 0, 0, 1)
 	awaitOffsets(t, &handled, upTo(1))
+
 	s.anotherTopic(t, "later").publish(t, 0, 0, 2)
 	awaitOffsets(t, &handled, []int64{0, 0, 1})
 	eventually(t, "a commit for both topics", func() bool { return len(cluster.GroupInfo(cfg.Name).Commits) == 2 })
@@ -119,13 +133,16 @@ func TestStandalone_StopDoesNotRecreateDeletedGroup(t *testing.T) {
 	s, cluster := newKfakeFixture(t, 1)
 	pool := group.NewPool().Standalone()
 	cfg := s.config().WithPool(pool)
+
 	r := run(t, cfg, &recorder{})
 	s.publish(t, 0, 0, 3)
 	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
+
 	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).DeleteGroup(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _ = r.end(t); cluster.GroupInfo(cfg.Name) != nil {
+	_ = r.end(t)
+	if cluster.GroupInfo(cfg.Name) != nil {
 		t.Error("got the group again, want it deleted")
 	}
 }
@@ -138,6 +155,7 @@ func TestStandalone_RestoresExpiredOffsetsWhileIdle(t *testing.T) {
 	run(t, cfg, &recorder{}, func(c *consumer.Consumer) { c.SetPollInterval(50 * time.Millisecond) })
 	s.publish(t, 0, 0, 3)
 	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
+
 	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).DeleteGroup(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -152,6 +170,7 @@ func TestStandalone_ConsumesWhileDeadMemberIsStillInGroup(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, 1)
+
 	stuckCfg, called := s.config(), make(chan struct{}, 1)
 	stuckCfg.Drain = time.Millisecond
 	stuck := run(t, stuckCfg, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
@@ -161,9 +180,11 @@ func TestStandalone_ConsumesWhileDeadMemberIsStillInGroup(t *testing.T) {
 	}))
 	s.publish(t, 0, 0, 3)
 	<-called
+
 	var handled recorder
 	run(t, s.config().WithPool(group.NewPool().Standalone()), &handled)
 	awaitOffsets(t, &handled, upTo(3))
+
 	_ = stuck.end(t)
 	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
 }

@@ -38,16 +38,19 @@ func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
 		{"a time", consumer.At(middle), []int64{3, 2}},
 		{"a time in the future", consumer.At(time.Now().Add(time.Hour)), []int64{5, 2}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := s.config()
 			cfg.Name, cfg.Start = s.topic+"-"+strings.ReplaceAll(tt.name, " ", "-"), tt.start
 			view := *s
 			view.topic = cfg.Name // the group that view.committed asks for
+
 			var r recorder
 			c := run(t, cfg, &r)
 			eventually(t, "both partitions are read", func() bool { return slices.Equal(view.committedOf(t, s.topic, 2), []int64{5, 2}) })
 			_ = c.end(t)
+
 			for p, first := range tt.first {
 				if got, want := r.offsets(int32(p)), upTo([]int64{5, 2}[p])[first:]; !slices.Equal(got, want) {
 					t.Errorf("partition %d: got offsets %v, want %v", p, got, want)
@@ -66,12 +69,14 @@ func TestStartAtLatest_SkipsNothingIfTopicIsCreatedAfterConsumerStarts(t *testin
 	cfg := s.config()
 	cfg.Topics, cfg.Start = []string{later.topic}, consumer.Latest()
 	cfg.Kafka["topic.metadata.refresh.interval.ms"] = "2000" // when it notices the topic
+
 	var r recorder
 	c := run(t, cfg, &r)
 	eventually(t, "it waits for the topic", func() bool {
 		err := c.Status().Err
 		return err != nil && strings.Contains(err.Error(), "does not exist")
 	})
+
 	s.create(t, later.topic, 6) // so many more than before that the consumer joins the group once more
 	later.connect(t)
 	later.publish(t, 0, 0, 3)
@@ -82,12 +87,14 @@ func TestStart_ReadsAddedPartitionFromBeginning(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
+
 	cfg := s.config()
 	cfg.Start = consumer.Latest()
 	cfg.Kafka["topic.metadata.refresh.interval.ms"] = "2000" // when it notices the new partition
 	var r recorder
 	run(t, cfg, &r)
-	eventually(t, "it has begun", func() bool { return s.committed(t, 1)[0] == 1 })
+	eventually(t, "the consumer has started", func() bool { return s.committed(t, 1)[0] == 1 })
+
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = 10_000
 	more := kmsg.NewCreatePartitionsRequestTopic()
@@ -97,6 +104,7 @@ func TestStart_ReadsAddedPartitionFromBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.awaitPartitions(t, s.topic, 2)
+
 	s.connect(t)          // the old producer knows only one partition
 	s.publish(t, 1, 0, 4) // most likely before the consumer has found the partition
 	eventually(t, "all of it is handed over", func() bool { return slices.Equal(r.offsets(1), upTo(4)) })
@@ -126,10 +134,12 @@ func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
+
 	var r recorder
 	c := run(t, s.config(), &r)
 	eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 10 })
 	_ = c.end(t)
+
 	s.publish(t, 0, 10, 30)
 	s.deleteBefore(t, 0, 25)
 
@@ -142,6 +152,7 @@ func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 	if got := s.committed(t, 1)[0]; got != 10 {
 		t.Errorf("got offset %d committed, want 10: nothing was skipped", got)
 	}
+
 	// With OnGap, an application can continue.
 	var gaps []consumer.Gap
 	cfg := s.config()
@@ -149,10 +160,12 @@ func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 		gaps = append(gaps, g)
 		return nil
 	}
+
 	var later recorder
 	c = run(t, cfg, &later)
-	eventually(t, "it goes on", func() bool { return s.committed(t, 1)[0] == 40 })
+	eventually(t, "the rest is committed", func() bool { return s.committed(t, 1)[0] == 40 })
 	_ = c.end(t)
+
 	if got := later.offsets(0); len(got) != 15 || got[0] != 25 {
 		t.Errorf("got offsets %v, want 25 to 39", got)
 	}
@@ -172,6 +185,7 @@ func TestLostMessages_AreDetectedWhileReading(t *testing.T) {
 	for range 10 {              // more than is fetched ahead
 		s.put(t, 0, big)
 	}
+
 	cfg := s.config()
 	cfg.Memory, cfg.BatchSize = 1<<20, 1
 	inside, release := make(chan struct{}), make(chan struct{})
@@ -183,15 +197,17 @@ func TestLostMessages_AreDetectedWhileReading(t *testing.T) {
 		}
 		return nil
 	}))
+
 	<-inside
 	s.deleteBefore(t, 0, 10)
 	close(release)
+
 	err := c.wait(t)
 	if err == nil || !strings.Contains(err.Error(), "deleted by the topic's retention") {
 		t.Fatalf("got %v, want an error that says that messages were deleted", err)
 	}
 	if got := s.committed(t, 1)[0]; got != int64(calls.Load()) {
-		t.Errorf("got offset %d committed after %d messages", got, calls.Load())
+		t.Errorf("got offset %d committed, want %d", got, calls.Load())
 	}
 }
 
@@ -208,14 +224,16 @@ func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
 	s.create(t, s.topic, 1)
 	s.connect(t)
 	s.publish(t, 0, 0, 5)
+
 	// The brokers delete a topic's committed offsets with the topic. Offsets that a tool had saved
 	// and restores belong to the old topic.
 	s.commit(t, 3, note)
 	refusing := s.config()
 	refusing.OnGap = func(_ context.Context, g consumer.Gap) error { return errors.New(g.Cause) }
 	if err := run(t, refusing, &recorder{}).wait(t); err == nil || !strings.Contains(err.Error(), "deleted and created again") {
-		t.Fatalf("got %v, want the cause that OnGap was told", err)
+		t.Fatalf("got %v, want the cause that OnGap received", err)
 	}
+
 	var r recorder
 	run(t, s.config(), &r)
 	eventually(t, "all of the new topic is handed over", func() bool { return slices.Equal(r.offsets(0), upTo(5)) })
@@ -238,7 +256,7 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 			cfg.Kafka["topic.metadata.refresh.interval.ms"] = "1000"
 			var r recorder
 			c := run(t, cfg, &r, func(c *consumer.Consumer) { c.SetPollInterval(time.Second) })
-			eventually(t, "it has begun", func() bool { return s.committed(t, 1)[0] == 0 })
+			eventually(t, "the consumer has started", func() bool { return s.committed(t, 1)[0] == 0 })
 			s.publish(t, 0, 0, 3)
 			eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 3 })
 

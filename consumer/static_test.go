@@ -46,7 +46,7 @@ func TestStaticMember_RejoinsIfItsOwnCommitIsFenced(t *testing.T) {
 		return c.hasEnded() || strings.Contains(c.log.String(), "has expired")
 	})
 	if c.hasEnded() {
-		t.Fatalf("the consumer ended: %v", c.err)
+		t.Fatalf("got %v from Run, want it to keep running", c.err)
 	}
 	eventually(t, "it commits again", func() bool { return s.committed(t, 1)[0] == int64(sent) })
 }
@@ -71,7 +71,7 @@ func TestStaticMember_EndsIfAnotherProcessHasItsInstance(t *testing.T) {
 			})
 
 			if second.hasEnded() {
-				t.Fatalf("the new process ended: %v", second.err)
+				t.Fatalf("got %v from the new process, want it to keep running", second.err)
 			}
 			if !strings.Contains(first.err.Error(), "another process has joined") {
 				t.Errorf("got %v, want an error that names the other process", first.err)

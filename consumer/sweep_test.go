@@ -91,9 +91,11 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 	}
 	v.primary[3], v.primary[8] = "three", "eight"
 	v.hold(50, 300, "newer than the backfill, and not to be looked at")
+
 	consumertest.Run(t, consumer.Config{Topics: []string{"products"}}, v.sync(), func(k *consumertest.Kafka) {
 		k.Publish(sweep(3, 100))
 	})
+
 	want := map[int64]string{3: "three", 8: "eight", 50: "newer than the backfill, and not to be looked at"}
 	if !maps.Equal(v.rows, want) {
 		t.Errorf("got %v, want %v", v.rows, want)
@@ -110,10 +112,12 @@ func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
 	waiting := change(kafkasync.Updated, 7, 105)
+
 	s := v.sync()
 	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(50, 100)}); err != nil {
 		t.Fatal(err)
 	}
+
 	v.primary[7] = "after"
 	if err := s.Handle(t.Context(), []kafkasync.Message{waiting}); err != nil || v.rows[7] != "after" {
 		t.Errorf("got %q (%v), want what the message has loaded", v.rows[7], err)
@@ -126,13 +130,18 @@ func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 0, "old")
 	s := v.sync()
+
 	s.Stale = nil
 	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 1 {
-		t.Errorf("got %v and %v, want the sweep to be taken for any message", err, v.rows)
+		t.Errorf("got %v and %v, want no error and the row kept", err, v.rows)
 	}
-	s.Stale = func(context.Context, int64) ([]int64, error) { v.asked++; return []int64{1, 2}, nil }
+
+	s.Stale = func(context.Context, int64) ([]int64, error) {
+		v.asked++
+		return []int64{1, 2}, nil
+	}
 	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 0 || v.asked != 2 {
-		t.Errorf("got %v, %v, asked %d times, want an empty store after two questions", err, v.rows, v.asked)
+		t.Errorf("got %v and the rows %v after %d calls of Stale, want an empty store after 2", err, v.rows, v.asked)
 	}
 }
 
@@ -140,10 +149,12 @@ func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 	s, log := newVersioned().sync(), &syncBuffer{}
 	s.Stale = nil
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
+
 	consumertest.Run(t, cfg, s, func(k *consumertest.Kafka) {
 		k.Publish(sweep(3, 100))
 		k.Publish(sweep(3, 200))
 	})
+
 	if n := strings.Count(log.String(), "Sync.Stale is not set"); n != 1 || !strings.Contains(log.String(), "public.products") {
 		t.Errorf("got %d warnings, want one that names the table:\n%s", n, log)
 	}
@@ -153,6 +164,7 @@ func TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated(t *testing
 	v := newVersioned()
 	v.hold(1, 20, "deleted")
 	v.primary[3] = "three"
+
 	together(t, v, "test", sweep(3, 100), change(kafkasync.Updated, 3, 111))
 	if want := map[int64]string{3: "three"}; !maps.Equal(v.rows, want) {
 		t.Errorf("got %v, want %v", v.rows, want)
@@ -168,6 +180,7 @@ func TestConsumer_SkipsBackfillMeantForAnotherConsumer(t *testing.T) {
 			v.primary[3] = "three"
 			second := sweep(3, 90)
 			second.For = "indexer"
+
 			together(t, v, name, change(kafkasync.Updated, 3, 100), second)
 			if v.version[3] != want {
 				t.Errorf("got version %d, want %d", v.version[3], want)
@@ -184,11 +197,13 @@ func together(t *testing.T, v *versioned, name string, messages ...kafkasync.Mes
 		for i := range messages {
 			messages[i].Topic = "products"
 		}
+
 		before := messages[0]
 		before.Seq, before.Sweep = 1, 0
-		v.reject = errors.New("the store is away, while the others arrive")
+		v.reject = errors.New("the store is down")
 		k.Publish(before)
 		k.WantFailing("products", at, v.reject)
+
 		k.Publish(messages...)
 		v.reject = nil
 		k.Pass(time.Minute)
@@ -207,6 +222,7 @@ func TestStaleRowCleanup_ContinuesAfterRejectedRow(t *testing.T) {
 	s.Upsert = func(_ context.Context, found []consumer.Item[int64, string]) error {
 		return consumer.Failed(found[0].Message, errors.New("refused"))
 	}
+
 	err := s.Handle(t.Context(), []kafkasync.Message{sweep(50, 100)})
 	if err == nil || !strings.Contains(err.Error(), "refused") || len(v.rows) != 1 {
 		t.Errorf("got %v and the rows %v, want the refusal and only row 3 left", err, v.rows)

@@ -98,6 +98,7 @@ func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 		{"a tombstone", []kafkasync.Message{with(change('d', 3, 10), "")}, "load [3], delete 3 20"},
 		{"nothing", nil, ""},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tb := &table{primary: map[int64]string{1: "one", 2: "two"}}
@@ -106,6 +107,7 @@ func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 					tt.batch[i].Value = nil
 				}
 			}
+
 			if err := tb.sync().Handle(t.Context(), tt.batch); err != nil {
 				t.Fatal(err)
 			}
@@ -122,16 +124,19 @@ func TestSync_RetriesLoadIfJustInsertedRowIsNotVisibleYet(t *testing.T) {
 		tb := &table{primary: map[int64]string{1: "one"}, appear: map[int64]string{2: "two", 3: "three"}}
 		old, young := change('u', 4, 13), change('u', 3, 14)
 		old.Committed, young.Committed = time.Now().Add(-time.Hour), time.Now()
+
 		began := time.Now()
-		if err := tb.sync().Handle(t.Context(), []kafkasync.Message{change('u', 1, 11), change('c', 2, 12), old, young, change('c', 5, 15)}); err != nil {
+		batch := []kafkasync.Message{change('u', 1, 11), change('c', 2, 12), old, young, change('c', 5, 15)}
+		if err := tb.sync().Handle(t.Context(), batch); err != nil {
 			t.Fatal(err)
 		}
+
 		want := "load [1 2 4 3 5], load [2 3 5], upsert 1 one 22, upsert 2 two 24, upsert 3 three 28, delete 4 26, delete 5 30"
 		if got := strings.Join(tb.calls, ", "); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 		if d := time.Since(began); d != 100*time.Millisecond {
-			t.Errorf("it took %s, want 100 ms", d)
+			t.Errorf("got a call of %s, want 100 ms", d)
 		}
 	})
 }
@@ -158,6 +163,7 @@ func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 	tb := &table{primary: map[int64]string{1: "one"}}
 	s := tb.sync()
 	s.Truncate = nil
+
 	err := s.Handle(t.Context(), []kafkasync.Message{foreign, with(change('u', 2, 21), `{"id":"x"}`), change('t', 0, 22), change('u', 1, 23)})
 	for _, want := range []string{"for the table public.orders, but Sync.Table is public.products", `column id is "x"`, "Sync.Truncate is not set"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -165,17 +171,23 @@ func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 		}
 	}
 	if got := strings.Join(tb.calls, ", "); got != "load [1], upsert 1 one 46" {
-		t.Errorf("got %s, want the good one done", got)
+		t.Errorf("got %s, want only the valid message handled", got)
 	}
+}
 
-	away := errors.New("the primary is away")
+func TestSync_FailsIfLoadFailsOrReturnsUnrequestedRow(t *testing.T) {
+	s := new(table).sync()
+	s.Truncate = nil
+
+	away := errors.New("the primary is down")
 	s.Load = func(context.Context, []int64) (map[int64]string, error) { return nil, away }
 	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); !errors.Is(err, away) {
 		t.Errorf("got %v, want Load's error", err)
 	}
+
 	s.Load = func(context.Context, []int64) (map[int64]string, error) { return map[int64]string{7: "seven"}, nil }
 	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); err == nil || !strings.Contains(err.Error(), "the id 7, which was not requested") {
-		t.Errorf("got %v, want an error about the row that nobody asked for", err)
+		t.Errorf("got %v, want an error about the unrequested row", err)
 	}
 }
 
@@ -194,11 +206,13 @@ func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 		s := textSync(store, func(id string) []string {
 			return slices.DeleteFunc([]string{"bob", "ann"}, func(row string) bool { return !strings.EqualFold(id, row) })
 		})
+
 		err := s.Handle(t.Context(), []kafkasync.Message{with(tt.message, `{"name":"Bob"}`), with(change('u', 2, 12), `{"name":"ann"}`)})
 		if got := fmt.Sprint(slices.Sorted(maps.Keys(store))); got != tt.want || err != nil {
 			t.Errorf("after %c: got %s stored and %v, want %s", tt.message.Op, got, err, tt.want)
 		}
 	}
+
 	store := map[string]bool{"Bob": true}
 	s := textSync(store, func(string) []string { return []string{"bob"} })
 	s.Stale = func(context.Context, int64) ([]string, error) {
@@ -206,6 +220,7 @@ func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 	}
 	end := with(change('r', 1, 12), `{"name":"bob"}`)
 	end.Sweep = 11
+
 	if err := s.Handle(t.Context(), []kafkasync.Message{end}); err != nil || len(store) != 1 || !store["bob"] {
 		t.Errorf("after a backfill: got %v stored and %v, want bob alone, since the message that deletes Bob may be lost", store, err)
 	}
@@ -220,6 +235,7 @@ func TestSync_DeletesNothingIfLoadReformatsIDs(t *testing.T) {
 	known := sales{"2026-11-21", 7}
 	store := map[sales]bool{known: true}
 	s := textSync(store, func(id sales) []sales { return []sales{{id.Day + "T00:00:00Z", id.Shop}} })
+
 	for _, op := range []kafkasync.Op{kafkasync.Refreshed, kafkasync.Updated, kafkasync.Deleted} {
 		err := s.Handle(t.Context(), []kafkasync.Message{with(change(op, 1, 10), `{"day":"2026-11-21","shop":7}`)})
 		const want = "with the id {2026-11-21T00:00:00Z 7}, which was not requested"
@@ -264,12 +280,14 @@ func TestSync_UpsertErrorAbortsBatch(t *testing.T) {
 	tb := &table{primary: map[int64]string{1: "one", 2: "two"}}
 	s := tb.sync()
 	s.Upsert = func(context.Context, []consumer.Item[int64, string]) error { return readOnly }
+
 	if err := s.Handle(t.Context(), batch); !errors.Is(err, readOnly) {
 		t.Errorf("got %v, want Upsert's error", err)
 	}
 	if got := strings.Join(tb.calls, ", "); got != "load [1 3]" {
 		t.Errorf("got %s, want nothing more", got)
 	}
+
 	// A message marked with Failed does not block the others.
 	tb.calls = nil
 	s.Upsert = func(_ context.Context, found []consumer.Item[int64, string]) error {
@@ -288,6 +306,7 @@ func TestRun_ReportsAllMissingFieldsOfSync(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = c.Run(t.Context(), consumer.Sync[complex128, string]{})
 	for _, want := range []string{"Sync.Table", "Sync.Load", "Sync.Upsert", "Sync.Delete", "complex128 cannot be the type of an id"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -295,6 +314,6 @@ func TestRun_ReportsAllMissingFieldsOfSync(t *testing.T) {
 		}
 	}
 	if slices.Contains(strings.Fields(err.Error()), "Sync.Truncate") {
-		t.Errorf("got %v, want Truncate to be a choice", err)
+		t.Errorf("got %v, want Truncate to be optional", err)
 	}
 }

@@ -52,6 +52,7 @@ func (a *audit) partition(topic string, number int32, records []grouptest.Record
 	where := fmt.Sprintf("%s/%d", topic, number)
 	promised := map[string]*expectation{}
 	var ours []*expectation
+
 	// The offset of the last delay message, by delay and process: after a takeover, the new process
 	// repeats some delay messages, and may also send ones that had been collapsed.
 	type sender struct {
@@ -59,6 +60,7 @@ func (a *audit) partition(topic string, number int32, records []grouptest.Record
 		by    any // a *process
 	}
 	last := map[sender]int64{}
+
 	for _, r := range records {
 		m, delayMessage := parse(&r)
 		switch {
@@ -70,17 +72,20 @@ func (a *audit) partition(topic string, number int32, records []grouptest.Record
 			ours = append(ours, one)
 			continue
 		}
+
 		a.delayMessages++
 		one := promised[identity(m, m.Delayed)]
 		if one == nil || delayMessage != a.expected(one) {
 			a.odd = append(a.odd, fmt.Sprintf("%s: the delay message at offset %d is %s, want that of a message before it", where, r.Offset, delayMessage))
 			continue
 		}
+
 		if early := one.due().Sub(r.Real); early > 0 {
 			a.early = append(a.early, fmt.Sprintf("%s: the delay message of offset %d came %s early", where, one.r.Offset, early))
 		} else if early := one.r.Written.Add(one.Delay).Sub(r.Written); early > 0 && one.r.Appended {
 			a.early = append(a.early, fmt.Sprintf("%s: the delay message of offset %d came %s early by its timestamp", where, one.r.Offset, early))
 		}
+
 		if len(one.delayMessages) > 0 {
 			a.repeats = append(a.repeats, r)
 		} else if at := one.r.Offset; at < last[sender{m.Delayed, r.By}] {
@@ -90,6 +95,7 @@ func (a *audit) partition(topic string, number int32, records []grouptest.Record
 		}
 		one.delayMessages = append(one.delayMessages, r)
 	}
+
 	a.kept(where, ours)
 	a.promises = append(a.promises, ours...)
 }
@@ -102,10 +108,12 @@ func (a *audit) kept(where string, ours []*expectation) {
 	for _, one := range ours {
 		rows[one.row()] = append(rows[one.row()], one)
 	}
+
 	for _, one := range ours {
 		if one.due().After(now) {
 			continue
 		}
+
 		var first time.Time
 		for _, other := range rows[one.row()] {
 			for _, r := range other.delayMessages {
@@ -117,6 +125,7 @@ func (a *audit) kept(where string, ours []*expectation) {
 		if first.IsZero() && len(one.delayMessages) > 0 {
 			first = one.delayMessages[0].Real // too early, which was reported above
 		}
+
 		switch late := first.Sub(one.due()); {
 		case first.IsZero():
 			a.broken = append(a.broken, fmt.Sprintf("%s: offset %d was due %s ago and has no delay message", where, one.r.Offset, now.Sub(one.due())))
@@ -156,6 +165,7 @@ func parse(r *grouptest.Record) (*kafkasync.Message, string) {
 		}
 		fmt.Fprintf(&text, " %s:%s", h.Key, h.Value)
 	}
+
 	if m.Pipeline == "" || m.Table == "" {
 		return nil, ""
 	}
@@ -172,7 +182,7 @@ func (a *audit) flawless(t *testing.T) {
 	a.promised(t)
 	complain(t, "late", a.late)
 	if len(a.repeats) > 0 {
-		t.Errorf("got %d delay messages again, want none", len(a.repeats))
+		t.Errorf("got %d repeated delay messages, want none", len(a.repeats))
 	}
 }
 
@@ -199,7 +209,9 @@ func TestSimulationAudit_DetectsViolatedDeliveryGuarantees(t *testing.T) {
 		flaws         func(a *audit) []string
 		repeat        int
 	}{
-		{name: "a delay message that is missing", delayMessages: func(*simulation, []kafkasync.Message) {}, flaws: func(a *audit) []string { return a.broken }},
+		{name: "a delay message that is missing", delayMessages: func(*simulation, []kafkasync.Message) {
+			// Nothing is published.
+		}, flaws: func(a *audit) []string { return a.broken }},
 		{name: "a delay message that comes early", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay - time.Millisecond)
 			w.publish(msgs...)
@@ -222,20 +234,23 @@ func TestSimulationAudit_DetectsViolatedDeliveryGuarantees(t *testing.T) {
 			w.publish(msgs[0], msgs[1], msgs[0])
 		}, flaws: func(*audit) []string { return nil }, repeat: 1},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 1, delay)
 				msgs := []kafkasync.Message{w.message("products", 1, delay), w.message("products", 2, delay)}
 				w.publish(msgs...)
+
 				for i := range msgs {
 					msgs[i].Delay, msgs[i].Delayed = 0, delay
 				}
 				tt.delayMessages(w, msgs)
 				w.sleep(2 * delay)
+
 				a := w.audit()
 				if got := len(tt.flaws(a)); tt.repeat == 0 && got == 0 {
-					t.Errorf("got nothing wrong, want that it is seen")
+					t.Errorf("got no flaw, want the audit to find one")
 				}
 				if len(a.repeats) != tt.repeat {
 					t.Errorf("got %d repeats, want %d", len(a.repeats), tt.repeat)

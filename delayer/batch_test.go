@@ -22,6 +22,7 @@ func partitionOf(texts ...string) *partition {
 			p.chunks = append(p.chunks, &messageChunk{})
 			continue
 		}
+
 		h := waitingMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, isLogAppendTime: true}
 		for at, word := range strings.Fields(text) {
 			switch {
@@ -47,6 +48,7 @@ func partitionOf(texts ...string) *partition {
 				h.Value = []byte(word)
 			}
 		}
+
 		last := p.chunks[len(p.chunks)-1]
 		last.messages = append(last.messages, h)
 	}
@@ -94,6 +96,7 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 		{"a wall behind an old seq", []string{"a 5", "a 4", "a 3 wall", "a 2"}, []int64{5, 3}},
 	}
 	collide := func(*kafkasync.Message) uint64 { return 7 }
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBatch()
@@ -105,10 +108,12 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 					t.Errorf("got seqs %v, %d collapsed, want %v", got, collapsed, tt.want)
 				}
 			}
+
 			// If hashes collide, fewer messages may collapse, but never messages of different rows.
 			b.rows.Hash = collide
 			b.reset(false)
 			got, _ := gathered(b, partitionOf(tt.texts...))
+
 			rest := got
 			for _, seq := range tt.want {
 				at := slices.Index(rest, seq)
@@ -139,6 +144,7 @@ func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.
 			c.messages[i].written = c.messages[i].Seq
 		}
 	}
+
 	steps := []struct {
 		now    int64
 		flying int64 // the position while the batch is in flight
@@ -149,16 +155,18 @@ func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.
 		{3, 1, 4, 1},
 		{4, 4, 100, 1},
 	}
+
 	p.advanceCommitOffset()
 	for _, step := range steps {
 		b := newBatch()
 		b.addDueMessages(p, 0, clockReading{node: step.now, broker: step.now})
 		p.advanceCommitOffset()
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
-			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
+			t.Errorf("at %d: got %d messages in flight and the offset %d, want the offset %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
+
 		if free := p.releaseAckedChunks(); len(free) != step.free || p.position.Offset != step.landed {
-			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.position.Offset, step.free, step.landed)
+			t.Errorf("at %d: got %d free chunks and the offset %d, want %d and %d", step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}
 }
@@ -175,18 +183,21 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 		{"more than a half", batchBytes/2 + 1, []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1}},
 		{"more than all", batchBytes + 1, []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1}},
 	}
+
 	for _, tt := range tests {
 		for _, extra := range []bool{false, true} {
 			p := partitionOf()
 			for i := range 10 {
 				h := waitingMessage{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
-				if bulk := make([]byte, tt.size); extra {
+				bulk := make([]byte, tt.size)
+				if extra {
 					h.Extra = []kafkasync.Header{{Value: bulk}}
 				} else {
 					h.Value = bulk
 				}
 				p.chunks[0].messages = append(p.chunks[0].messages, h)
 			}
+
 			var got []int
 			for range tt.batches {
 				b := newBatch()
@@ -197,6 +208,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 				}
 				p.inFlight = false
 			}
+
 			if !slices.Equal(got, tt.batches) || p.batched != 10 {
 				t.Errorf("%s: got batches of %v messages, want %v", tt.name, got, tt.batches)
 			}
@@ -229,9 +241,10 @@ func TestBatch_ResetKeepsNoReferencesToOldMessages(t *testing.T) {
 	b := newBatch()
 	gathered(b, partitionOf("a 1", "a 2", "b 3"))
 	b.reset(false)
+
 	for _, m := range b.messages[:cap(b.messages)] {
 		if m.Key != nil || m.Topic != "" {
-			t.Fatalf("got %+v still there, want that it keeps nothing alive", m)
+			t.Fatalf("got the old message %+v, want it cleared", m)
 		}
 	}
 	if len(b.collapsed) > 0 || b.size > 0 || b.full || b.hasProbe {
@@ -254,6 +267,7 @@ func decodeAndGather(tb testing.TB) func() {
 		headers, _ := m.AppendHeaders(nil, nil)
 		records[i] = group.Record{Offset: int64(i), Written: time.UnixMilli(1), Appended: true, Key: m.Key, Value: m.Value, Headers: headersOf(textOf(headers))}
 	}
+
 	c := &messageChunk{}
 	return func() {
 		c.reset(false)
@@ -262,10 +276,12 @@ func decodeAndGather(tb testing.TB) func() {
 				tb.Fatal(err)
 			}
 		}
+
 		p := &partition{chunks: []*messageChunk{c}}
 		into.reset(false)
 		into.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
-		if into.removeOlderDuplicates(); len(into.messages) != maxRecords {
+		into.removeOlderDuplicates()
+		if len(into.messages) != maxRecords {
 			tb.Fatalf("got %d messages, want %d", len(into.messages), maxRecords)
 		}
 	}

@@ -72,6 +72,7 @@ func TestBuffers_ReadQueueInTimeForCollectedFetch(t *testing.T) {
 		if got := n.seats[0].ReadOffset("products", 0); got != ownChunks {
 			t.Errorf("got %d records read long before they are due, want %d", got, ownChunks)
 		}
+
 		w.sleep(time.Until(due) - urgentLead/2)
 		if got := n.seats[0].ReadOffset("products", 0); got != messages {
 			t.Errorf("got %d records read shortly before they are due, want %d", got, messages)
@@ -86,9 +87,9 @@ func TestBuffers_LendFirstToPartitionsThatAreBehind(t *testing.T) {
 
 	b := buffers{spareBytes: maxSpareBytes, lent: maxSpareBytes / 2}
 	if got := b.readingOrder(sendingOrder); !slices.Equal(got, []*partition{behind, ahead}) {
-		t.Error("the partition that is ahead reads first")
+		t.Error("got the partition that is ahead first, want the one that is behind")
 	}
 	if sendingOrder[0] != ahead {
-		t.Error("the sending order has changed, so a backlog would hold up the other partitions")
+		t.Error("got a new sending order, want it unchanged, or a backlog holds up the other partitions")
 	}
 }

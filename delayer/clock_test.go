@@ -68,6 +68,7 @@ func TestClock_EstimatesBrokerTimeFromFastestAck(t *testing.T) {
 			t.Errorf("after %s: got %s behind, want %s", step.after, got, step.want)
 		}
 	}
+
 	for range 3 { // a good observation still counts in the next window, but not longer
 		c.true = c.true.Add(5 * time.Second)
 		c.acknowledge(time.Second)
@@ -75,6 +76,7 @@ func TestClock_EstimatesBrokerTimeFromFastestAck(t *testing.T) {
 	if got := c.behind(); got != 20*time.Millisecond {
 		t.Errorf("in the next window: got %s behind, want 20ms", got)
 	}
+
 	c.true = c.true.Add(clockSampleWindow)
 	c.acknowledge(time.Second)
 	if got := c.behind(); got != time.Second {
@@ -94,11 +96,13 @@ func TestClock_FollowsBrokerClockJumpWithinAboutAMinute(t *testing.T) {
 		{"back, and hardly anything is written", -time.Hour, 50 * time.Second, 100 * time.Second},
 		{"back, and nothing was written for long", -time.Hour, time.Hour, 0},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newClocks(0, 0)
 			c.acknowledge(0)
 			c.broker = tt.by
+
 			for waited := time.Duration(0); ; waited += tt.every {
 				c.true = c.true.Add(tt.every)
 				c.acknowledge(0)
@@ -106,7 +110,7 @@ func TestClock_FollowsBrokerClockJumpWithinAboutAMinute(t *testing.T) {
 					return
 				}
 				if waited >= tt.after {
-					t.Fatalf("after %s: got %s behind, want that it is followed", waited, c.behind())
+					t.Fatalf("after %s: got %s behind, want the brokers' time", waited, c.behind())
 				}
 			}
 		})

@@ -62,6 +62,7 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 					return x
 				},
 			})
+
 			for _, wrong := range m.APIViolations() {
 				t.Error(wrong)
 			}
@@ -104,6 +105,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 		t.Fatal(err)
 	}
 	t.Cleanup(admin.Close)
+
 	return harness{
 		topic: func(t *testing.T) string {
 			topic := name()
@@ -113,6 +115,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 			if err != nil || made[0].Error.Code() != ck.ErrNoError {
 				t.Fatal(made, err)
 			}
+
 			// The controller responds before the broker has the topic's metadata, and the broker
 			// lists the partitions before it leads them.
 			devtest.Eventually(t, time.Minute, func() string {
@@ -158,6 +161,7 @@ func produce(t *testing.T, brokers, topic string, partition int32, n int) {
 		t.Fatal(err)
 	}
 	defer p.Close()
+
 	answers := make(chan ck.Event, 1)
 	for i := range n {
 		msg := conformMessage(topic, i)
@@ -166,6 +170,7 @@ func produce(t *testing.T, brokers, topic string, partition int32, n int) {
 		for _, h := range own {
 			headers = append(headers, ck.Header{Key: h.Key, Value: h.Value})
 		}
+
 		err := p.Produce(&ck.Message{
 			TopicPartition: ck.TopicPartition{Topic: &topic, Partition: partition}, Key: msg.Key, Value: msg.Value, Headers: headers,
 		}, answers)
@@ -185,21 +190,22 @@ func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 		name string
 		run  func(*testing.T, harness)
 	}{
-		{"offsets and notes that are committed are read back", committedOffsets},
-		{"a commit that does not wait is told of", committedLater},
-		{"a member that the group has gone on without is refused", refusedCommit},
-		{"a feed starts at the offset that it is assigned at", startsAtOffset},
-		{"a partition moves to a member that joins, and goes on where it was committed", moves},
-		{"what is taken is bounded and in order", bounded},
-		{"a partition that was given back can be taken again", givenBack},
-		{"an offset behind the end is out of range", behindTheEnd},
+		{"committed offsets and metadata are read back", committedOffsets},
+		{"an asynchronous commit is reported", committedLater},
+		{"the commit of an expired member is rejected", refusedCommit},
+		{"a reader starts at its assigned offset", startsAtOffset},
+		{"a partition moves to a member that joins, at its committed offset", moves},
+		{"reads are bounded and in order", bounded},
+		{"an unassigned partition can be assigned again", givenBack},
+		{"an offset beyond the end is out of range", behindTheEnd},
 		{"an offset whose record is deleted is out of range", deletedOffset},
-		{"waking ends a poll, or else the next one", woken},
-		{"a survey tells what is there", polled},
+		{"an interrupt ends the current poll, or else the next one", woken},
+		{"FetchOffsets lists the existing partitions", polled},
 		{"a time leads to the first record that is not older", atTime},
-		{"what was fetched tells where a partition ends", fetchedTo},
+		{"fetches report the end offset", fetchedTo},
 		{"the partitions of other members are claimed", claimed},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) { with(t, tt.run) })
 	}
@@ -223,6 +229,7 @@ func enroll(t *testing.T, h harness, topic string) *testMember {
 			f.Close()
 		}
 	})
+
 	if err := x.Subscribe([]string{topic}); err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +241,7 @@ func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
 	x.t.Helper()
 	for deadline := time.Now().Add(40 * time.Second); !ok(); {
 		if time.Now().After(deadline) {
-			x.t.Fatalf("waiting for %s: it did not happen", what)
+			x.t.Fatalf("timed out waiting for %s", what)
 		}
 		for _, one := range append(others, x) {
 			one.turn(20 * time.Millisecond)
@@ -250,6 +257,7 @@ func (x *testMember) turn(limit time.Duration) any {
 	if err != nil {
 		x.t.Fatal(err)
 	}
+
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		for i := range e.Places {
@@ -299,6 +307,7 @@ func (x *testMember) fetchPartitionOffsets(partition int32) group.Partition {
 	if err != nil {
 		x.t.Fatal(err)
 	}
+
 	for _, p := range found {
 		if p.Number == partition {
 			return p
@@ -321,7 +330,7 @@ func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []i
 		taken := 0
 		err := x.feeds[partition].TakeFetchedRecords(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
 			if want := fmt.Sprintf(`{"id":%d}`, r.Offset); string(r.Value) != want || !r.Appended && x.topic != "products" {
-				x.t.Fatalf("got the value %s, want %s, of LogAppendTime", r.Value, want)
+				x.t.Fatalf("got the value %s, want %s with LogAppendTime", r.Value, want)
 			}
 			offsets = append(offsets, r.Offset)
 			taken++
@@ -339,9 +348,11 @@ func committedOffsets(t *testing.T, h harness) {
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)
 	x.all()
+
 	if p := x.fetchPartitionOffsets(1); p.Committed != -1 || p.Note != "" {
 		t.Errorf("got %d and %q, want nothing committed", p.Committed, p.Note)
 	}
+
 	for offset := int64(1); offset <= 2; offset++ {
 		text := commitMeta{id: "x", end: 3, resumeTimestamp: 4, next: offset}.String()
 		if err := x.Commit([]rdkafka.Position{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
@@ -351,6 +362,7 @@ func committedOffsets(t *testing.T, h harness) {
 			t.Errorf("got %d and %q, want %d and %q", p.Committed, p.Note, offset, text)
 		}
 	}
+
 	if p := x.fetchPartitionOffsets(0); p.Committed != -1 {
 		t.Errorf("got %d committed of the other partition, want nothing", p.Committed)
 	}
@@ -361,9 +373,11 @@ func committedLater(t *testing.T, h harness) {
 	h.write(t, topic, 0, 3)
 	x := enroll(t, h, topic)
 	x.all()
+
 	if err := x.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, false); err != nil {
 		t.Fatal(err)
 	}
+
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		if e, ok := x.turn(time.Second).(rdkafka.Committed); ok {
 			if p := x.fetchPartitionOffsets(0); e.Err != nil || p.Committed != 2 {
@@ -372,7 +386,7 @@ func committedLater(t *testing.T, h harness) {
 			return
 		}
 	}
-	t.Error("nothing was told of the commit")
+	t.Error("got no Committed event in 30 s, want one")
 }
 
 func refusedCommit(t *testing.T, h harness) {
@@ -380,17 +394,21 @@ func refusedCommit(t *testing.T, h harness) {
 	h.write(t, topic, 0, 3)
 	silent := enroll(t, h, topic)
 	silent.all()
+
 	other := enroll(t, h, topic)
 	other.all()
+
 	if err := other.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, true); err != nil {
 		t.Fatal(err)
 	}
 	if err := silent.Commit([]rdkafka.Position{{Topic: topic, Offset: 1}}, true); err == nil {
-		t.Error("the commit of a member that was silent for too long succeeded")
+		t.Error("got nil for the commit of an expired member, want an error")
 	}
+
 	if p := other.fetchPartitionOffsets(0); p.Committed != 2 {
 		t.Errorf("got %d committed, want 2", p.Committed)
 	}
+
 	// Before the member gets the event for a lost partition, it may get one for the other
 	// partition, which is lost too.
 	silent.until("the loss", func() bool { return silent.lost > 0 }, other)
@@ -402,6 +420,7 @@ func startsAtOffset(t *testing.T, h harness) {
 	h.write(t, topic, 0, 5)
 	h.write(t, topic, 1, 5)
 	x := enroll(t, h, topic)
+
 	for len(x.feeds) == 0 {
 		event, err := x.Poll(time.Second)
 		if err != nil {
@@ -414,6 +433,7 @@ func startsAtOffset(t *testing.T, h harness) {
 			x.assign(e.Places)
 		}
 	}
+
 	if got := fmt.Sprint(x.read(0, 2, 100, 1<<20), x.read(1, 1, 100, 1<<20)); got != "[3 4] [4]" {
 		t.Errorf("got offsets %s, want [3 4] [4]", got)
 	}
@@ -426,9 +446,11 @@ func moves(t *testing.T, h harness) {
 	one := enroll(t, h, topic)
 	one.all()
 	one.read(0, 6, 100, 1<<20)
+
 	if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: 0, Offset: 4}, {Topic: topic, Partition: 1, Offset: 4}}, true); err != nil {
 		t.Fatal(err)
 	}
+
 	two := enroll(t, h, topic)
 	two.until("one partition each", func() bool { return len(one.feeds) == 1 && len(two.feeds) == 1 }, one)
 	for p := range two.feeds {
@@ -436,13 +458,14 @@ func moves(t *testing.T, h harness) {
 			t.Errorf("got offsets %s, want [4 5]", got)
 		}
 	}
+
 	for p := range one.feeds {
 		h.write(t, topic, p, 1) // with the value of the first message
 		if got := one.fetchPartitionOffsets(p).End; got != 7 {
 			t.Errorf("got the end %d, want 7", got)
 		}
 		if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: p, Offset: 5}}, true); err != nil {
-			t.Errorf("the member that kept a partition could not commit: %v", err)
+			t.Errorf("commit of the kept partition: got %v, want nil", err)
 		}
 	}
 }
@@ -453,9 +476,12 @@ func bounded(t *testing.T, h harness) {
 	h.write(t, topic, 0, n)
 	x := enroll(t, h, topic)
 	x.all()
-	for i, offset := range append(x.read(0, n/2, 7, 1<<20), x.read(0, n/2-7, 1000, 1)...) { // the first record always fits
+
+	first := x.read(0, n/2, 7, 1<<20)
+	rest := x.read(0, n/2-7, 1000, 1) // the first record always fits
+	for i, offset := range append(first, rest...) {
 		if offset != int64(i) {
-			t.Fatalf("got offset %d in place %d, want them in order", offset, i)
+			t.Fatalf("got offset %d at index %d, want them in order", offset, i)
 		}
 	}
 }
@@ -466,12 +492,14 @@ func givenBack(t *testing.T, h harness) {
 	x := enroll(t, h, topic)
 	x.all()
 	x.read(0, 5, 100, 1<<20)
+
 	places := []rdkafka.Position{{Topic: topic, Partition: 0, Offset: 2, Metadata: "note"}}
 	x.unassign(places)
 	x.assign(places)
 	if got := fmt.Sprint(x.read(0, 3, 100, 1<<20)); got != "[2 3 4]" {
 		t.Errorf("got offsets %s, want [2 3 4]", got)
 	}
+
 	if err := x.Commit(places, true); err != nil {
 		t.Error(err)
 	}
@@ -483,11 +511,12 @@ func outOfRange(t *testing.T, x *testMember, offset int64) {
 	places := []rdkafka.Position{{Topic: x.topic, Offset: offset}}
 	x.unassign(places)
 	x.assign(places)
+
 	x.until("an error", func() bool {
 		n := 0
 		err := x.feeds[0].TakeFetchedRecords(&rdkafka.Records{}, 100, 1<<20, func(*group.Record) { n++ })
 		if n > 0 || err != nil && !rdkafka.IsOutOfRange(err) && !rdkafka.IsTransient(err) {
-			t.Fatalf("got %d records, error %v, want that the offset is out of range", n, err)
+			t.Fatalf("got %d records, error %v, want an out-of-range error", n, err)
 		}
 		return rdkafka.IsOutOfRange(err)
 	})
@@ -506,6 +535,7 @@ func deletedOffset(t *testing.T, h harness) {
 	h.write(t, topic, 0, 5)
 	x := enroll(t, h, topic)
 	x.all()
+
 	h.purge(t, topic, 0, 3)
 	outOfRange(t, x, 1)
 	if p := x.fetchPartitionOffsets(0); p.Begin != 3 || p.End != 5 {
@@ -516,11 +546,13 @@ func deletedOffset(t *testing.T, h harness) {
 func woken(t *testing.T, h harness) {
 	x := enroll(t, h, h.topic(t))
 	x.all()
+
 	quiet := func() { // handles the events that still come, for a second
 		for began := time.Now(); time.Since(began) < time.Second; {
 			x.turn(time.Second)
 		}
 	}
+
 	wake := func() time.Duration {
 		quiet()
 		x.InterruptPoll()
@@ -531,6 +563,7 @@ func woken(t *testing.T, h harness) {
 		x.turn(20 * time.Second)
 		return time.Since(began)
 	}
+
 	// The timeout must be short, because other events also end a poll. A stall of the machine
 	// therefore needs a retry.
 	const limit = 5 * time.Second
@@ -538,8 +571,9 @@ func woken(t *testing.T, h harness) {
 	if took > limit {
 		took = wake()
 	}
+
 	if took > limit {
-		t.Errorf("got %s until two polls were woken, want much less", took)
+		t.Errorf("got %s for two interrupted polls, want at most %s", took, limit)
 	}
 }
 
@@ -548,6 +582,7 @@ func polled(t *testing.T, h harness) {
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)
 	x.all() // kfake does not know the group before that
+
 	found, err := x.FetchOffsets(t.Context(), []string{topic, "nobody-has-this"})
 	if err != nil || len(found) != 2 {
 		t.Fatalf("got %v, error %v, want two partitions", found, err)
@@ -558,13 +593,15 @@ func polled(t *testing.T, h harness) {
 			t.Errorf("got %+v, want %+v with an id", p, want)
 		}
 	}
+
 	if found, err := x.FetchOffsets(t.Context(), nil); len(found) != 0 || err != nil {
 		t.Errorf("got %v, error %v for no topics, want nothing", found, err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := x.FetchOffsets(ctx, []string{topic}); err == nil {
-		t.Error("a survey whose context has ended succeeded")
+		t.Error("got nil from FetchOffsets with a canceled context, want an error")
 	}
 }
 
@@ -573,6 +610,7 @@ func atTime(t *testing.T, h harness) {
 	before := time.Now().Add(-time.Hour)
 	h.write(t, topic, 1, 3)
 	x := h.join(t, topic)
+
 	for _, tt := range []struct {
 		what      string
 		partition int32
@@ -606,12 +644,14 @@ func fetchedTo(t *testing.T, h harness) {
 	topic := h.topic(t)
 	x := enroll(t, h, topic)
 	x.all()
+
 	for end := int64(3); end <= 6; end += 3 {
 		h.write(t, topic, 1, 3)
 		x.until("the new end", func() bool { return x.FetchedEndOffset(topic, 1) == end && x.FetchedEndOffset(topic, 0) == 0 })
 	}
+
 	if got := x.FetchedEndOffset("nobody-has-this", 0); got != -1 {
-		t.Errorf("got %d for a topic that is not there, want -1", got)
+		t.Errorf("got %d for a missing topic, want -1", got)
 	}
 }
 
@@ -620,6 +660,7 @@ func claimed(t *testing.T, h harness) {
 	both := []rdkafka.Position{{Topic: topic}, {Topic: topic, Partition: 1}}
 	x := enroll(t, h, topic)
 	x.all()
+
 	free := func(of *testMember) int {
 		left, err := of.ExcludePartitionsOfOthers(t.Context(), both)
 		if err != nil {
@@ -627,7 +668,9 @@ func claimed(t *testing.T, h harness) {
 		}
 		return len(left)
 	}
+
 	x.until("no other member", func() bool { return free(x) == 2 })
+
 	y := enroll(t, h, topic)
 	x.until("another member", func() bool { return len(x.feeds) == 1 && len(y.feeds) == 1 && free(x) == 1 && free(y) == 1 }, y)
 }

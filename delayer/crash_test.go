@@ -43,9 +43,12 @@ func (c *crash) point(name string) error {
 	if name != c.at {
 		return nil
 	}
-	if c.n++; c.n != c.nth {
+
+	c.n++
+	if c.n != c.nth {
 		return nil
 	}
+
 	c.hit = true
 	switch c.mode {
 	case failing:
@@ -94,9 +97,11 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 	if !w.crash.hit {
 		n.point, w.crash.node, w.crash.end = w.crash.point, n, end
 	}
+
 	d := n.make(crashDelay)
 	ended := make(chan error, 1)
 	go func() { ended <- d.Run(ctx) }()
+
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	var err error
@@ -111,6 +116,7 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 			}
 		}
 	}
+
 	end()
 	return fmt.Errorf("still running after 20 s: %w", <-ended)
 }
@@ -134,6 +140,7 @@ func (w *crashRuns) finished() bool {
 	default:
 		return false
 	}
+
 	for p, end := range w.pair("products", crashDelay).Ends {
 		if at := w.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", int32(p)); at != end {
 			return false
@@ -151,6 +158,7 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 		w.Session, w.latency = 600*time.Millisecond, 90*time.Millisecond
 		w.topic("products", 2, crashDelay)
 		w.Group(ConsumerGroupName("kafkasync", crashDelay))
+
 		var other *running
 		if accompanied {
 			other = w.node(nil).run(crashDelay)
@@ -159,6 +167,7 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 			defer close(w.written)
 			w.scenario()
 		}()
+
 		runs := 0
 		for ; runs < 3 && !w.finished(); runs++ {
 			if err := w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDead) && !errors.Is(err, context.Canceled) {
@@ -168,12 +177,15 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 		if other != nil {
 			other.stop()
 		}
+
 		a := w.audit()
 		a.promised(t)
 		if !w.finished() || !accompanied && len(a.repeats) > w.allowed {
-			t.Errorf("got all done after %d runs: %t, and %d repeats, want no more than the %d that were not committed", runs, w.finished(), len(a.repeats), w.allowed)
+			t.Errorf("after %d runs: got finished = %t and %d repeats, want true and at most the %d uncommitted ones", runs, w.finished(), len(a.repeats), w.allowed)
 		}
-		if hit = w.crash.hit; t.Failed() {
+
+		hit = w.crash.hit
+		if t.Failed() {
 			t.Logf("%s at %q, time %d, accompanied: %t", m, point, nth, accompanied)
 		}
 	})
@@ -187,18 +199,22 @@ func TestRun_LosesNothingAtAnyCrashPoint(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	if crashAt(t, failing, "nowhere", 1, false) {
-		t.Error("the run without a crash has crashed")
+		t.Error("got a crash at a point that does not exist, want none")
 	}
+
 	points := []string{"OpenSink", "Open", "Publish, half"}
 	for _, call := range []string{"Subscribe", "Poll", "Assign", "Unassign", "Commit", "Committing", "Take", "Survey", "Publish"} {
 		points = append(points, call+", before", call+", after")
 	}
+
 	for _, m := range []mode{failing, ending, killing} {
 		for _, point := range points {
 			for _, accompanied := range []bool{false, true} {
-				if often := strings.HasPrefix(point, "Poll") || strings.HasPrefix(point, "Take"); often && accompanied {
+				often := strings.HasPrefix(point, "Poll") || strings.HasPrefix(point, "Take")
+				if often && accompanied {
 					continue // there are many of these calls, and another member makes no difference to them
 				}
+
 				nth := 1
 				for !t.Failed() && crashAt(t, m, point, nth, accompanied) {
 					nth++

@@ -53,6 +53,7 @@ func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 	bare.Pos, bare.Op, bare.Seq, bare.Committed = "", kafkasync.Refreshed, 0, time.UnixMilli(0).UTC()
 	newer := full
 	newer.Extra = []kafkasync.Header{{Key: "z", Value: []byte("1")}, {Key: "a", Value: nil}, {Key: "z", Value: []byte("2")}}
+
 	for name, m := range map[string]kafkasync.Message{"full": full, "bare": bare, "of a newer version": newer} {
 		t.Run(name, func(t *testing.T) {
 			headers, _ := m.AppendHeaders(nil, nil)
@@ -60,6 +61,7 @@ func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 			if err != nil || len(c.messages) != 1 {
 				t.Fatalf("got %d messages, error %v, want 1", len(c.messages), err)
 			}
+
 			got := c.messages[0].Message
 			delayMessage, _ := got.AppendHeaders(nil, nil)
 			if want := strings.Replace(textOf(headers), "delay:", "delayed:", 1); textOf(delayMessage) != want {
@@ -89,31 +91,33 @@ func TestDecoder_SkipsRecordsWithDifferentDelay(t *testing.T) {
 		{"a delay message", ours + "delayed:300000", false, ""},
 		{"a truncate", "op:t pipeline:shop table:t seq:7 ts:1", false, ""},
 		{"without headers", "", false, ""},
-		{"somebody else's", "op:insert ts:today table:t content-type:json", false, ""},
+		{"of another producer", "op:insert ts:today table:t content-type:json", false, ""},
 
 		{"a truncate with a delay", "op:t pipeline:shop table:t seq:7 ts:1 delay:300000", false, "truncate"},
 		{"a delay message with a delay", ours + "delayed:300000 delay:300000", false, "delayed"},
 		{"nothing but a delay", "delay:300000", false, "has none"},
 		{"an op that is not known", "op:x pipeline:shop table:t seq:7 ts:1 delay:300000", false, "op"},
-		{"a seq that is none", "op:u pipeline:shop table:t seq:-7 ts:1 delay:300000", false, "seq"},
-		{"a time that is none", "op:u pipeline:shop table:t seq:7 ts:now delay:300000", false, "ts"},
+		{"an invalid seq", "op:u pipeline:shop table:t seq:-7 ts:1 delay:300000", false, "seq"},
+		{"an invalid time", "op:u pipeline:shop table:t seq:7 ts:now delay:300000", false, "ts"},
 		{"without a time", "op:u pipeline:shop table:t seq:7 delay:300000", false, "lacks"},
 		{"one twice for another", "op:u op:u table:t seq:7 ts:1 delay:300000", false, "twice"},
 		{"one twice", ours + "pipeline:shop delay:300000", false, "twice"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			// The neighboring messages must be unchanged.
 			c, err := decode(ours+"extra:1 delay:300000", tt.headers, ours+"extra:2 delay:300000")
 			if got := len(c.messages) == 3; got != tt.held {
-				t.Errorf("got it held %t, want %t", got, tt.held)
+				t.Errorf("got held = %t, want %t", got, tt.held)
 			}
 			if (err != nil) != (tt.strange != "") || err != nil && !strings.Contains(err.Error(), tt.strange) {
 				t.Errorf("got the error %v, want one about %q", err, tt.strange)
 			}
+
 			first, last := c.messages[0], c.messages[len(c.messages)-1]
 			if first.Offset != 0 || last.Offset != 2 || textOf(first.Extra) != "extra:1" || textOf(last.Extra) != "extra:2" || c.next != 3 {
-				t.Errorf("got offsets %d and %d, headers %s and %s, want those of the neighbours", first.Offset, last.Offset, textOf(first.Extra), textOf(last.Extra))
+				t.Errorf("got offsets %d and %d, headers %s and %s, want those of the neighbors", first.Offset, last.Offset, textOf(first.Extra), textOf(last.Extra))
 			}
 		})
 	}
@@ -136,6 +140,7 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 		{"with our delay", false, []string{message, truncate + " delay:300000", message}, []bool{false, true}, false},
 		{"before what cannot be read", false, []string{truncate, "delay:300000", message}, []bool{true}, false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c, d := &messageChunk{}, newDecoder(decodeDelay)
@@ -143,12 +148,13 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 			for i, text := range tt.texts {
 				_ = d.decodeIntoChunk(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)}) // other tests check the error
 			}
+
 			var got []bool
 			for _, h := range c.messages {
 				got = append(got, h.afterTruncate)
 			}
 			if !slices.Equal(got, tt.want) || c.afterTruncate != tt.behind {
-				t.Errorf("got walls %v, behind them %t, want %v, %t", got, c.afterTruncate, tt.want, tt.behind)
+				t.Errorf("got afterTruncate %v for the messages and %t for the chunk, want %v and %t", got, c.afterTruncate, tt.want, tt.behind)
 			}
 		})
 	}
@@ -177,12 +183,15 @@ func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 		{"without a timestamp", time.Time{}, false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 0},
 		{"without a timestamp, seen for long", time.Time{}, false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &messageChunk{}
-			if err := newDecoder(decodeDelay).decodeIntoChunk(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
+			r := group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}
+			if err := newDecoder(decodeDelay).decodeIntoChunk(c, "products", 0, &r); err != nil {
 				t.Fatal(err)
 			}
+
 			got := c.messages[0].dueTime(seen, delay, tt.now)
 			is := c.messages[0].untilDue(seen, delay, tt.now) == 0
 			if got.at != tt.at || is != tt.is || c.newest != tt.newest {
@@ -197,17 +206,20 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte("op:t delay:300000"), int64(-1), []byte(nil), []byte(nil))
 	f.Add([]byte("delay:300000 delay:300000 delayed:1"), int64(math.MaxInt64), []byte(nil), []byte(nil))
 	d := newDecoder(decodeDelay)
+
 	f.Fuzz(func(t *testing.T, text []byte, written int64, key, value []byte) {
 		var headers []group.Header
 		for field := range bytes.SplitSeq(text, []byte(" ")) {
 			name, value, _ := bytes.Cut(field, []byte(":"))
 			headers = append(headers, group.Header{Name: name, Value: value})
 		}
+
 		c := &messageChunk{}
 		r := group.Record{Offset: 7, Key: key, Value: value, Headers: headers}
 		if written >= 0 {
 			r.Written = time.UnixMilli(written)
 		}
+
 		err := d.decodeIntoChunk(c, "products", 0, &r)
 		carries := slices.ContainsFunc(headers, func(h group.Header) bool { return string(h.Name) == "delay" && string(h.Value) == "300000" })
 		if len(c.messages) > 0 && (!carries || err != nil) || len(c.messages) > 1 || c.next != 8 {
@@ -216,18 +228,20 @@ func FuzzDecode(f *testing.F) {
 		if len(c.messages) == 0 {
 			return
 		}
+
 		h := &c.messages[0]
 		at := h.dueTime(1000, 300_000, clockReading{})
 		if is := h.untilDue(1000, 300_000, clockReading{}) == 0; is || at.at < 0 {
 			t.Fatalf("got it due at %d, %t, at the beginning of time, want later", at.at, is)
 		}
+
 		delayMessage, _ := h.AppendHeaders(nil, nil)
 		again := make([]group.Header, len(delayMessage))
 		for i, one := range delayMessage {
 			again[i] = group.Header{Name: []byte(one.Key), Value: one.Value}
 		}
 		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.messages) != 1 || h.Op == kafkasync.Truncated {
-			t.Fatalf("got %d messages, error %v, from the delay message %s, want that it is passed over", len(c.messages), err, textOf(delayMessage))
+			t.Fatalf("got %d messages, error %v, from the delay message %s, want it skipped", len(c.messages), err, textOf(delayMessage))
 		}
 	})
 }

@@ -19,12 +19,14 @@ func TestRun_ResendsEveryMessageAfterDelay(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 3, delay)
 				r := w.node(nil).run(delay)
+
 				for row := range 200 {
 					w.send("products", row, row, delay)
 					w.sleep(37 * time.Millisecond)
 				}
 				w.sleep(delay + time.Second)
 				r.stop()
+
 				a := w.audit()
 				a.flawless(t)
 				if c := r.counts("products"); c.Resent != 200 || a.delayMessages != 200 || c.Late.Count != 200 || c.Late.Sum > 200 {
@@ -42,6 +44,7 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		w.topic("orders", 1, short)
 		n := w.node(nil)
 		a, b := n.run(short), n.run(long)
+
 		for row := range 60 {
 			w.send("products", row, row, short)
 			w.send("orders", row, row, short)
@@ -51,9 +54,10 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		w.sleep(long + time.Second - 10*time.Second)
 		a.stop()
 		b.stop()
+
 		w.audit().flawless(t)
-		if a, b := a.counts("products"), b.counts("products"); a.Resent != 60 || b.Resent != 60 {
-			t.Errorf("got %d and %d re-sent, want 60 of each delay", a.Resent, b.Resent)
+		if ofShort, ofLong := a.counts("products"), b.counts("products"); ofShort.Resent != 60 || ofLong.Resent != 60 {
+			t.Errorf("got %d and %d re-sent, want 60 of each delay", ofShort.Resent, ofLong.Resent)
 		}
 	})
 }
@@ -74,23 +78,27 @@ func TestDelayer_LearnsClockSkewFromFirstAck(t *testing.T) {
 		{"the brokers' is ahead", 0, off, 0},
 		{"the brokers' is behind", 0, -off, 1},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				w.SetClockSkew(tt.broker)
 				w.topic("products", 2, delay)
 				w.send("products", 1, 50, delay)
+
 				r := w.node(ahead(tt.node)).run(delay)
 				w.sleep(time.Minute)
 				w.send("products", 51, 100, delay)
 				w.sleep(delay + time.Second)
 				r.stop()
+
 				a := w.audit()
 				if len(a.early) != tt.early {
 					t.Errorf("got %d early, want %d: %q", len(a.early), tt.early, a.early)
 				}
 				a.early = nil
 				a.flawless(t)
+
 				if c := r.counts("products"); c.Late.Count != 100 || c.Late.Sum > 100 {
 					t.Errorf("got %d, %v s late in all, want 100 on time", c.Late.Count, c.Late.Sum)
 				}
@@ -107,9 +115,11 @@ func TestStatus_ReportsNextDueTimeOnBrokerClock(t *testing.T) {
 			r := w.node(ahead(by)).run(delay)
 			w.send("products", 1, 1, delay)
 			w.sleep(delay + time.Minute) // the clock is known
+
 			want := time.Now().Add(delay)
 			w.send("products", 2, 2, delay)
 			w.sleep(3 * time.Second)
+
 			if c := r.counts("products"); c.NextDue.Sub(want).Abs() > time.Second || c.Waiting != 1 || c.Overdue != 0 {
 				t.Errorf("a clock %s ahead: got %d waiting, due %s, %s ago, want 1 at %s", by, c.Waiting, c.NextDue, c.Overdue, want)
 			}
@@ -129,9 +139,11 @@ func TestClockSkew_IsNotMeasuredFromProducerTimestamps(t *testing.T) {
 		w.send("created", 1, 10, delay)
 		w.sleep(time.Second)
 		w.send("products", 1, 10, delay)
+
 		r := w.node(ahead(off)).run(delay)
 		w.sleep(delay + 2*time.Second)
 		r.stop()
+
 		a := w.audit()
 		early := 0
 		for _, text := range a.early {
@@ -151,20 +163,24 @@ func TestClockSkew_NoMoreThanOneMessagePerNodeIsResentBeforeItIsDue(t *testing.T
 		simulate(t, func(t *testing.T, w *simulation) {
 			w.topic("products", 2, delay)
 			one := w.node(ahead(-by)).run(delay)
+
 			for row := range 100 {
 				w.send("products", row, row, delay)
 				w.sleep(time.Second)
 			}
 			w.sleep(delay - time.Minute)
 			one.stop()
+
 			before := len(w.audit().early)
 			two := w.node(ahead(by)).run(delay)
 			w.sleep(delay + 2*time.Minute)
 			two.stop()
+
 			a := w.audit()
 			if got := len(a.early) - before; before > 1 || got > 1 || by > 0 && got != 1 {
 				t.Errorf("clocks %s ahead: got %d early by the first and %d by the second member, want the one that shows the clock", by, before, got)
 			}
+
 			a.early = nil
 			if by < 0 { // the second node cannot know the clock before a record of its own is acknowledged
 				a.late = nil
@@ -181,6 +197,7 @@ func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 		w.topic("products", 1, delay)
 		var jump atomic.Int64
 		r := w.node(func() time.Time { return jumped(time.Now(), time.Duration(jump.Load())) }).run(delay)
+
 		for row := range 120 {
 			jump.Store(int64([]time.Duration{0, 10 * time.Minute, -10 * time.Minute}[row%3]))
 			w.send("products", row, row, delay)
@@ -188,6 +205,7 @@ func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 		}
 		w.sleep(delay)
 		r.stop()
+
 		w.audit().flawless(t)
 	})
 }
@@ -202,15 +220,17 @@ func TestDelayer_AdaptsWhenBrokerClockJumpsBack(t *testing.T) {
 		r := w.node(nil).run(delay)
 		w.send("products", 1, 1, delay)
 		w.sleep(2 * delay)
+
 		w.SetClockSkew(0)
 		w.send("products", 2, 20, delay)
 		w.sleep(time.Minute)
 		w.send("products", 21, 40, delay)
 		w.sleep(delay + time.Second)
 		r.stop()
+
 		for _, p := range w.audit().promises {
 			if early := p.due().Sub(p.delayMessages[0].Real); p.Seq > 20 && early > 0 {
-				t.Errorf("the delay message of seq %d came %s early, want none of those that were written later", p.Seq, early)
+				t.Errorf("got the delay message of seq %d %s early, want none early after the first", p.Seq, early)
 			}
 		}
 	})
@@ -224,6 +244,7 @@ func TestRun_InvalidRecordsDoNotBlockLaterMessages(t *testing.T) {
 		w.use("products", delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
+
 		w.send("products", 1, 5, delay)
 		future := w.message("products", 6, delay)
 		headers, _ := future.AppendHeaders(nil, nil)
@@ -232,17 +253,20 @@ func TestRun_InvalidRecordsDoNotBlockLaterMessages(t *testing.T) {
 			future = w.message("products", 7, delay)
 			headers, _ = future.AppendHeaders(nil, nil)
 		}
-		w.Append("products", 0, grouptest.Record{Value: []byte("?"), Headers: []kafkasync.Header{{Key: "delay", Value: []byte("300000")}, {Key: "op", Value: []byte("?")}}})
+
+		invalid := []kafkasync.Header{{Key: "delay", Value: []byte("300000")}, {Key: "op", Value: []byte("?")}}
+		w.Append("products", 0, grouptest.Record{Value: []byte("?"), Headers: invalid})
 		w.send("products", 8, 12, delay)
 		w.sleep(delay + time.Second)
 		r.stop()
+
 		a := w.audit()
 		a.flawless(t)
 		if a.delayMessages != 12 {
 			t.Errorf("got %d delay messages, want 12", a.delayMessages)
 		}
 		if got := w.logs.find("is not a kafkasync message"); len(got) != 1 || !strings.Contains(got[0], "topic=products partition=0") {
-			t.Errorf("got the lines %q, want one that names the place", got)
+			t.Errorf("got the lines %q, want one that names the partition", got)
 		}
 	})
 }
@@ -253,12 +277,14 @@ func TestRun_ResendsMessagesOnTimeWith600Partitions(t *testing.T) {
 		w.topic("products", 600, delay)
 		n := w.node(nil)
 		r := n.run(delay)
+
 		for row := range 30 {
 			w.send("products", 100*row, 100*row+99, delay)
 			w.sleep(20 * time.Millisecond)
 		}
 		w.sleep(delay + time.Second)
 		r.stop()
+
 		w.audit().flawless(t)
 	})
 }
@@ -269,6 +295,7 @@ func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 		w.topic("full", 1, delay)
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
+
 		for row := range 40 {
 			w.send("products", row, row, delay)
 			if row == 20 {
@@ -278,6 +305,7 @@ func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 		}
 		w.sleep(delay)
 		r.stop()
+
 		a := w.audit()
 		a.promised(t)
 		for _, text := range a.late {
@@ -299,10 +327,12 @@ func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 			m.Key, m.Seq = fmt.Appendf(nil, "%d", row), int64(row+1)
 			w.publish(m)
 		}
+
 		n := w.node(nil)
 		r := n.run(delay)
 		w.sleep(2 * delay)
 		r.stop()
+
 		w.audit().promised(t)
 		if maxHeld := n.seats[0].PeakBufferedBytes(); maxHeld > totalBufferBytes || maxHeld < totalBufferBytes/2 {
 			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, totalBufferBytes)
@@ -315,22 +345,26 @@ func TestRun_SkipsRecordsThatNeedNoDelayMessage(t *testing.T) {
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		r := w.node(nil).run(delay)
+
 		for row := range 20 {
 			w.send("products", row, row, delay)
 			truncate := w.message("products", 0, []time.Duration{0, delay}[row%2]) // those of kafkasync never have a delay
 			truncate.Op, truncate.Key, truncate.Value = kafkasync.Truncated, nil, []byte(`{"id":null}`)
 			w.publish(truncate, w.message("products", row, 0), w.message("products", row, time.Hour))
 			w.Append("products", row%2, grouptest.Record{Key: []byte("k"), Value: []byte("v")})
-			w.Append("products", row%2, grouptest.Record{Headers: []kafkasync.Header{{Key: "op", Value: []byte("insert")}, {Key: "ts", Value: []byte("today")}}})
+			foreign := []kafkasync.Header{{Key: "op", Value: []byte("insert")}, {Key: "ts", Value: []byte("today")}}
+			w.Append("products", row%2, grouptest.Record{Headers: foreign})
 			w.sleep(100 * time.Millisecond)
 		}
 		w.sleep(delay + 3*time.Second)
 		c := r.counts("products")
 		r.stop()
+
 		a := w.audit()
 		if a.delayMessages != 20 || c.Resent != 20 || c.Waiting != 0 {
 			t.Errorf("got %d delay messages, %d counted, %d waiting, want 20 and nothing that waits", a.delayMessages, c.Resent, c.Waiting)
 		}
+
 		for p := range int32(2) {
 			if at := w.Group("kafkasync-delayer-5000").Committed("products", p); at != w.pair("products", delay).Ends[p] {
 				t.Errorf("partition %d: got %d committed, want its end %d", p, at, w.pair("products", delay).Ends[p])
@@ -347,15 +381,18 @@ func TestRun_DeduplicatesDueMessagesOfSameRow(t *testing.T) {
 			w.send("products", 1, 10, delay)
 		}
 		w.sleep(2 * delay) // no delayer was running
+
 		r := w.node(nil).run(delay)
 		w.sleep(3 * time.Second)
 		r.stop()
+
 		a := w.audit()
 		a.promised(t)
 		// The first message is sent alone, to measure the brokers' clock.
 		if c := r.counts("products"); a.delayMessages != 11 || c.Resent != 11 || c.Collapsed != 39 {
 			t.Errorf("got %d delay messages, %d re-sent, %d collapsed, want 11 and 39", a.delayMessages, c.Resent, c.Collapsed)
 		}
+
 		for _, p := range a.promises {
 			if len(p.delayMessages) > 0 && p.Seq > 1 && p.Seq <= 40 {
 				t.Errorf("got a delay message of seq %d, want those of the newest", p.Seq)
@@ -377,9 +414,11 @@ func TestDelayer_DoesNotDeduplicateMessagesAcrossTableTruncate(t *testing.T) {
 			truncate.Op, truncate.Key, truncate.Value = kafkasync.Truncated, nil, []byte(`{"id":null}`)
 			w.publish(truncate, w.message("products", 1, 0), w.message("products", 1, delay))
 			w.sleep(2 * delay)
+
 			r := w.node(nil).run(delay)
 			w.sleep(time.Second)
 			r.stop()
+
 			if a := w.audit(); a.delayMessages != 3 {
 				t.Errorf("%d taken at once: got %d delay messages, want those of both sides of the truncate", atOnce, a.delayMessages)
 			}
@@ -399,11 +438,14 @@ func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 		}
 		w.send("products", 1, 5, delay)
 		w.sleep(2 * delay)
+
 		r := w.node(nil).run(delay)
 		w.sleep(5 * time.Second)
 		r.stop()
+
 		a := w.audit()
 		a.promised(t)
+
 		var large, small []time.Time
 		for _, p := range a.promises {
 			if p.Value[len(p.Value)-2] == '"' {
@@ -412,6 +454,7 @@ func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 				small = append(small, p.delayMessages[0].Real)
 			}
 		}
+
 		if !small[len(small)-1].Before(large[3]) {
 			t.Errorf("got the small ones %s after the fourth large one, want them between", small[len(small)-1].Sub(large[3]))
 		}
@@ -424,14 +467,16 @@ func TestRun_DrainsBacklogWithoutPausingBetweenBatches(t *testing.T) {
 		w.topic("products", 1, delay)
 		w.send("products", 1, 10_000, delay)
 		w.sleep(2 * delay)
+
 		began := time.Now()
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
 		r.stop()
+
 		var last time.Time
 		for _, p := range w.audit().promises {
 			if len(p.delayMessages) == 0 {
-				t.Fatal("got a message without a delay message after a second")
+				t.Fatal("got a message without a delay message after a second, want none")
 			}
 			last = p.delayMessages[0].Real
 		}

@@ -24,27 +24,33 @@ func TestRun_ResendsAfterPublishFailure(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 2, delay)
 				w.send("products", 1, 20, delay)
+
 				n := w.node(nil)
 				failure := errors.New("the sink has failed")
 				publishes := 0
 				n.point = func(name string) error {
 					if name == point {
-						if publishes++; publishes == 2 { // the first is the one that shows the brokers' clock
+						publishes++
+						if publishes == 2 { // the first is the one that shows the brokers' clock
 							return failure
 						}
 					}
 					return nil
 				}
+
 				r := n.run(delay)
 				if err := <-r.done; !errors.Is(err, failure) {
 					t.Fatalf("got the error %v, want that of the sink", err)
 				}
+
 				again := n.run(delay)
 				w.sleep(delay)
 				again.stop()
+
 				a := w.audit()
 				a.promised(t)
-				if maxRepeats := map[string]int{"Publish, before": 0, "Publish, half": 10, "Publish, after": 19}[point]; len(a.repeats) > maxRepeats {
+				maxRepeats := map[string]int{"Publish, before": 0, "Publish, half": 10, "Publish, after": 19}[point]
+				if len(a.repeats) > maxRepeats {
 					t.Errorf("got %d repeats, want no more than the %d of the batch that arrived", len(a.repeats), maxRepeats)
 				}
 			})
@@ -63,23 +69,28 @@ func TestRevoke_FinishesBatchInFlight(t *testing.T) {
 		w.sleep(time.Second)
 		w.send("products", 2, 100, delay)
 		w.sleep(delay - 500*time.Millisecond)
+
 		w.stall()
 		w.sleep(time.Second) // all of them are in flight
+
 		two := w.node(nil).run(delay)
 		w.sleep(2 * time.Second)
 		w.resume()
 		w.sleep(time.Second)
+
 		w.send("products", 101, 200, delay)
 		w.sleep(2 * delay)
 		one.stop()
 		two.stop()
+
 		a := w.audit()
 		a.promised(t)
 		if len(a.repeats) != 0 {
 			t.Errorf("got %d repeats, want none", len(a.repeats))
 		}
-		if one, two := one.counts("products"), two.counts("products"); one.Resent == 0 || two.Resent == 0 || one.Resent+two.Resent != 200 {
-			t.Errorf("got %d and %d re-sent, want 200 by both", one.Resent, two.Resent)
+		first, second := one.counts("products").Resent, two.counts("products").Resent
+		if first == 0 || second == 0 || first+second != 200 {
+			t.Errorf("got %d and %d re-sent, want 200 in all, and some by each", first, second)
 		}
 	})
 }
@@ -91,17 +102,21 @@ func TestRevoke_WaitsForUnacknowledgedBatchOnlyUntilGracePeriodEnds(t *testing.T
 		w.send("products", 1, 100, delay)
 		one := w.node(nil).run(delay)
 		w.sleep(time.Second)
+
 		w.stall()
 		w.sleep(delay) // a batch is in flight
+
 		two := w.node(nil).run(delay)
 		w.sleep(revokeGrace + time.Second)
 		if got := w.Group("kafkasync-delayer-5000").PartitionsPerMember(); !slices.Equal(got, []int{2, 2}) {
 			t.Errorf("got partitions shared as %v, want 2 each", got)
 		}
+
 		w.resume()
 		w.sleep(2 * delay)
 		one.stop()
 		two.stop()
+
 		a := w.audit()
 		a.promised(t)
 		if got := len(a.repeats); got == 0 || got > 100 {
@@ -120,6 +135,7 @@ func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 		w.sleep(time.Second)
 		two := second.run(delay)
 		w.sleep(time.Second)
+
 		for row := range 400 {
 			w.send("products", row, row, delay)
 			w.sleep(50 * time.Millisecond)
@@ -130,14 +146,16 @@ func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 				first.thaw() // it holds messages that have become due meanwhile
 			}
 		}
+
 		w.sleep(2 * delay)
 		one.stop()
 		two.stop()
+
 		a := w.audit()
 		a.promised(t)
 		for _, r := range a.repeats {
 			if r.By == &first.process {
-				t.Errorf("got a repeat by the one that woke up, want none: nothing was in flight")
+				t.Errorf("got a repeat by the thawed member, want none: nothing was in flight")
 			}
 		}
 		if maxRepeats := int(commitEvery/(50*time.Millisecond)) + 1; len(a.repeats) > maxRepeats {
@@ -155,35 +173,40 @@ func TestFrozenMember_DuplicatesOnlyInFlightBatch(t *testing.T) {
 		publishes := 0
 		first.point = func(name string) error {
 			if name == "Publish, before" {
-				if publishes++; publishes == 2 { // with all but the one that shows the brokers' clock
+				publishes++
+				if publishes == 2 { // with all but the one that shows the brokers' clock
 					first.freeze()
 				}
 			}
 			return nil
 		}
+
 		w.send("products", 1, 100, delay)
 		one := first.run(delay)
 		w.sleep(delay + time.Second)
 		two := second.run(delay)
 		w.sleep(sessionTimeout + time.Second)
+
 		thawed := time.Now()
 		first.thaw()
 		w.sleep(2 * delay)
 		one.stop()
 		two.stop()
+
 		a := w.audit()
 		a.promised(t)
+
 		inFlight := 0
 		for _, r := range a.repeats {
 			if r.By == &first.process {
 				inFlight++
 				if late := r.Real.Sub(thawed); late > 100*time.Millisecond {
-					t.Errorf("got a repeat %s after it woke up, want only the batch that was in flight", late)
+					t.Errorf("got a repeat %s after the thaw, want only the batch that was in flight", late)
 				}
 			}
 		}
 		if inFlight != 99 || len(a.repeats) > 100 { // the first one was not committed yet
-			t.Errorf("got %d repeats, %d by the one that woke up, want the 99 that were in flight", len(a.repeats), inFlight)
+			t.Errorf("got %d repeats, %d of them by the thawed member, want the 99 that were in flight", len(a.repeats), inFlight)
 		}
 	})
 }
@@ -198,12 +221,14 @@ func TestDelayer_DoesNotResendEarlyIfProcessPausesBeforeAFetch(t *testing.T) {
 		taking := 0
 		n.point = func(name string) error {
 			if name == "Take, before" {
-				if taking++; taking == 50 {
+				taking++
+				if taking == 50 {
 					wait.For(t.Context(), 4*time.Second)
 				}
 			}
 			return nil
 		}
+
 		r := n.run(delay)
 		for row := range 100 {
 			w.send("products", row, row, delay)
@@ -211,6 +236,7 @@ func TestDelayer_DoesNotResendEarlyIfProcessPausesBeforeAFetch(t *testing.T) {
 		}
 		w.sleep(delay + time.Second)
 		r.stop()
+
 		w.audit().promised(t) // the delay messages are late by the time for which it was frozen
 	})
 }
@@ -225,6 +251,7 @@ func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 		{"what is in flight is acknowledged in time", time.Second, false},
 		{"Kafka does not acknowledge any more", time.Minute, true},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
@@ -232,17 +259,20 @@ func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 				w.send("products", 1, 50, delay)
 				r := w.node(nil).run(delay)
 				w.sleep(time.Second)
+
 				w.stall()
 				w.sleep(delay)
 				timer := time.AfterFunc(tt.resumed, w.resume)
 				defer timer.Stop()
 				if took := r.stop(); took < min(tt.resumed, inFlightGracePeriod) || took > inFlightGracePeriod+time.Second {
-					t.Errorf("got %s until the run had ended, want no more than its grace", took)
+					t.Errorf("got a shutdown of %s, want no more than the grace period", took)
 				}
+
 				w.sleep(tt.resumed)
 				next := w.node(nil).run(delay)
 				w.sleep(delay)
 				next.stop()
+
 				a := w.audit()
 				a.promised(t)
 				if got := len(a.repeats); (got > 0) != tt.repeats || got > 50 {
@@ -265,9 +295,9 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 		line   string // a part of the expected log line
 		odd    bool   // there are delay messages whose messages were deleted
 	}{
-		{"records are deleted while nobody is there", true, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false},
-		{"records are deleted that are held", false, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true},
-		{"a topic is created again while nobody is there", true, func(w *simulation) {
+		{"records are deleted while no delayer runs", true, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false},
+		{"buffered records are deleted", false, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true},
+		{"a topic is created again while no delayer runs", true, func(w *simulation) {
 			w.DeleteTopic("products")
 			w.CreateTopic("products", 1, false)
 		}, 0, "was deleted and created again", false},
@@ -275,12 +305,13 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 			w.DeleteTopic("products")
 			w.CreateTopic("products", 1, false)
 		}, 50, "was deleted and created again", false},
-		{"the log is cut back while nobody is there", true, func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false},
+		{"the log is truncated while no delayer runs", true, func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false},
 		{"offsets expire", true, func(w *simulation) {
 			w.sleep(3 * time.Hour)
 			w.Group(group).ExpireOffsets()
 		}, 0, "the consumer group for delay messages has lost its offsets", false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
@@ -288,6 +319,7 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 				w.send("products", 1, 50, delay)
 				r := w.node(nil).run(delay)
 				w.sleep(10 * time.Second)
+
 				if tt.away {
 					r.stop()
 				}
@@ -296,10 +328,12 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 				if tt.away {
 					r = w.node(nil).run(delay)
 				}
+
 				w.sleep(5 * time.Second)
 				w.send("products", 101, 120, delay)
 				w.sleep(delay + 20*time.Second)
 				r.stop()
+
 				a := w.audit()
 				a.odd = slices.DeleteFunc(a.odd, func(string) bool { return tt.odd })
 				a.promised(t)
@@ -323,6 +357,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 			w.CreateTopic("products", 1, createTime)
 			w.use("products", delay)
 			r := w.node(nil).run(delay)
+
 			for row := range 100 {
 				w.send("products", row, row, delay)
 				w.sleep(100 * time.Millisecond)
@@ -333,6 +368,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 			}
 			w.sleep(time.Second) // 200 records or one more, all committed
 			r.stop()
+
 			w.TruncateLog("products", 0, 150)
 			w.send("products", 100, 119, delay)
 			next := w.node(nil).run(delay)
@@ -340,6 +376,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 			w.send("products", 120, 219, delay)
 			w.sleep(delay + time.Second)
 			next.stop()
+
 			for _, p := range w.audit().promises {
 				if n := len(p.delayMessages); p.Seq > 100 && n != 1 || p.Seq <= 50 && n > 2 {
 					t.Errorf("CreateTime %t: got %d delay messages of seq %d, want 1", createTime, n, p.Seq)
@@ -360,16 +397,19 @@ func TestKafkaLogTruncation_RunningConsumerResumesByTimestamp(t *testing.T) {
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
+
 		w.send("products", 1, 10, delay)
 		w.sleep(time.Second)
+
 		w.TruncateLog("products", 0, 5)
 		w.sleep(time.Second)
 		w.send("products", 11, 30, delay)
 		w.sleep(3 * delay)
 		r.stop()
+
 		for _, p := range w.audit().promises {
 			if n := len(p.delayMessages); p.Seq > 10 && n == 0 {
-				t.Errorf("seq %d has no delay message", p.Seq)
+				t.Errorf("got no delay message of seq %d, want one", p.Seq)
 			}
 		}
 		if got := w.logs.find("committed offset for delay messages is beyond the end of the topic"); len(got) != 1 {
@@ -388,6 +428,7 @@ func TestLogTruncation_NewOwnerResumesByTimestamp(t *testing.T) {
 			w.sleep(time.Second)
 			w.send("orders", row, row, delay)
 		}
+
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
 		w.TruncateLog("orders", 0, 5)
@@ -395,15 +436,18 @@ func TestLogTruncation_NewOwnerResumesByTimestamp(t *testing.T) {
 		w.send("orders", 11, 30, delay)
 		w.sleep(delay - 3500*time.Millisecond)
 		r.stop()
+
 		if at, records := w.Group("kafkasync-delayer-30000").Committed("orders", 0), len(w.PartitionRecords("orders", 0)); at != 8 || records < 25 {
 			t.Fatalf("got offset %d committed of %d records, want 8 of more than 25", at, records)
 		}
+
 		next := w.node(nil).run(delay)
 		w.sleep(2 * delay)
 		next.stop()
+
 		for _, p := range w.audit().promises {
 			if n := len(p.delayMessages); p.Seq > 10 && n == 0 {
-				t.Errorf("seq %d has no delay message", p.Seq)
+				t.Errorf("got no delay message of seq %d, want one", p.Seq)
 			}
 		}
 	})
@@ -417,15 +461,18 @@ func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 		n := w.node(nil)
 		r := n.run(delay)
 		w.sleep(time.Second)
+
 		w.AtOnce = 1000
 		w.send("products", 1, 1000, delay)
 		w.sleep(3 * time.Second)
 		w.send("products", 1001, 20_000, delay) // the member holds the next thousand, which are due later
 		w.sleep(time.Second)
+
 		held := n.seats[0].ReadOffset("products", 0)
 		w.DeleteRecordsBefore("products", 0, 19_990)
 		w.sleep(2 * delay)
 		r.stop()
+
 		kept := map[string]bool{}
 		for _, record := range w.PartitionRecords("products", 0) {
 			if m, _ := parse(&record); m != nil && m.Delayed != 0 {
@@ -446,22 +493,25 @@ func TestRun_ResubscribesWhenConfiguredTopicsChange(t *testing.T) {
 		r := n.run(delay)
 		w.send("products", 1, 10, delay)
 		w.sleep(time.Second)
+
 		w.CreateTopic("orders", 2, false)
 		w.send("orders", 1, 10, delay) // before the pair is known: these get no delay messages
 		w.use("orders", delay)
 		w.send("orders", 11, 20, delay)
 		w.sleep(2 * delay)
+
 		w.release("products", delay)
 		w.send("products", 11, 20, delay) // the pair is released: these get no delay messages
 		w.send("orders", 21, 30, delay)
 		w.sleep(2 * delay)
 		counts, _ := r.Status().Snapshot()
 		r.stop()
+
 		if a := w.audit(); a.delayMessages != 30 || len(a.late)+len(a.early)+len(a.odd)+len(a.repeats) > 0 || len(a.broken) != 20 {
 			t.Errorf("got %d delay messages, %d missing, want 30 and 20", a.delayMessages, len(a.broken))
 		}
 		if len(counts) != 1 || counts[0].Topic != "orders" || counts[0].Resent != 20 {
-			t.Errorf("got %+v, want 20 re-sent of orders and no word of products", counts)
+			t.Errorf("got %+v, want only orders, with 20 re-sent", counts)
 		}
 	})
 }
@@ -478,6 +528,7 @@ func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) 
 				r := n.run(delay)
 				w.send("products", 1, 10, delay)
 				w.sleep(2 * delay)
+
 				w.release("products", delay)
 				if len(topics) == 1 {
 					r.stop()
@@ -485,6 +536,7 @@ func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) 
 				w.sleep(delay)
 				w.send("products", 11, 20, 0)
 				w.DeleteRecordsBefore("products", 0, 25) // the first 10 messages, their delay messages, and 5 of those that have none
+
 				w.use("products", delay)
 				if len(topics) == 1 {
 					r = n.run(delay)
@@ -493,6 +545,7 @@ func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) 
 				w.sleep(2 * delay)
 				c := r.counts("products")
 				r.stop()
+
 				w.audit().flawless(t)
 				if c.Resent != 10 || c.Lost != 0 {
 					t.Errorf("got %d re-sent and %d lost, want 10 and none", c.Resent, c.Lost)
@@ -511,6 +564,7 @@ func TestRun_RejoinsWhenPartitionCountGrows(t *testing.T) {
 		n := w.node(nil)
 		r := n.run(delay)
 		w.sleep(time.Second)
+
 		for i := range 20 {
 			w.topic(fmt.Sprintf("more-%d", i), 2, delay)
 			w.send(fmt.Sprintf("more-%d", i), 1, 5, delay)
@@ -518,6 +572,7 @@ func TestRun_RejoinsWhenPartitionCountGrows(t *testing.T) {
 		}
 		w.sleep(3 * delay)
 		r.stop()
+
 		w.audit().flawless(t)
 		if want := []int{2, 10, 42}; !slices.Equal(n.sized, want) {
 			t.Errorf("got memberships for %v partitions, want %v", n.sized, want)
@@ -531,10 +586,12 @@ func TestRun_ReadsAddedPartitionFromStart(t *testing.T) {
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
+
 		w.AddPartition("products")
 		w.send("products", 1, 50, delay) // before the group has noticed
 		w.sleep(delay + time.Second)
 		r.stop()
+
 		w.audit().flawless(t)
 	})
 }
@@ -544,7 +601,9 @@ func TestRun_ReadsAddedPartitionFromStart(t *testing.T) {
 func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, code := range map[string]ck.ErrorCode{
-		"it does not say why": ck.ErrUnknown, "it has another topic of that name": ck.ErrInconsistentTopicID, "a right is missing": ck.ErrTopicAuthorizationFailed,
+		"an unknown error": ck.ErrUnknown,
+		"another topic id": ck.ErrInconsistentTopicID,
+		"a missing ACL":    ck.ErrTopicAuthorizationFailed,
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
@@ -553,21 +612,25 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				n := w.node(nil)
 				r := n.run(delay)
 				w.sleep(time.Second)
+
 				n.seats[0].WithLock(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = ck.NewError(code, "", false) })
 				w.send("orders", 1, 10, delay)
 				w.send("products", 1, 50, delay)
 				w.sleep(time.Minute)
+
 				if c := r.counts("products"); c.Resent != 50 {
 					t.Errorf("got %d re-sent of the other topic, want 50", c.Resent)
 				}
 				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "reading partition 0 of topic orders") {
 					t.Errorf("got the problem %q, want the partition named", problem)
 				}
+
 				n.seats[0].WithLock(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = nil })
 				w.sleep(3 * pollInterval)
 				if _, problem := r.Status().Snapshot(); problem != nil {
 					t.Errorf("got the problem %q, want none any more", problem)
 				}
+
 				r.stop()
 				w.audit().promised(t)
 				if got := w.logs.find("level=WARN"); len(got) != 1 || len(n.seats) != 1 {
@@ -586,11 +649,13 @@ func TestRun_ResendsEveryMessageOnceAfterKafkaOutage(t *testing.T) {
 		r := w.node(nil).run(delay)
 		w.send("products", 1, 50, delay)
 		w.sleep(time.Second)
+
 		w.stall()
 		w.sleep(time.Minute)
 		w.resume()
 		w.sleep(delay)
 		r.stop()
+
 		a := w.audit()
 		a.promised(t)
 		if len(a.repeats) > 0 {
@@ -605,10 +670,15 @@ func TestNew_ErrorNamesTheMissingConfigField(t *testing.T) {
 			Name: "kafkasync", Delay: time.Second, Brokers: []string{"localhost:9092"}, Pairs: w.known,
 			OpenSink: w.node(nil).make(time.Second).cfg.OpenSink, Clock: NewClock(time.Now), Logger: w.node(nil).make(time.Second).log,
 		}
+
 		for name, spoil := range map[string]func(*Config){
-			"Name": func(c *Config) { c.Name = "" }, "Delay": func(c *Config) { c.Delay = 0 }, "Brokers": func(c *Config) { c.Brokers = nil },
-			"Pairs": func(c *Config) { c.Pairs = nil }, "OpenSink": func(c *Config) { c.OpenSink = nil },
-			"Clock": func(c *Config) { c.Clock = nil }, "Logger": func(c *Config) { c.Logger = nil },
+			"Name":     func(c *Config) { c.Name = "" },
+			"Delay":    func(c *Config) { c.Delay = 0 },
+			"Brokers":  func(c *Config) { c.Brokers = nil },
+			"Pairs":    func(c *Config) { c.Pairs = nil },
+			"OpenSink": func(c *Config) { c.OpenSink = nil },
+			"Clock":    func(c *Config) { c.Clock = nil },
+			"Logger":   func(c *Config) { c.Logger = nil },
 		} {
 			cfg := valid
 			spoil(&cfg)
@@ -616,6 +686,7 @@ func TestNew_ErrorNamesTheMissingConfigField(t *testing.T) {
 				t.Errorf("without %s: got the error %v, want it named", name, err)
 			}
 		}
+
 		if _, err := New(valid); err != nil {
 			t.Errorf("got the error %v, want none", err)
 		}
@@ -637,10 +708,12 @@ func TestOffsetCommit_RetriesAreRateLimitedWhileBrokerRejectsThem(t *testing.T) 
 			}
 			return nil
 		}
+
 		r := n.run(delay)
 		w.send("products", 1, 10, delay)
 		w.sleep(2 * delay)
 		r.stop()
+
 		if a, n := w.audit(), commits.Load(); a.delayMessages != 0 || n == 0 || n > int64(2*delay/pollEvery)+1 {
 			t.Errorf("got %d delay messages and %d commits in %s, want none, and some", a.delayMessages, n, 2*delay)
 		}
@@ -655,11 +728,13 @@ func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 		w.topic("products", 2, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
+
 		w.Trip = 8 * time.Second
 		w.send("products", 1, 100, delay)
 		w.sleep(delay + time.Minute)
 		w.Trip = time.Millisecond
 		r.stop()
+
 		w.audit().promised(t)
 	})
 }
@@ -671,12 +746,14 @@ func TestRun_LogsNoWarningIfConfiguredTopicDoesNotExist(t *testing.T) {
 		w.pairs = append(w.pairs, kafkasync.Pair{Topic: "gone", Delay: delay, ID: "id-0", Ends: []int64{0}})
 		w.mu.Unlock()
 		w.topic("products", 1, delay)
+
 		r := w.node(nil).run(delay)
 		w.send("products", 1, 10, delay)
 		w.sleep(2 * delay)
 		if c := r.counts("gone"); c.Waiting != 0 {
-			t.Errorf("got %d waiting in a topic that is not there, want nothing", c.Waiting)
+			t.Errorf("got %d waiting in a missing topic, want 0", c.Waiting)
 		}
+
 		r.stop()
 		w.audit().flawless(t)
 		if got := w.logs.find("level=WARN"); len(got) > 0 {

@@ -81,16 +81,19 @@ func (w *stopwatch) stop() (resume func()) {
 func newKafkaFixture(t testing.TB, brokers string, partitions int, delay time.Duration) *kafkaFixture {
 	t.Helper()
 	s := &kafkaFixture{brokers: brokers, topic: devtest.Topic(t), delay: delay, partitions: partitions}
+
 	var err error
 	s.admin, err = ck.NewAdminClient(&ck.ConfigMap{"bootstrap.servers": brokers, "allow.auto.create.topics": false, "log_level": 0})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.admin.Close)
+
 	if s.client, err = kgo.NewClient(kgo.SeedBrokers(brokers)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.client.Close)
+
 	s.reopen(t)
 	t.Cleanup(func() { closed(t, s.sink.Close()) })
 	s.locate(t)
@@ -113,6 +116,7 @@ func (s *kafkaFixture) reopen(t testing.TB) {
 	if s.sink != nil {
 		closed(t, s.sink.Close())
 	}
+
 	var err error
 	s.sink, err = kafka.Open(t.Context(), kafka.Config{
 		Brokers: []string{s.brokers}, Topics: kafka.Topics{Create: true, Partitions: s.partitions},
@@ -201,6 +205,7 @@ func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	asked := map[ck.TopicPartition]ck.OffsetSpec{}
 	for _, p := range described.TopicDescriptions[0].Partitions {
 		asked[ck.TopicPartition{Topic: &s.topic, Partition: int32(p.Partition)}] = ck.LatestOffsetSpec
@@ -209,6 +214,7 @@ func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found := offsetMap{}
 	for p, one := range answer.ResultInfos {
 		if one.Error.Code() != ck.ErrNoError {
@@ -235,6 +241,7 @@ func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string)
 	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
 		return nil, err
 	}
+
 	found := offsetMap{}
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
@@ -282,8 +289,9 @@ func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
 		defer cancel()
 		var err error
 		if found, err = s.holdersNow(ctx); err != nil {
-			return "asking who has which partitions: " + err.Error() // a new coordinator may not be ready
+			return "describing the group: " + err.Error() // a new coordinator may not be ready
 		}
+
 		sum := 0
 		for _, partitions := range found {
 			sum += len(partitions)
@@ -360,11 +368,13 @@ func (s *kafkaFixture) read(t testing.TB) []entry {
 		from[p] = kgo.NewOffset().AtStart()
 		left += end
 	}
+
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.topic: from}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	all := make([]entry, 0, left)
@@ -401,8 +411,9 @@ func parse(t testing.TB, r *kgo.Record) entry {
 	t.Helper()
 	const logAppendTime = 1
 	if r.Attrs.TimestampType() != logAppendTime {
-		t.Fatalf("partition %d, offset %d: its time is not the broker's", r.Partition, r.Offset)
+		t.Fatalf("partition %d, offset %d: got a producer's timestamp, want LogAppendTime", r.Partition, r.Offset)
 	}
+
 	e := entry{at: r.Timestamp, headers: r.Headers, Message: kafkasync.Message{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Key: r.Key, Value: r.Value,
 	}}
@@ -448,6 +459,7 @@ func (s *kafkaFixture) run(t testing.TB, pairs ...kafkasync.Pair) *running {
 	if r.Delayer, err = delayer.New(cfg); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	done := make(chan struct{})
 	go func() {
@@ -458,10 +470,11 @@ func (s *kafkaFixture) run(t testing.TB, pairs ...kafkasync.Pair) *running {
 		cancel()
 		<-done
 	}
+
 	t.Cleanup(func() {
 		r.end()
 		if t.Failed() {
-			t.Logf("the delayer said:\n%s", r.log)
+			t.Logf("the delayer's log:\n%s", r.log)
 		}
 	})
 	return r
@@ -474,6 +487,7 @@ func supervise(ctx context.Context, d *delayer.Delayer, log *slog.Logger) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		d.Status().SetError(err)
 		log.Warn("the delayer starts again", "err", err)
 		timer := time.NewTimer(200 * time.Millisecond)
@@ -539,10 +553,12 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		brokers: short.brokers, topic: short.topic, delay: 3 * time.Second, partitions: 3,
 		admin: short.admin, client: short.client, sink: short.sink, seq: 1000,
 	}
+
 	for _, s := range []*kafkaFixture{short, long} {
 		s.run(t, s.locate(t))
 		s.held(t, "here")
 	}
+
 	// A stalled machine makes one round late, whereas a slow delayer is late in every round.
 	eventually(t, time.Minute, func() (problem string) {
 		from := short.ends(t)
@@ -552,6 +568,7 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		}
 		long.drained(t)
 		short.drained(t)
+
 		all := short.readFrom(t, from)
 		for _, s := range []*kafkaFixture{short, long} {
 			v := judge(all, s.delay)
@@ -573,11 +590,13 @@ func TestKafka_CommitsPastTransactionMarker(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))
+
 	other, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	if err := errors.Join(
 		other.BeginTransaction(),
 		other.ProduceSync(t.Context(), &kgo.Record{Topic: s.topic, Value: []byte("x")}).FirstErr(),
@@ -585,6 +604,7 @@ func TestKafka_CommitsPastTransactionMarker(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, time.Minute, func() string {
 		if end := s.ends(t)[0]; end != 2 {
 			return fmt.Sprintf("the partition ends at %d, want a record and a marker", end)

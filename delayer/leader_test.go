@@ -25,6 +25,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 		{"its messages are held", true, 3 * time.Second, false},
 		{"its messages are in flight", true, delay - 10*time.Millisecond, true},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
@@ -36,15 +37,17 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 					r = n.run(delay)
 					w.sleep(time.Second)
 				}
+
 				w.send("products", 1, 10, delay)
 				w.sleep(tt.after)
 				w.RemoveLeader("products", 0)
 				if tt.ends {
 					w.send("orders", 1, 10, delay)
 					if err := <-r.done; !strings.Contains(err.Error(), "partition 0 of topic products has no leader, and has blocked") {
-						t.Errorf("got the error %v, want that it names the partition", err)
+						t.Errorf("got the error %v, want one that names the partition", err)
 					}
 				}
+
 				if !tt.joined || tt.ends {
 					r = n.run(delay)
 				}
@@ -53,17 +56,20 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 					w.sleep(time.Second)
 				}
 				w.sleep(delay + 5*time.Second)
+
 				if c, other := r.counts("orders"), r.counts("products"); !c.Settled || c.Late.Sum > 50 && !tt.ends || other.Settled {
 					t.Errorf("got %+v and %+v, want all orders sent in time, and products that wait", c, other)
 				}
 				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "partition 0 of topic products") {
-					t.Errorf("got the problem %q, want that it names the partition", problem)
+					t.Errorf("got the problem %q, want one that names the partition", problem)
 				}
+
 				w.RestoreLeader("products", 0)
 				w.sleep(10 * time.Second)
 				if _, problem := r.Status().Snapshot(); problem != nil {
 					t.Errorf("got the problem %q after the leader was back, want none", problem)
 				}
+
 				r.stop()
 				a := w.audit()
 				a.promised(t)
@@ -85,13 +91,16 @@ func TestDelayer_DetectsRecordsDeletedWhileKafkaPartitionHadNoLeader(t *testing.
 		first := w.node(nil).run(delay)
 		w.sleep(10 * time.Second)
 		first.stop()
+
 		w.RemoveLeader("products", 0)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Minute)
+
 		w.DeleteRecordsBefore("products", 0, 20)
 		w.RestoreLeader("products", 0)
 		w.sleep(delay)
 		r.stop()
+
 		w.audit().promised(t)
 		if c := r.counts("products"); c.Lost != 20 || c.Resent != 30 {
 			t.Errorf("got %d lost and %d sent, want 20 and 30", c.Lost, c.Resent)
@@ -107,18 +116,22 @@ func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	h := kafkaHarness(t, strings.Join(cluster.ListenAddrs(), ","), nil)
 	h.write(t, "products", 1, 3)
 	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
+
 	x := enroll(t, h, "products")
 	x.all()
 	if first, second := x.fetchPartitionOffsets(0), x.fetchPartitionOffsets(1); first.Leaderless || !second.Leaderless {
 		t.Errorf("got %+v and %+v, want the second one without a leader", first, second)
 	}
+
 	lead()
 	if found := x.fetchPartitionOffsets(1); found.Leaderless || found.End != 3 {
 		t.Errorf("got %+v once there is a leader, want the end 3", found)
 	}
+
 	again := []rdkafka.Position{{Topic: "products", Partition: 1}}
 	x.unassign(again)
 	x.assign(again)

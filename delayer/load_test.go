@@ -82,6 +82,7 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 	v := &verdict{delay: delay, outages: outages}
 	rows, walls := map[string]*row{}, map[string][]int64{}
 	of, done := map[string]*entry{}, map[int32][]*entry{} // done: the delay messages of a partition that were ahead of all before
+
 	for i := range all {
 		e := &all[i]
 		table := fmt.Sprintf("%d %s %s", e.Partition, e.Pipeline, e.Table)
@@ -95,6 +96,7 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 		if e.Delay != delay && e.Delayed != delay {
 			continue
 		}
+
 		key := fmt.Sprintf("%s %q %q", table, e.Key, e.Value)
 		one := fmt.Sprintf("%s %d", key, e.Seq)
 		r := rows[key]
@@ -107,12 +109,14 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 			r.instants, of[one] = append(r.instants, e), e
 			continue
 		}
+
 		v.delayMessages++
 		r.delayMessages = append(r.delayMessages, e)
 		if v.delayMessage(e, of[one], done[e.Partition]) {
 			done[e.Partition], r.news = append(done[e.Partition], e), append(r.news, e)
 		}
 	}
+
 	for key, r := range rows {
 		for _, i := range r.instants {
 			r.walls = walls[fmt.Sprintf("%d %s %s", i.Partition, i.Pipeline, i.Table)]
@@ -130,21 +134,25 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 		v.complain("%s is no message's delay message", show(delayMessage))
 		return false
 	}
+
 	if want := delayMessageHeaders(i); !slices.EqualFunc(delayMessage.headers, want, func(a, b kgo.RecordHeader) bool {
 		return a.Key == b.Key && bytes.Equal(a.Value, b.Value)
 	}) {
 		v.complain("%s: got the headers %s, want %s", show(delayMessage), headersText(delayMessage.headers), headersText(want))
 	}
+
 	due := i.at.Add(v.delay)
 	if delayMessage.at.Before(due) {
 		v.complain("%s came %s EARLY", show(delayMessage), due.Sub(delayMessage.at))
 	}
+
 	// done[n] shows when the partition first reached this seq. For a process that is catching up,
 	// that is later than the delay message was due.
 	n := sort.Search(len(done), func(n int) bool { return done[n].Seq >= delayMessage.Seq })
 	if n == len(done) {
 		return true
 	}
+
 	v.repeats++
 	for _, h := range v.outages { // only the loss of a process may cause a repetition
 		if h.repeats(i, due, done[n].at) {
@@ -163,10 +171,12 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 	if at := sort.Search(len(r.walls), func(w int) bool { return r.walls[w] > i.Offset }); at < len(r.walls) {
 		wall = r.walls[at]
 	}
+
 	fits := func(delayMessage *entry) bool {
 		other := of[fmt.Sprintf("%s %d", key, delayMessage.Seq)]
 		return delayMessage.Seq >= i.Seq && other != nil && other.Offset < wall
 	}
+
 	var delayMessage *entry
 	if at := sort.Search(len(r.news), func(n int) bool { return r.news[n].Seq >= i.Seq }); at < len(r.news) && fits(r.news[at]) {
 		delayMessage = r.news[at]
@@ -177,9 +187,11 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 		v.complain("%s has no delay message, nor has a newer one that it may collapse into: LOST", show(i))
 		return
 	}
+
 	if delayMessage.Seq != i.Seq {
 		v.collapsed++
 	}
+
 	due := i.at.Add(v.delay)
 	for _, h := range v.outages {
 		// A message that was due just before the outage, and not late yet, is also excused.
@@ -232,10 +244,13 @@ func (v *verdict) punctual() float64 {
 // reportVerdict fails the test if there are problems, and logs the numbers.
 func reportVerdict(t testing.TB, v *verdict) {
 	t.Helper()
-	t.Logf("delay %s: %d messages, %d delay messages, %d collapsed, %d came again (first up to %s before the process was lost), %d due while nobody saw to them; "+
+	t.Logf("delay %s: %d messages, %d delay messages, %d collapsed, "+
+		"%d repeats (first sent up to %s before the outage), %d due during an outage; "+
 		"late: 50%% %s, 95%% %s, 99%% %s, 99.9%% %s, most %s; %.3f%% within %s",
-		v.delay, v.instants, v.delayMessages, v.collapsed, v.repeats, v.reach, v.excused, v.percentile(50), v.percentile(95), v.percentile(99),
+		v.delay, v.instants, v.delayMessages, v.collapsed, v.repeats, v.reach, v.excused,
+		v.percentile(50), v.percentile(95), v.percentile(99),
 		v.percentile(99.9), v.percentile(100), v.punctual(), onTime)
+
 	for n, problem := range v.problems {
 		if n == 10 {
 			t.Errorf("and %d more", len(v.problems)-n)
@@ -264,6 +279,7 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		e.headers = append(e.headers, header("trace", "x"))
 		return e
 	}
+
 	good := func() []entry {
 		return []entry{
 			record(0, 0, "1", 'c', 1, "delay"),
@@ -277,6 +293,7 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 			record(8, 10_500, "1", 'u', 5, "delayed"),
 		}
 	}
+
 	again := func(all []entry) []entry { return append(all, record(9, 20_000, "2", 'c', 2, "delayed")) }
 	tests := []struct {
 		name    string
@@ -287,12 +304,30 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		{"nothing is wrong", func(all []entry) []entry { return all }, nil, ""},
 		{"a delay message is missing", func(all []entry) []entry { return slices.Delete(all, 6, 7) }, nil, "offset 1 (key 2, value {\"id\":2}, op c, seq 2, delay 10s, delayed 0s) has no delay message"},
 		{"all delay messages are missing", func(all []entry) []entry { return all[:6] }, nil, "LOST"},
-		{"a delay message is early", func(all []entry) []entry { all[6].at = begin.Add(10_009 * time.Millisecond); return all }, nil, "1ms EARLY"},
-		{"a header has another value", func(all []entry) []entry { all[6].headers[3].Value = []byte("y"); return all }, nil, `trace="y"`},
-		{"a header is missing", func(all []entry) []entry { all[6].headers = all[6].headers[:3]; return all }, nil, "got the headers"},
-		{"a delay message still carries the delay", func(all []entry) []entry { all[6].headers[2].Key = "delay"; return all }, nil, "got the headers"},
-		{"a delay message has another value", func(all []entry) []entry { all[6].Value = []byte("{}"); return all }, nil, "is no message's delay message"},
-		{"a delay message is of nothing", func(all []entry) []entry { all[6].Seq = 7; return all }, nil, "is no message's delay message"},
+		{"a delay message is early", func(all []entry) []entry {
+			all[6].at = begin.Add(10_009 * time.Millisecond)
+			return all
+		}, nil, "1ms EARLY"},
+		{"a header has another value", func(all []entry) []entry {
+			all[6].headers[3].Value = []byte("y")
+			return all
+		}, nil, `trace="y"`},
+		{"a header is missing", func(all []entry) []entry {
+			all[6].headers = all[6].headers[:3]
+			return all
+		}, nil, "got the headers"},
+		{"a delay message still carries the delay", func(all []entry) []entry {
+			all[6].headers[2].Key = "delay"
+			return all
+		}, nil, "got the headers"},
+		{"a delay message has another value", func(all []entry) []entry {
+			all[6].Value = []byte("{}")
+			return all
+		}, nil, "is no message's delay message"},
+		{"a delay message has an unknown seq", func(all []entry) []entry {
+			all[6].Seq = 7
+			return all
+		}, nil, "is no message's delay message"},
 		{"the older one of a row is the delay message", func(all []entry) []entry {
 			all[7] = record(7, 10_021, "1", 'c', 1, "delayed")
 			return all
@@ -306,7 +341,9 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		{"a delay message comes again", again, nil, "AGAIN"},
 		{"a delay message comes again because a process was lost", again, []outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, ""},
 		{"a delay message that came late comes again because a process was lost", func(all []entry) []entry {
-			all[6].at, all[7].at, all[8].at = all[6].at.Add(5*time.Second), all[7].at.Add(5*time.Second), all[8].at.Add(5*time.Second)
+			for i := 6; i <= 8; i++ {
+				all[i].at = all[i].at.Add(5 * time.Second)
+			}
 			return again(all)
 		}, []outage{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
 		{"a delay message comes again because a process was lost, but later", again, []outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN"},
@@ -315,6 +352,7 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		{"a delay message comes again that was committed", again, []outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}}, "AGAIN"},
 		{"a delay message comes again that was not due at the loss", again, []outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}}, "AGAIN"},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			got := strings.Join(judge(test.ruin(good()), delay, test.outages...).problems, "\n")
@@ -323,17 +361,19 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 			}
 		})
 	}
+
 	v := judge(good(), delay)
 	if want := []time.Duration{time.Millisecond, 10 * time.Millisecond, 21 * time.Millisecond, 460 * time.Millisecond}; !slices.Equal(v.late, want) || v.collapsed != 1 || v.punctual() != 100 {
 		t.Errorf("got the latenesses %v, %d collapsed, %.1f%% in time, want %v, 1, 100%%", v.late, v.collapsed, v.punctual(), want)
 	}
+
 	slow := good()
 	slow[8].at = slow[8].at.Add(time.Second)
 	if v := judge(slow, delay); v.punctual() != 75 {
 		t.Errorf("got %.1f%% in time, want 75%%: one of four was 1.46 s late", v.punctual())
 	}
 	if v := judge(slow, delay, outage{at: begin.Add(9 * time.Second), partitions: []int32{0}}); v.excused != 4 || len(v.late) != 0 {
-		t.Errorf("got %d excused, want all 4 that were due while nobody saw to them", v.excused)
+		t.Errorf("got %d excused, want all 4 that were due during the outage", v.excused)
 	}
 }
 
@@ -360,6 +400,7 @@ func startLoad(t testing.TB, s *kafkaFixture) *load {
 		t.Fatal(err)
 	}
 	t.Cleanup(alien.Close)
+
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{kafkaFixture: s, alien: alien, rng: rand.New(rand.NewPCG(1, 2)), stop: stop, done: make(chan struct{})}
 	go func() {
@@ -376,6 +417,7 @@ func startLoad(t testing.TB, s *kafkaFixture) *load {
 			}
 		}
 	}()
+
 	t.Cleanup(func() { l.end(t) })
 	return l
 }
@@ -413,6 +455,7 @@ func (l *load) write(ctx context.Context, tick int) error {
 			}
 			all = append(all, m)
 		}
+
 		if tick%40 == 0 {
 			m := s.change(0)
 			m.Op, m.Key, m.Value, m.Delay = kafkasync.Truncated, nil, []byte(`{"id":null}`), 0
@@ -423,6 +466,7 @@ func (l *load) write(ctx context.Context, tick int) error {
 	if err != nil {
 		return err
 	}
+
 	foreign := &kgo.Record{Key: fmt.Append(nil, l.rng.IntN(100)), Value: []byte("somebody else's")}
 	if tick%2 == 0 {
 		foreign.Headers = []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-1")}}
@@ -438,6 +482,7 @@ func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 	var beside sync.WaitGroup
 	var problems []string
 	inspections := 0
+
 	beside.Go(func() {
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
@@ -460,12 +505,13 @@ func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 			}
 		}
 	})
+
 	return func() {
 		t.Helper()
 		stop()
 		beside.Wait()
 		if inspections < 10 {
-			t.Errorf("got %d looks at the committed offsets, want more", inspections)
+			t.Errorf("got %d readings of the committed offsets, want at least 10", inspections)
 		}
 		for _, problem := range problems {
 			t.Errorf("the committed offset of %s", problem)
@@ -482,10 +528,14 @@ func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 		delay, calm, least = 10*time.Second, 50*time.Second, 99
 	}
 	began := time.Now()
+
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 12, delay)
 	pair := s.locate(t)
 	back := s.monotonic(t)
-	a, b, c := s.process(t, spec{Name: "a"}, pair), s.process(t, spec{Name: "b"}, pair), s.process(t, spec{Name: "c"}, pair)
+
+	a := s.process(t, spec{Name: "a"}, pair)
+	b := s.process(t, spec{Name: "b"}, pair)
+	c := s.process(t, spec{Name: "c"}, pair)
 	s.held(t, "a", "b", "c")
 	l := startLoad(t, s)
 	sleepUntil(t, time.Now().Add(delay+2*time.Second+calm))
@@ -497,21 +547,26 @@ func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 		outages = append(outages, outage{at: time.Now(), partitions: partitions})
 		t.Logf("%s: %s is lost, with %d partitions", time.Since(began).Round(time.Second), name, len(partitions))
 	}
+
 	lose("a", a.kill)
 	s.held(t, "b", "c")
 	sleepUntil(t, time.Now().Add(calm))
+
 	d := s.process(t, spec{Name: "d"}, pair)
 	s.held(t, "b", "c", "d")
 	sleepUntil(t, time.Now().Add(calm))
+
 	lose("b", b.freeze)
 	s.held(t, "c", "d")
 	sleepUntil(t, time.Now().Add(calm/2)) // the group has finished its rebalance long before
+
 	b.wake(t)
 	s.held(t, "b", "c", "d")
 	sleepUntil(t, time.Now().Add(2*time.Second))
 	if soak {
 		sleepUntil(t, began.Add(5*time.Minute))
 	}
+
 	l.end(t)
 	s.drained(t)
 	back()
@@ -526,9 +581,9 @@ func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 		t.Errorf("got %.3f%% of the messages re-sent within %s of being due, want %.0f%%", v.punctual(), onTime, least)
 	}
 	if soak && v.reach > time.Second {
-		t.Errorf("got messages again that had come %s before their process was lost, want no more than half a second of work", v.reach)
+		t.Errorf("got repeats of messages sent %s before their process was lost, want at most 1 s", v.reach)
 	}
 	if v.instants < 10_000 || v.collapsed < 100 {
-		t.Errorf("got %d messages, of which %d collapsed, want more of a load", v.instants, v.collapsed)
+		t.Errorf("got %d messages, of which %d collapsed, want at least 10,000 and 100", v.instants, v.collapsed)
 	}
 }

@@ -85,6 +85,7 @@ func (m *memory) write(by *process, msgs ...kafkasync.Message) (appended time.Ti
 		if len(to) == 0 {
 			return time.Time{}, ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
 		}
+
 		for _, p := range to {
 			r, _ := m.Append(msg.Topic, p, grouptest.Record{Key: msg.Key, Value: msg.Value, Headers: headers, Written: by.wall(), By: by})
 			if r.Appended {
@@ -199,18 +200,21 @@ func (s *memSink) Publish(ctx context.Context, msgs []kafkasync.Message) (err er
 		return s.broken
 	}
 	defer func() { s.broken = err }()
+
 	if err := s.process.pass("Publish, before"); err != nil {
 		return err
 	}
 	if !wait.For(ctx, s.m.latency) {
 		return context.Cause(ctx)
 	}
+
 	for i := range msgs {
 		_, led := s.m.partitionsFor(&msgs[i])
 		if err := await(ctx, led...); err != nil {
 			return err
 		}
 	}
+
 	half := len(msgs) / 2
 	if _, err := s.m.write(s.process, msgs[:half]...); err != nil {
 		return err
@@ -222,15 +226,18 @@ func (s *memSink) Publish(ctx context.Context, msgs []kafkasync.Message) (err er
 	if err != nil {
 		return err
 	}
+
 	if !wait.For(ctx, s.m.Trip) {
 		return context.Cause(ctx)
 	}
+
 	s.m.mu.Lock()
 	stalled := s.m.stalled
 	s.m.mu.Unlock()
 	if err := await(ctx, stalled); err != nil {
 		return err
 	}
+
 	if err := s.process.pass("Publish, after"); err != nil {
 		return err
 	}

@@ -27,10 +27,12 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, server.Close()) })
+
 	s := newKafkaFixture(t, server.Brokers(), 3, 3*time.Second)
 	r := s.run(t, s.locate(t))
 	s.publish(t, 0, 10)
 	s.drained(t)
+
 	var outages []outage
 	for n, stop := range []func() error{server.Stop, server.Kill} {
 		resume := s.watch.stop()
@@ -38,20 +40,23 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		written := time.Now()
 		s.waiting(t)
 		committed := s.committed(t)
+
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
 		resume()
 		allDue := time.Now().Add(s.delay + time.Second)
+
 		// When the broker is back, the member's session has expired. The batch that was published
 		// when it became due is written but not committed, so it is repeated.
 		outages = append(outages, outage{written.Add(s.delay), []int32{0, 1, 2}, committed})
 		eventually(t, time.Minute, func() string {
 			if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
-				return fmt.Sprintf("got the problem %q, want that Kafka is unreachable", problem)
+				return fmt.Sprintf("got the problem %q, want an unreachable Kafka", problem)
 			}
 			return ""
 		})
+
 		sleepUntil(t, allDue)
 		if err := server.Start(t.Context()); err != nil {
 			t.Fatal(err)
@@ -65,6 +70,7 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 			return problem.Error()
 		})
 	}
+
 	v := judge(s.read(t), s.delay, outages...)
 	reportVerdict(t, v)
 	if v.instants != 1010 {
@@ -76,10 +82,12 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 	resume := s.watch.stop()
 	s.publish(t, 5000, 100)
 	s.waiting(t)
+
 	if err := server.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	resume()
+
 	began, ended := time.Now(), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -89,8 +97,9 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 	case <-ended:
 		t.Logf("the run ended in %s", time.Since(began).Round(time.Millisecond))
 	case <-time.After(time.Minute):
-		t.Fatal("the run goes on, want it to end without Kafka")
+		t.Fatal("got no end of the run in a minute, want it to end without Kafka")
 	}
+
 	if problem := says(r.log, "an offset commit failed, so some messages may be processed again"); problem != "" {
 		t.Error(problem)
 	}
@@ -123,15 +132,19 @@ func TestDelayer_CountsRecordsDeletedWhileStoppedAsLost(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	pair := s.locate(t)
+
 	r := s.run(t, pair)
 	s.publish(t, 0, 100)
 	s.drained(t)
 	r.end()
+
 	committed := s.committed(t)
 	s.publish(t, 100, 100)
 	s.cut(t, 0, committed[0]+80)
+
 	r = s.run(t, pair)
 	s.drained(t)
+
 	v := judge(s.read(t), s.delay) // of the records that are left
 	reportVerdict(t, v)
 	if v.instants != 20 {
@@ -167,17 +180,21 @@ func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 	resume := s.watch.stop()
 	r := s.run(t, s.locate(t))
 	s.held(t, "here")
+
 	s.publish(t, 0, messages)
 	s.waiting(t)
+
 	s.cut(t, 0, messages-left)
 	resume()
 	s.drained(t)
+
 	all := s.read(t)
 	resent := delayMessages(all)
 	v := judge(all, s.delay)
 	if v.instants != left || missing(v) != 0 {
-		t.Errorf("got %d messages on the topic and %d without a delay message, want %d that were not deleted, and all delay messages", v.instants, missing(v), left)
+		t.Errorf("got %d messages, %d of them without a delay message, want %d and 0", v.instants, missing(v), left)
 	}
+
 	gone := messages - resent // each is of another row, so none has collapsed
 	lost := int(r.counts(s).Lost)
 	t.Logf("%d of %d were re-sent, %d were counted as lost", resent, messages, lost)
@@ -185,8 +202,9 @@ func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 		t.Errorf("got %d delay messages, want those of what had been fetched before, and of what is left", resent)
 	}
 	if lost < gone || lost > messages-left {
-		t.Errorf("got %d counted as lost, want all %d that are, and no more than the %d that were deleted", lost, gone, messages-left)
+		t.Errorf("got %d counted as lost, want between the %d without a delay message and the %d deleted", lost, gone, messages-left)
 	}
+
 	if problem := says(r.log, "records were deleted", fmt.Sprintf("delay_messages_lost_at_most=%d", lost)); problem != "" {
 		t.Error(problem)
 	}
@@ -219,6 +237,7 @@ func (s *kafkaFixture) create(t testing.TB) {
 		}
 		return ""
 	})
+
 	eventually(t, time.Minute, func() string {
 		ends, err := s.endsNow(t.Context())
 		if err != nil || len(ends) != len(s.dropped) {
@@ -231,6 +250,7 @@ func (s *kafkaFixture) create(t testing.TB) {
 		}
 		return ""
 	})
+
 	s.reopen(t)
 	s.locate(t)
 }
@@ -265,6 +285,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 			return nil
 		}, 0, 0},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -273,9 +294,11 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 			r := s.run(t, pair)
 			s.publish(t, 0, 100)
 			s.drained(t)
+
 			resume := s.watch.stop()
 			s.publish(t, 100, old)
 			s.waiting(t)
+
 			s.drop(t)
 			left := test.between(t, s, r)
 			s.create(t)
@@ -283,13 +306,16 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 			if left == nil {
 				left = s.run(t, pair) // with the pair of the old topic, as the cluster still has it
 			}
+
 			eventually(t, time.Minute, func() string { return says(left.log, "the topic was deleted and created again", s.topic) })
 			resume()
 			s.drained(t)
+
 			v := judge(s.read(t), s.delay)
 			for _, problem := range v.problems {
 				t.Error(problem)
 			}
+
 			lost := left.counts(s).Lost
 			t.Logf("%d messages of the new topic, %d delay messages, %d again; %d of the old one counted as lost; late at most %s", v.instants, v.delayMessages, v.repeats, lost, v.percentile(100))
 			if v.instants != next {
@@ -307,12 +333,14 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages
+
 	pair := s.locate(t)
 	r := s.run(t, pair)
 	s.publish(t, 1000, 50)
 	s.drained(t)
 	r.end()
 	first := delayMessages(s.read(t))
+
 	eventually(t, time.Minute, func() string { // the member has left
 		answer := ask(t, func(ctx context.Context) (ck.DeleteConsumerGroupsResult, error) {
 			return s.admin.DeleteConsumerGroups(ctx, []string{s.group()})
@@ -322,9 +350,11 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 		}
 		return ""
 	})
+
 	s.publish(t, 2000, 20)
 	r = s.run(t, pair)
 	s.drained(t)
+
 	if total := delayMessages(s.read(t)); first != 50 || total != 50+50+20 {
 		t.Errorf("got %d delay messages before and %d in all, want 50, and then these again and 20 more", first, total)
 	}
@@ -340,32 +370,39 @@ func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
 	s.run(t, s.locate(t))
 	s.publish(t, 0, 100)
 	s.drained(t)
+
 	answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
 		return s.admin.CreatePartitions(ctx, []ck.PartitionsSpecification{{Topic: s.topic, IncreaseTo: 4}})
 	})
 	if answer[0].Error.Code() != ck.ErrNoError {
 		t.Fatal(answer[0].Error)
 	}
+
 	eventually(t, time.Minute, func() string {
 		if ends, _, _, err := s.inspect(t); err != nil || len(ends) != 4 {
 			return fmt.Sprintf("got the ends %v, error %v, want those of 4 partitions", ends, err)
 		}
 		return ""
 	})
+
 	s.reopen(t) // so that the sink knows the new partitions; the delayer's group does not yet
 	s.publish(t, 1000, 300)
 	s.drained(t)
+
 	written, sent := map[int64]time.Time{}, map[int64]int{}
-	for _, e := range s.read(t) { // the delayer's producer may not know the new partitions yet, so a delay message may be on another partition than its message
+	// The delayer's producer may not know the new partitions yet, so a delay message may be on
+	// another partition than its message.
+	for _, e := range s.read(t) {
 		switch {
 		case e.Delay != 0:
 			written[e.Seq] = e.at
 		case e.at.Before(written[e.Seq].Add(s.delay)) && !written[e.Seq].IsZero():
-			t.Errorf("%s came EARLY", show(&e))
+			t.Errorf("got %s early, want it after its delay", show(&e))
 		default:
 			sent[e.Seq]++
 		}
 	}
+
 	for seq := range written {
 		if sent[seq] != 1 {
 			t.Errorf("got %d delay messages with seq %d, want 1", sent[seq], seq)

@@ -50,6 +50,7 @@ func TestRun_SendsSteadyMessagesOnTicks(t *testing.T) {
 func TestRun_SendsOnlyBulkChangeBetweenTicks(t *testing.T) {
 	const delay = 25 * sendTick
 	const bulk = 1 + bulkMessages // the first is sent alone, to probe the broker's clock
+
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		w.topic("orders", 1, delay)

@@ -50,6 +50,7 @@ func runProcess(text string) int {
 		log.Error("reading what to run", "err", err)
 		return 1
 	}
+
 	cfg := (&kafkaFixture{topic: s.Topic, brokers: s.Brokers, delay: s.Delay}).settings(s.Name, s.Pairs...)
 	cfg.Logger = log
 	open := cfg.OpenSink
@@ -57,15 +58,18 @@ func runProcess(text string) int {
 		out, err := open(ctx)
 		return &faultySink{Sink: out, spec: s}, err
 	}
+
 	if s.Count {
 		cfg.Properties["statistics.interval.ms"] = "200"
 		delayer.Fetched(&cfg, func(statistics string) { _, _ = fmt.Fprintln(os.Stdout, statistics) })
 	}
+
 	d, err := delayer.New(cfg)
 	if err != nil {
 		log.Error("making a delayer", "err", err)
 		return 1
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	supervise(ctx, d, log)
@@ -87,6 +91,7 @@ func (f *faultySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 			return err
 		}
 	}
+
 	err := f.Sink.Publish(ctx, msgs)
 	if f.n == f.spec.KillAfter && err == nil {
 		err = syscall.Kill(os.Getpid(), syscall.SIGKILL)
@@ -120,6 +125,7 @@ func (s *kafkaFixture) processOf(t testing.TB, executable string, what spec, pai
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := &process{name: what.Name, log: &syncBuffer{}, out: &syncBuffer{}, done: make(chan struct{})}
 	p.cmd = exec.CommandContext(context.WithoutCancel(t.Context()), executable)
 	p.cmd.Env = append(os.Environ(), processVariable+"="+string(encoded))
@@ -129,14 +135,16 @@ func (s *kafkaFixture) processOf(t testing.TB, executable string, what spec, pai
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		defer close(p.done)
 		_ = p.cmd.Wait() // the state says how it ended
 	}()
+
 	t.Cleanup(func() {
 		p.kill(t)
 		if t.Failed() {
-			t.Logf("process %s (%s) said:\n%s", p.name, p.cmd.ProcessState, p.log)
+			t.Logf("process %s (%s) logged:\n%s", p.name, p.cmd.ProcessState, p.log)
 		}
 		for _, bad := range []string{"DATA RACE", "panic:", "goroutine 1 ["} {
 			if strings.Contains(p.log.String(), bad) {
@@ -162,10 +170,11 @@ func (p *process) dies(t testing.TB) {
 	select {
 	case <-p.done:
 	case <-time.After(time.Minute):
-		t.Fatalf("process %s does not end", p.name)
+		t.Fatalf("process %s has not ended after a minute", p.name)
 	}
+
 	if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGKILL {
-		t.Fatalf("process %s: got %s, want that it was killed", p.name, p.cmd.ProcessState)
+		t.Fatalf("process %s: got %s, want SIGKILL", p.name, p.cmd.ProcessState)
 	}
 }
 
@@ -177,7 +186,7 @@ func (p *process) terminate(t testing.TB) (code int, took time.Duration) {
 	select {
 	case <-p.done:
 	case <-time.After(time.Minute):
-		t.Fatalf("process %s does not end", p.name)
+		t.Fatalf("process %s has not ended after a minute", p.name)
 	}
 	return p.cmd.ProcessState.ExitCode(), time.Since(began)
 }
@@ -222,6 +231,7 @@ func (p *process) memory(t testing.TB) int {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, rest, _ := strings.Cut(string(status), "VmHWM:")
 	kb, err := strconv.Atoi(strings.Fields(rest)[0])
 	if err != nil {
@@ -238,6 +248,7 @@ func (p *process) fetched(t testing.TB) int64 {
 	if len(lines) < 2 {
 		return 0
 	}
+
 	var s struct {
 		Bytes int64 `json:"rx_bytes"`
 	}
@@ -262,15 +273,18 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
 	pair := s.locate(t)
+
 	a := s.process(t, spec{Name: "a", KillAfter: 2}, pair) // the first is a single message, which shows the brokers' clock
 	s.held(t, "a")
 	s.publish(t, 0, 1000)
 	a.dies(t)
 	died := time.Now()
+
 	// Until its session expires, the broker may still apply the process's last commit.
 	devtest.Until(t, time.Minute, "the group is empty", func() bool { return len(s.holders(t)) == 0 })
 	committed := s.committed(t)
 	lost := outage{died, []int32{0, 1, 2}, committed}
+
 	all := s.read(t)
 	before := delayMessages(all)
 	uncommitted := 0
@@ -282,16 +296,19 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 			uncommitted++
 		}
 	}
+
 	b := s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay, lost)
 	reportVerdict(t, v)
+
 	if before < 2 || uncommitted < before-1 {
-		t.Errorf("got %d delay messages of the killed process, of which %d are behind what it has committed, want it killed before it committed", before, uncommitted)
+		t.Errorf("got %d delay messages of the killed process, %d of them uncommitted, want a kill before the commit", before, uncommitted)
 	}
 	if v.repeats != uncommitted {
-		t.Errorf("got %d delay messages again, want those that were sent and not committed: %d", v.repeats, uncommitted)
+		t.Errorf("got %d repeats, want the %d that were sent and not committed", v.repeats, uncommitted)
 	}
+
 	if code, _ := b.terminate(t); code != 0 {
 		t.Errorf("got exit status %d, want 0", code)
 	}
@@ -302,24 +319,27 @@ func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
 	pair := s.locate(t)
+
 	a := s.process(t, spec{Name: "a"}, pair)
 	s.held(t, "a")
 	s.publish(t, 0, 300)
 	written := time.Now()
 	s.waiting(t)
+
 	a.kill(t)
 	// The successor gets the messages when the session expires, counted from the last heartbeat. If
 	// it restarted the delay, they would be this late.
 	afterRejoin := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
+
 	v := judge(s.read(t), s.delay)
 	reportVerdict(t, v)
 	if v.instants != 300 || v.repeats != 0 {
-		t.Errorf("got %d messages and %d delay messages again, want 300, and each re-sent once", v.instants, v.repeats)
+		t.Errorf("got %d messages and %d repeats, want 300 and 0", v.instants, v.repeats)
 	}
 	if late := v.percentile(100); late >= afterRejoin {
-		t.Errorf("got a message that was %s late, want none that has waited from the beginning again", late)
+		t.Errorf("got a message that was %s late, want no restart of its delay", late)
 	}
 }
 
@@ -331,21 +351,24 @@ func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 	a := s.process(t, spec{Name: "a", FreezeBefore: 30}, pair)
 	s.process(t, spec{Name: "b"}, pair)
 	partitions := s.held(t, "a", "b")["a"]
+
 	back := s.monotonic(t)
 	l := startLoad(t, s)
 	a.stopped(t)
 	lost := outage{time.Now(), partitions, s.committed(t)}
 	s.held(t, "b")
 	sleepUntil(t, time.Now().Add(s.delay)) // so that messages become due that it must not send
+
 	a.wake(t)
 	s.held(t, "a", "b")
 	l.end(t)
 	s.drained(t)
 	back()
+
 	v := judge(s.read(t), s.delay, lost)
 	reportVerdict(t, v)
 	if v.repeats == 0 {
-		t.Error("got no delay message again, want the batch that was in flight, or the test has shown nothing")
+		t.Error("got no repeat, want the batch that was in flight")
 	}
 }
 
@@ -367,6 +390,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	from := s.ends(t)
 	l := startLoad(t, s)
 	sleepUntil(t, time.Now().Add(s.delay+time.Second))
+
 	code, took := a.terminate(t)
 	began := time.Now()
 	s.held(t, "b")
@@ -375,6 +399,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	if code != 0 {
 		t.Errorf("got exit status %d, want 0", code)
 	}
+
 	var outages []outage // without one, judge allows no repetition
 	switch {
 	case took > 5*time.Second:
@@ -383,6 +408,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	case since >= sessionTimeout:
 		slow = fmt.Sprintf("got the takeover after %s, want no wait for the session's end", since)
 	}
+
 	l.end(t)
 	s.drained(t)
 	reportVerdict(t, judge(s.readFrom(t, from), s.delay, outages...))
@@ -417,6 +443,7 @@ func (s *kafkaFixture) bytesOf(t *testing.T, dir string) (sum int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, path := range logs {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -435,6 +462,7 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 	pair := s.locate(t)
 	p := s.processOf(t, plainBinary(t), spec{Name: "a", Count: true}, pair)
 	s.held(t, "a")
+
 	began := time.Now()
 	for first := 0; first < messages; first += 50_000 {
 		s.publish(t, first, 50_000)
@@ -444,6 +472,7 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 	if since := time.Since(began); since > s.delay { // on a machine that is busy
 		t.Logf("the backlog waits after %s: some of it was sent before", since)
 	}
+
 	size := s.bytesOf(t, server.Dir())
 	t.Logf("while all %d MB wait: at most %d kB of memory, %d MB fetched", size>>20, p.memory(t), p.fetched(t)>>20)
 	eventually(t, 2*time.Minute, func() string {
@@ -453,6 +482,7 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 		return ""
 	})
 	caught := time.Since(began)
+
 	s.drained(t)
 	size = s.bytesOf(t, server.Dir())
 	eventually(t, time.Minute, func() string { // until the statistics are up to date
@@ -461,6 +491,7 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 		}
 		return ""
 	})
+
 	t.Logf("%s after the first was written all were re-sent: at most %d kB of memory, %d MB fetched of %d MB",
 		caught.Round(time.Millisecond), p.memory(t), p.fetched(t)>>20, size>>20)
 	if kb := p.memory(t); kb > maxKB {

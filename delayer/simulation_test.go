@@ -42,6 +42,7 @@ func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 				t.Error(wrong)
 			}
 		})
+
 		tell(t, w)
 	})
 }
@@ -59,6 +60,7 @@ func (w *simulation) use(topic string, delays ...time.Duration) {
 	for _, delay := range delays {
 		w.pairs = append(w.pairs, w.pair(topic, delay))
 	}
+
 	close(w.changes)
 	w.changes = make(chan struct{})
 }
@@ -157,6 +159,7 @@ func (n *node) open(delay time.Duration, partitions int) (groupClient, error) {
 	if err := n.pass("Open"); err != nil {
 		return nil, err
 	}
+
 	x := n.w.Group(ConsumerGroupName("kafkasync", delay)).Join(partitions, n.pass)
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
@@ -193,8 +196,9 @@ func (r *running) stop() time.Duration {
 	r.t.Helper()
 	began := time.Now()
 	r.end()
+
 	if err := <-r.done; !errors.Is(err, context.Canceled) {
-		r.t.Errorf("got the error %v from a run that was ended, want that of its context", err)
+		r.t.Errorf("got %v from a canceled run, want context.Canceled", err)
 	}
 	return time.Since(began)
 }
@@ -246,6 +250,7 @@ func jumped(t time.Time, by time.Duration) time.Time {
 		ext  int64  // the monotonic clock
 		loc  *time.Location
 	})(unsafe.Pointer(&made))
+
 	since := time.Unix(0, 0).Sub(time.Date(1885, 1, 1, 0, 0, 0, 0, time.UTC)) + time.Duration(t.UnixNano()) + by
 	inside.wall = both | uint64(since/time.Second)<<seconds | uint64(since%time.Second)
 	inside.ext = t.UnixNano()

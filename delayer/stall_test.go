@@ -40,6 +40,7 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "this node has been unable to commit offsets"},
 		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its broker connections, although Kafka responds to other clients"},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
@@ -57,6 +58,7 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 					}
 					return nil
 				}
+
 				r := n.run(delay)
 				w.sleep(5 * time.Second)
 				n.seats[0].WithLock(func() {
@@ -64,6 +66,7 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 						test.later(n.seats[0])
 					}
 				})
+
 				w.send("products", 1, 60, delay)
 				select {
 				case err := <-r.done:
@@ -71,8 +74,9 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 						t.Errorf("got the error %v, want %q", err, test.says)
 					}
 				case <-time.After(2 * time.Minute):
-					t.Fatal("the member goes on, want it to end")
+					t.Fatal("got no end of the run in two minutes, want an error")
 				}
+
 				again := n.run(delay)
 				w.sleep(delay)
 				again.stop()
@@ -91,30 +95,35 @@ func TestGroupMember_StopsOnTLSErrorAfterCertificateRenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	write("old")
 	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert})
 	quiet, found := slog.New(slog.DiscardHandler), make(chan offsetPoll, 1)
 	m := &groupMember{log: quiet, status: newStatus(quiet), files: files}
 	s := &offsetPoller{files: files, results: found, wake: func() {}}
 	refused := ck.NewError(ck.ErrSsl, "certificate expired", false)
+
 	if err := m.reportKafkaError(t.Context(), refused); err != nil {
-		t.Errorf("with the present certificate: got %v, want it to stay", err)
+		t.Errorf("before the renewal: got %v, want nil", err)
 	}
-	if s.stopMemberIfClientUnusable(t.Context(), refused); len(found) != 0 {
-		t.Error("with the present certificate: a failed survey ends the member")
+	s.stopMemberIfClientUnusable(t.Context(), refused)
+	if len(found) != 0 {
+		t.Error("before the renewal: got a stop after a failed offset poll, want none")
 	}
+
 	write("new")
 	if err := m.reportKafkaError(t.Context(), refused); !errors.Is(err, refused) {
-		t.Errorf("after the renewal: got %v, want the refusal", err)
+		t.Errorf("after the renewal: got %v, want the TLS error", err)
 	}
+
 	s.stopMemberIfClientUnusable(t.Context(), refused)
 	select {
 	case got := <-found:
 		if err := m.applyOffsetPoll(t.Context(), got); !errors.Is(err, refused) {
-			t.Errorf("after a failed survey: got %v, want the refusal", err)
+			t.Errorf("after a failed offset poll: got %v, want the TLS error", err)
 		}
 	default:
-		t.Error("after the renewal: a failed survey does not end the member")
+		t.Error("after the renewal: got no stop after a failed offset poll, want one")
 	}
 }
 
@@ -127,7 +136,8 @@ func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) 
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := m.status.Snapshot(); err == nil || !strings.Contains(err.Error(), "rejects the credentials") {
-		t.Errorf("got %v, want that the login is refused", err)
+		t.Errorf("got %v, want an authentication error", err)
 	}
 }

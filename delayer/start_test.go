@@ -23,6 +23,7 @@ func TestCommitMeta_RoundTrips(t *testing.T) {
 		{commitMeta{}, "1 - 0 0 0"},
 		{commitMeta{id: "x", end: math.MaxInt64, resumeTimestamp: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
 	}
+
 	for _, tt := range tests {
 		if got := tt.commitMeta.String(); got != tt.text {
 			t.Errorf("got the text %q, want %q", got, tt.text)
@@ -59,6 +60,7 @@ func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testi
 	pair := &kafkasync.Pair{ID: "a", Ends: []int64{20, 30}}
 	again := &kafkasync.Pair{ID: "a", Ends: []int64{80}}
 	old := &kafkasync.Pair{Ends: []int64{20}}
+
 	tests := []struct {
 		name      string
 		partition group.Partition
@@ -80,8 +82,8 @@ func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testi
 		{"old brokers", group.Partition{End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
 		{"brokers that were old at the last commit", group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
 		{"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 50}},
-		{"the log is cut back", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, startPoint{offset: 10, since: at, cause: logTruncated}},
-		{"the log is cut back, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, startPoint{offset: 10, cause: logTruncated}},
+		{"the log is truncated", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, startPoint{offset: 10, since: at, cause: logTruncated}},
+		{"the log is truncated, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, startPoint{offset: 10, cause: logTruncated}},
 
 		{"the pair is new", group.Partition{ID: "a", End: 20, Committed: -1}, pair, startPoint{offset: 20}},
 		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, startPoint{offset: 20, cause: expired}},
@@ -95,6 +97,7 @@ func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testi
 		{"records were deleted since the pair became known", group.Partition{ID: "a", Begin: 24, End: 25, Committed: -1}, pair, startPoint{offset: 24, lost: 4, cause: deleted}},
 		{"a log that ends before the pair began", group.Partition{ID: "a", Begin: 1, End: 10, Committed: -1}, pair, startPoint{offset: 1}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := chooseStartOffset(tt.partition, tt.pair, false); got != tt.want {
@@ -117,8 +120,10 @@ func TestStartPoint_SeeksByTimeIfOffsetIsInvalid(t *testing.T) {
 		{"nothing has waited for long", startPoint{offset: 10, cause: expired}, 10, 10, resumed},
 		{"something has waited for long", startPoint{offset: 10, cause: expired}, 11, 10, expired},
 	}
+
 	for _, tt := range tests {
-		if tt.start.setOffsetFromTime(tt.at); tt.start.offset != tt.offset || tt.start.cause != tt.cause {
+		tt.start.setOffsetFromTime(tt.at)
+		if tt.start.offset != tt.offset || tt.start.cause != tt.cause {
 			t.Errorf("%s: got %d and %d, want %d and %d", tt.name, tt.start.offset, tt.start.cause, tt.offset, tt.cause)
 		}
 	}

@@ -28,25 +28,28 @@ func inOne(id int) kafkasync.Message {
 	return m
 }
 
-var errAway = errors.New("the index is away")
+var errAway = errors.New("the index is down")
 
 func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	var times []time.Time
 	healthy := false
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
-		if times = append(times, time.Now()); !healthy {
+		times = append(times, time.Now())
+		if !healthy {
 			return errAway
 		}
 		if len(batch) != 1 {
-			t.Errorf("got %v", batch)
+			t.Errorf("got the batch %v, want one message", batch)
 		}
 		return nil
 	})
+
 	consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
 		k.Publish(inOne(1))
 		k.WantFailing("products", 1, errAway)
 		k.Pass(10 * time.Minute)
 		k.WantCommitted("products", 1, 0)
+
 		want := 100 * time.Millisecond
 		for i := 1; i < len(times); i++ {
 			// Jitter picks from the upper half of each backoff, and the consumer polls every 5 ms.
@@ -56,17 +59,19 @@ func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 			want = min(2*want, 30*time.Second)
 		}
 		if n := len(times); n < 20 || n > 60 {
-			t.Errorf("it was tried %d times in ten minutes", n)
+			t.Errorf("got %d attempts in ten minutes, want 20 to 60", n)
 		}
+
 		healthy = true
 		k.Pass(time.Minute)
 		tried := len(times)
 		k.WantCommitted("products", 1, 1)
+
 		k.Pass(time.Minute)
 		k.Restart()
 		k.Pass(time.Minute)
 		if len(times) != tried {
-			t.Error("what is done was handed over again")
+			t.Errorf("got %d calls, want still %d after the commit", len(times), tried)
 		}
 	})
 }
@@ -88,6 +93,7 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 		calls = append(calls, call{time.Since(began), context.Cause(ctx)})
 		return context.Cause(ctx)
 	})
+
 	t.Run("a revocation", func(t *testing.T) {
 		calls = nil
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
@@ -98,27 +104,32 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 			k.Pass(20 * time.Second)
 			k.WantCommitted("products", 1, 1)
 			if n := len(k.Status().Partitions); n != consumertest.Partitions-1 {
-				t.Errorf("got %d partitions, want one less", n)
+				t.Errorf("got %d partitions, want one fewer than the topic has", n)
 			}
 		})
+
 		if len(calls) != 1 || calls[0].cause != nil {
-			t.Errorf("got %v, want one call that was not disturbed", calls)
+			t.Errorf("got %v, want one call that was not canceled", calls)
 		}
 	})
-	t.Run("a revocation whose time is over", func(t *testing.T) {
+
+	t.Run("a revocation that times out", func(t *testing.T) {
 		calls = nil
 		cfg := config()
 		cfg.Drain = 5 * time.Second
+
 		consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
 			k.Publish(inOne(1))
 			k.Revoke("products", 1)
 			k.Pass(15 * time.Second)
 			k.WantCommitted("products", 1, 0)
 		})
+
 		if len(calls) != 1 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended < 5*time.Second || calls[0].ended > 6*time.Second {
 			t.Errorf("got %v, want one call that ended after 5 s", calls)
 		}
 	})
+
 	t.Run("a loss", func(t *testing.T) {
 		calls = nil
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
@@ -126,10 +137,12 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 			k.Lose("products", 1)
 			k.Pass(time.Second)
 			k.WantCommitted("products", 1, 0)
+
 			k.Assign("products", 1) // no other member has handled the message
 			k.Pass(time.Minute)
 			k.WantCommitted("products", 1, 1)
 		})
+
 		if len(calls) != 2 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended > time.Second || calls[1].cause != nil {
 			t.Errorf("got %v, want one call that ended at once, and another one", calls)
 		}
@@ -139,32 +152,37 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 // A handler that ignores its context may still be running when its partition is reassigned to the
 // same member. The partition then waits for the handler to return.
 func TestHandler_RunsOneAtATimePerPartition(t *testing.T) {
-	at, maxAtOnce, calls := 0, 0, 0
+	running, maxAtOnce, calls := 0, 0, 0
 	h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		calls++
-		at++
-		maxAtOnce = max(maxAtOnce, at)
+		running++
+		maxAtOnce = max(maxAtOnce, running)
 		<-time.After(time.Minute)
-		at--
+		running--
 		return nil
 	})
+
 	cfg := config()
 	cfg.Drain = time.Second
+
 	consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
 		k.Publish(inOne(1))
 		k.Revoke("products", 1)
 		k.Pass(2 * time.Second)
+
 		k.Assign("products", 1)
 		k.Pass(2 * time.Second)
 		if p := k.Status().Partitions; len(p) != 2 || !p[1].Stuck {
-			t.Errorf("got %+v, want it to show that partition 1 waits", p)
+			t.Errorf("got %+v, want partition 1 stuck", p)
 		}
+
 		k.Pass(5 * time.Minute)
 		k.WantCommitted("products", 1, 1)
 		if p := k.Status().Partitions; len(p) != 2 || p[1].Stuck {
-			t.Errorf("got %+v, want it to wait no more", p)
+			t.Errorf("got %+v, want partition 1 no longer stuck", p)
 		}
 	})
+
 	if maxAtOnce != 1 || calls != 2 {
 		t.Errorf("got %d calls, %d of them at the same time, want 2 and 1", calls, maxAtOnce)
 	}
@@ -177,14 +195,16 @@ func TestCommit_IsRetried(t *testing.T) {
 			n += len(batch)
 			return nil
 		})
+
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
 			k.FailCommits(ck.NewError(code, "", false))
 			k.Publish(inOne(1))
 			k.Pass(time.Minute)
 			k.WantCommitted("products", 1, 0) // the consumer commits where it begins
 			if k.Status().Err == nil {
-				t.Error("the status does not say that commits fail")
+				t.Error("got no error in the status, want the failed commit")
 			}
+
 			k.FailCommits(nil)
 			k.Pass(time.Second)
 			k.WantCommitted("products", 1, 1)
@@ -207,6 +227,7 @@ func TestDeadLetters_AreRetriedUntilDeadLetterTopicAcceptsThem(t *testing.T) {
 		tries++
 		return consumer.Failed(batch[i], errAway)
 	})
+
 	consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
 		k.FailDeadLetters(errors.New("it is full"))
 		k.Publish(inOne(1), inOne(2), inOne(3))
@@ -214,15 +235,17 @@ func TestDeadLetters_AreRetriedUntilDeadLetterTopicAcceptsThem(t *testing.T) {
 		k.Pass(10 * time.Minute)
 		k.WantCommitted("products", 1, 1)
 		k.WantFailing("products", 1, errAway)
+
 		k.FailDeadLetters(nil)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 4)
+
 		dead := k.DeadLetters()
 		if len(dead) != 2 || string(dead[0].Key) != "2" || dead[0].Headers["dead-offset"] != "1" || string(dead[1].Value) != "by hand" {
-			t.Fatalf("got %v, want the failed message and the record that cannot be read", dead)
+			t.Fatalf("got %v, want the failed message and the undecodable record", dead)
 		}
 		if got := dead[0].Headers["dead-attempts"]; got != fmt.Sprint(tries) || tries < 4 {
-			t.Errorf("got %s attempts in the letter, want %d, more than 3", got, tries)
+			t.Errorf("got %s attempts in the dead letter, want %d, more than 3", got, tries)
 		}
 	})
 }
@@ -241,8 +264,12 @@ func loseTwo(k *consumertest.Kafka) {
 
 func TestConsumer_StopsWithErrorIfUnreadMessagesWereDeleted(t *testing.T) {
 	refusing := config()
-	refusing.OnGap = func(context.Context, consumer.Gap) error { return context.DeadlineExceeded } // which passes, if it comes from Kafka
-	for want, cfg := range map[string]consumer.Config{"2 messages": config(), context.DeadlineExceeded.Error(): refusing} {
+	// This error would be transient if it came from Kafka.
+	refusing.OnGap = func(context.Context, consumer.Gap) error { return context.DeadlineExceeded }
+
+	configs := map[string]consumer.Config{"2 messages": config(), context.DeadlineExceeded.Error(): refusing}
+
+	for want, cfg := range configs {
 		t.Run(want, func(t *testing.T) {
 			consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 				loseTwo(k)
@@ -257,14 +284,17 @@ func TestConsumer_StopsWithErrorIfUnreadMessagesWereDeleted(t *testing.T) {
 // After a long outage, usually all partitions have a gap.
 func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 	consumertest.Run(t, config(), consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
-		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}, inOne(1), inOne(2), inOne(3))
+		truncate := kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}
+		k.Publish(truncate, inOne(1), inOne(2), inOne(3))
 		k.Pass(time.Second)
+
 		for p, end := range []int64{1, 3} {
 			k.DeleteBefore("products", int32(p), end)
 			k.Commit("products", int32(p), 0)
 			k.Lose("products", int32(p))
 		}
 		k.Assign("products", 1)
+
 		var fault *kafkasync.Fault
 		if err := k.WantError(); !errors.As(err, &fault) || !strings.Contains(fault.Risk, "4 messages") || !strings.Contains(fault.Fix, "--topic products --reset-offsets") {
 			t.Errorf("got %v, want one command for the 4 messages of both partitions", err)
@@ -281,18 +311,21 @@ func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 		<-time.After(time.Hour)
 		return nil
 	}
+
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		loseTwo(k)
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}) // to partition 0
 		k.Pass(time.Second)
 		k.WantCommitted("products", 0, 1)
+
 		k.WantCommitted("products", 1, 1) // a process that takes over finds the gap too
 		k.DeleteBefore("products", 1, 4)  // the topic's retention goes on
 		k.Pass(time.Hour)
 		k.WantCommitted("products", 1, 5)
 	})
+
 	if asked != 1 {
-		t.Errorf("OnGap was asked %d times, want once", asked)
+		t.Errorf("got %d calls of OnGap, want 1", asked)
 	}
 }
 
@@ -329,15 +362,18 @@ func TestSync_DelayMessageRepairsOutdatedRow(t *testing.T) {
 			return nil
 		},
 	}
+
 	consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
 		sent := k.Publish(change(1), change(2))
 		k.Pass(time.Second)
+
 		primary[1] = "new" // the first Load did not find it
 		k.Pass(5 * time.Minute)
 		k.Publish(consumertest.Twin(sent[0]), consumertest.Twin(sent[1]))
 		k.Pass(time.Second)
+
 		if len(store) != 1 || store[1] != "new" {
-			t.Errorf("got %v stored, want what the primary has", store)
+			t.Errorf("got %v stored, want only the new value of row 1", store)
 		}
 	})
 }
@@ -345,10 +381,12 @@ func TestSync_DelayMessageRepairsOutdatedRow(t *testing.T) {
 func TestSkipForeign_SkipsOnlyRecordsOfOtherProducers(t *testing.T) {
 	cfg := config()
 	cfg.SkipForeign = true
+
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "trace"})
 		k.Publish(inOne(1))
 		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "pipeline", Value: []byte("shop")})
+
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 2)
 	})

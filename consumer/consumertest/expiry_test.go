@@ -67,6 +67,7 @@ func TestExpiredOffsets_WarnIfMessagesMayBeSkipped(t *testing.T) {
 			if !slices.Equal(got.offsets, c.handled) {
 				t.Errorf("got the offsets %d, want %d", got.offsets, c.handled)
 			}
+
 			log := logged.String()
 			if strings.Count(log, "level=WARN") != c.warnings || strings.Count(log, "kafkasync consumer rebuild indexer") != c.warnings {
 				t.Errorf("got the log %q, want %d warnings that name the backfill", log, c.warnings)
@@ -108,6 +109,7 @@ func TestExpiredOffsets_AreNoticedByProcessThatStayedUp(t *testing.T) {
 func TestExpiredOffsets_AreGapOfGroupThatIsNeverNew(t *testing.T) {
 	var gaps []consumer.Gap
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.DiscardHandler)}
+
 	cfg.OnGap = func(_ context.Context, g consumer.Gap) error {
 		gaps = append(gaps, g)
 		return nil

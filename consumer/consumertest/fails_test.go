@@ -24,6 +24,7 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 		<-time.After(time.Hour)
 		return nil
 	})
+
 	failing := map[string]struct {
 		h      consumer.Handler
 		script func(k *consumertest.Kafka)
@@ -45,19 +46,23 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 			k.Publish(kafkasync.Message{Topic: "orders"})
 		}, "there is no partition 0 of topic orders"},
 	}
+
 	if name := os.Getenv(variable); name != "" {
 		consumertest.Run(t, config(), failing[name].h, failing[name].script)
 		return
 	}
+
 	for name, tt := range failing {
 		t.Run(name, func(t *testing.T) {
 			executable, err := os.Executable()
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			cmd := exec.CommandContext(t.Context(), executable, "-test.run=^TestAssertionHelpers_FailTestOnUnmetExpectation$")
 			cmd.Env = append(os.Environ(), variable+"="+name)
 			out, err := cmd.CombinedOutput()
+
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || !strings.Contains(string(out), tt.want) {
 				t.Errorf("got %v and this, want a failure that says %q:\n%s", err, tt.want, out)

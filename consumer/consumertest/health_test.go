@@ -19,6 +19,7 @@ import (
 // wantHealth checks the health check's answer: "ok", or part of a reason.
 func (k *Kafka) wantHealth(want string) {
 	k.t.Helper()
+
 	answer := httptest.NewRecorder()
 	k.consumer.HealthHandler().ServeHTTP(answer, nil)
 	if got := answer.Body.String(); !strings.Contains(got, want) || (answer.Code == http.StatusOK) != (want == "ok") {
@@ -53,25 +54,31 @@ func taking(topic, duration string) kafkasync.Message {
 func TestHealth_IsGoodOnlyWhileMessagesCanFlow(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"a", "b"}}, new(byKey), func(k *Kafka) {
 		k.wantHealth("ok")
+
 		k.broker.DeleteTopic("b")
 		k.Pass(time.Minute)
 		k.Publish(taking("a", "0s")) // a commit must not clear the error
 		k.Pass(time.Second)
 		k.wantHealth("there is no topic b")
+
 		k.broker.CreateTopic("b", Partitions, false)
 		k.Pass(time.Minute)
 		k.wantHealth("ok")
+
 		k.Publish(taking("a", "2m"), taking("b", "1ms"))
 		k.Pass(90 * time.Second)
 		k.wantHealth("stuck")
+
 		k.Publish(taking("b", "no duration"))
 		k.Pass(50 * time.Second)
 		k.wantHealth("ok")
+
 		k.Pass(20 * time.Second)
 		k.wantHealth("keeps failing")
 		if s := k.Status(); s.Handled != 3 || s.CallTime != 2*time.Minute+time.Millisecond || s.Partitions[3].Lag != 1 {
 			t.Errorf("got %+v, want three messages in two minutes, and one that waits", s)
 		}
+
 		k.Stop()
 		k.wantHealth("not a member")
 	})
@@ -83,6 +90,7 @@ func TestStatus_KeepsErrorOfRun(t *testing.T) {
 		k.FailCommits(refused)
 		k.Publish(taking("a", "0s"))
 		k.Pass(time.Minute)
+
 		if err := k.WantError(); !errors.Is(err, refused) || !errors.Is(k.Status().Err, refused) {
 			t.Errorf("got %v from Run and %v in the status, want the commit's error in both", err, k.Status().Err)
 		}
@@ -96,9 +104,11 @@ func TestUnownedPartition_MakesGroupRebalance(t *testing.T) {
 		k.Publish(taking("a", "0s"))
 		k.Pass(3 * time.Minute) // its owner makes no progress
 		k.wantHealth("ok")
+
 		k.broker.group().Orphan(rdkafka.KeyOf("a", 1))
 		k.Pass(40 * time.Second) // its owner may still be draining it
 		k.WantCommitted("a", 1, 0)
+
 		k.Pass(30 * time.Second)
 		k.WantCommitted("a", 1, 1)
 		k.wantHealth("ok")

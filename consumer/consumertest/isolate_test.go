@@ -20,11 +20,13 @@ type badRows struct {
 
 func (b *badRows) sync() consumer.Sync[int, int] {
 	b.written = map[int]bool{}
+
 	write := func(step string, id int) error {
 		err := b.check(step, id)
 		b.written[id] = err == nil
 		return err
 	}
+
 	return consumer.Sync[int, int]{
 		Table: "public.products", Isolate: true,
 		Load: func(_ context.Context, ids []int) (map[int]int, error) {
@@ -76,11 +78,14 @@ func TestIsolate_BadRowsBecomeDeadLetters(t *testing.T) {
 				}
 				return errors.New("cannot scan NULL")
 			}}
+
 			cfg := config()
 			cfg.DeadLetters = "dead"
+
 			consumertest.Run(t, cfg, rows.sync(), func(k *consumertest.Kafka) {
 				k.Publish(bulk(1010)...)
 				k.Pass(4 * time.Minute)
+
 				k.WantCommitted("products", 1, 1010)
 				if dead := k.DeadLetters(); len(dead) != len(tt.ids) || len(rows.written) != 1010-len(tt.ids) || rows.written[tt.ids[0]] {
 					t.Errorf("got %d dead letters and %d rows, want all rows but %v", len(dead), len(rows.written), tt.ids)
@@ -111,20 +116,25 @@ func TestIsolate_OutageFailsNoRow(t *testing.T) {
 				}
 				return nil
 			}}
+
 			cfg := config()
 			cfg.DeadLetters, cfg.BatchSize = "dead", 2000
+
 			consumertest.Run(t, cfg, rows.sync(), func(k *consumertest.Kafka) {
 				for id := range tt.before {
 					k.Publish(inOne(id))
 				}
+
 				down, rows.loads = true, 0
 				k.Pass(time.Second)
 				k.Publish(bulk(tt.during)...)
 				k.Pass(4 * time.Minute)
+
 				k.WantFailing("products", 1, errDown)
 				if attempts := k.Status().Partitions[1].Attempts; len(k.DeadLetters()) > 0 || rows.loads > attempts*tt.maxLoads {
-					t.Errorf("got %d dead letters, and %d loads in %d attempts", len(k.DeadLetters()), rows.loads, attempts)
+					t.Errorf("got %d dead letters and %d loads in %d attempts, want no dead letter and few loads", len(k.DeadLetters()), rows.loads, attempts)
 				}
+
 				down = false
 				k.Pass(time.Minute)
 				k.WantCommitted("products", 1, int64(tt.before+tt.during))

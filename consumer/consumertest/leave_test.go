@@ -56,6 +56,7 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 		k.Pass(time.Second)
 		pollErrs <- fatal
 	}
+
 	tests := map[string]struct {
 		end      func(k *Kafka, pollErrs chan<- error)
 		rollback time.Duration // how long the handler runs after its context has ended
@@ -73,6 +74,7 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 			k.cancel()
 		}, 0, 30 * time.Second, false},
 	}
+
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -83,10 +85,13 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 					wait.For(t.Context(), tt.rollback)
 					return context.Cause(ctx)
 				}))
+
 				k.Publish(Change("a", "t", 1))
+
 				began := time.Now()
 				tt.end(k, b.pollErrs)
 				<-k.done
+
 				if took := time.Since(began); errors.Is(k.err, consumer.ErrDrain) != tt.overruns || (took-tt.took).Abs() > time.Second/2 {
 					t.Errorf("got %v after %s, want ErrDrain to be %t after %s", k.err, took, tt.overruns, tt.took)
 				}
@@ -101,16 +106,19 @@ func TestShutdown_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 		Run(t, consumer.Config{Topics: []string{"a", "b", "c"}, Concurrency: 2}, h, func(k *Kafka) {
 			k.Publish(taking("a", slow.String()), taking("b", "500ms"))
 			k.Publish(taking("c", "0s")) // waits for a slot when the shutdown begins
+
 			began := time.Now()
 			k.cancel()
 			k.Pass(5 * time.Second)
+
 			k.Publish(taking("a", "0s"), taking("b", "0s"))
 			k.Pass(time.Second)
 			k.WantCommitted("b", 1, 2)
 			k.WantCommitted("c", 1, 1)
+
 			err := k.cancelAndWait()
 			if took := time.Since(began); errors.Is(err, consumer.ErrDrain) != overruns || (took-min(slow, 30*time.Second)).Abs() > 100*time.Millisecond {
-				t.Errorf("a batch of %s: got %v after %s", slow, err, took)
+				t.Errorf("a batch of %s: got %v after %s, want an end with the batch, or ErrDrain after 30 s", slow, err, took)
 			}
 			if !overruns {
 				k.WantCommitted("a", 1, 1)

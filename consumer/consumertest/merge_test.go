@@ -24,6 +24,7 @@ func TestDeduplication_CommitsNoOffsetOfFailedRow(t *testing.T) {
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 		return consumer.Failed(batch[len(batch)-1], errors.New("down"))
 	})
+
 	Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) {
 		rows := changes(3)
 		publishAsOneBatch(k, rows[0], rows[1], rows[1], rows[2], rows[1])
@@ -37,11 +38,13 @@ func TestDeduplication_KeepsCommitToWaitFor(t *testing.T) {
 		got = batch
 		return nil
 	})
+
 	Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) {
 		edit, touch := changes(1)[0], changes(1)[0]
 		edit.Pos, edit.Xid = "0/10", 7
 		publishAsOneBatch(k, edit, touch)
 	})
+
 	if len(got) != 1 || got[0].Offset != 1 || got[0].Pos != "0/10" || got[0].Xid != 7 {
 		t.Errorf("got %+v, want the touch with the edit's commit", got)
 	}
@@ -61,11 +64,13 @@ func TestDeduplication_KeepsPositionThatNoLaterOneImplies(t *testing.T) {
 			got = batch
 			return nil
 		})
+
 		Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) {
 			edits, touch := changes(2), changes(1)[0]
 			edits[0].Pos, edits[1].Pos = c.edit, c.other
 			publishAsOneBatch(k, edits[0], edits[1], touch)
 		})
+
 		if len(got) != 2 || got[1].Pos != c.want {
 			t.Errorf("%s: got %+v, want the touch at %s", name, got, c.want)
 		}

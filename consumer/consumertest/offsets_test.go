@@ -59,7 +59,9 @@ func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 			stall, before, after = l.fault()
 		}
 	})
+
 	<-time.After(stall)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c, ok := consumer.CheckpointOf(ctx)
@@ -67,8 +69,9 @@ func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	case before != nil:
 		return before
 	case !ok || l.stored != c.Previous:
-		return errors.New("the stored offset is another one")
+		return errors.New("the stored offset has changed")
 	}
+
 	l.stored = c.Next
 	for i := range batch {
 		l.handled = append(l.handled, batch[i].Offset)
@@ -84,6 +87,7 @@ func (l *ledger) want(t *testing.T, from, to int64) {
 	for offset := from; offset < to; offset++ {
 		want = append(want, offset)
 	}
+
 	l.change(func() {
 		if !slices.Equal(l.handled, want) || l.stored.Offset != to {
 			t.Errorf("got %v handled and offset %d stored, want %v and %d", l.handled, l.stored.Offset, want, to)
@@ -105,6 +109,7 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 			}
 			return stall, before, after
 		}}
+
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 			const rounds = 25
 			for range rounds {
@@ -124,6 +129,7 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 				}
 				k.Pass(time.Duration(random.IntN(2000)) * time.Millisecond)
 			}
+
 			k.Pass(time.Minute)
 			l.want(t, 0, 4*rounds)
 			k.WantCommitted("products", 1, 4*rounds)
@@ -135,10 +141,12 @@ func TestLoadOffset_ResumesAtStoredOffset(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1), inOne(2))
+
 		l.change(func() { l.stored.Offset, l.handled = 1, l.handled[:1] }) // the database is restored from a backup
 		k.Publish(inOne(3))
 		k.Pass(time.Second)
 		l.want(t, 0, 4)
+
 		l.change(func() { l.stored.Offset, l.handled = 5, append(l.handled, 4) }) // a former owner commits after the partition has moved
 		k.Publish(inOne(4), inOne(5))
 		k.Pass(time.Second)
@@ -155,6 +163,7 @@ func TestLoadOffset_ErrorBlocksPartition(t *testing.T) {
 		if err := k.Status().Err; !errors.Is(err, errAway) {
 			t.Errorf("got the status %v, want the error of LoadOffset", err)
 		}
+
 		l.change(func() { l.down = false })
 		k.Pass(10 * time.Second)
 		l.want(t, 0, 1)
@@ -165,6 +174,7 @@ func TestLoadOffset_SkipsNoMessagesAfterTopicIsRecreated(t *testing.T) {
 	l := &ledger{stored: consumer.StoredOffset{TopicID: "deleted", Offset: 1}, down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1))
+
 		l.change(func() { l.down = false })
 		k.Pass(10 * time.Second)
 		l.want(t, 0, 2)
@@ -178,6 +188,7 @@ func TestStoredOffset_StopsAtUndecodableRecord(t *testing.T) {
 		private.For = "another"
 		k.Publish(private)
 		l.want(t, 1, 1)
+
 		k.Revoke("products", 1) // so that the next three records are one batch
 		k.Pass(time.Second)
 		k.Publish(inOne(1))
@@ -185,6 +196,7 @@ func TestStoredOffset_StopsAtUndecodableRecord(t *testing.T) {
 		k.Publish(inOne(3))
 		k.Assign("products", 1)
 		k.Pass(10 * time.Second)
+
 		k.Restart()
 		k.Pass(10 * time.Second)
 		l.want(t, 1, 2)
@@ -198,9 +210,11 @@ func TestStoredOffset_StopsConsumerIfOutOfRange(t *testing.T) {
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 			k.Publish(inOne(0), inOne(1), inOne(2))
 			k.DeleteBefore("products", 1, 2)
+
 			l.change(func() { l.stored.Offset = offset })
 			k.Restart()
 			k.Pass(time.Second)
+
 			if err := k.WantError(); !strings.Contains(err.Error(), fmt.Sprintf("cannot be read at offset %d, the stored offset", offset)) {
 				t.Errorf("got %v, want the gap at the stored offset %d", err, offset)
 			}
@@ -218,6 +232,7 @@ func TestLoadOffset_AcceptsOffsetJustStoredByPreviousOwner(t *testing.T) {
 		<-time.After(loading)
 		return load(ctx, topic, partition)
 	}
+
 	consumertest.Run(t, cfg, l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1))
 		l.change(func() { l.stored.Offset = 1 })
@@ -229,7 +244,8 @@ func TestLoadOffset_AcceptsOffsetJustStoredByPreviousOwner(t *testing.T) {
 func TestLoadOffset_CannotBeCombinedWithDeadLetterTopic(t *testing.T) {
 	cfg := new(ledger).config()
 	cfg.Brokers, cfg.Name, cfg.DeadLetters = []string{"127.0.0.1:1"}, "counter", "dead"
+
 	if _, err := consumer.New(cfg); err == nil || !strings.Contains(err.Error(), "DeadLetters and LoadOffset") {
-		t.Errorf("got %v, want the two refused together", err)
+		t.Errorf("got %v, want an error that names both options", err)
 	}
 }

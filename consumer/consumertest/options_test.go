@@ -38,16 +38,20 @@ func (c *calls) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	c.running = append(c.running, &batch)
 	c.most = max(c.most, len(c.running))
 	c.mu.Unlock()
+
 	wait.For(ctx, time.Duration(len(batch))*time.Millisecond)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running = slices.DeleteFunc(c.running, func(other *[]kafkasync.Message) bool { return other == &batch })
+
 	if c.times == nil {
 		c.times = map[string]int{}
 	}
 	for i := range batch {
 		c.times[string(batch[i].Key)]++
 	}
+
 	if c.fail != nil {
 		return c.fail(batch)
 	}
@@ -91,13 +95,16 @@ func TestConcurrency_BoundsHandlerCallsAndQueries(t *testing.T) {
 		cfg.Primary = func(ctx context.Context, query string) (bool, error) {
 			return true, h.Handle(ctx, slices.Repeat([]kafkasync.Message{{Topic: query}}, 50))
 		}
+
 		consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 			var all []kafkasync.Message
 			for id := range 300 {
 				all = append(all, withCommit(consumertest.Change(cfg.Topics[id%3], "t", id), 7))
 			}
+
 			k.Publish(all...)
-			if k.Pass(time.Minute); h.most != want || k.Status().Handled != 300 {
+			k.Pass(time.Minute)
+			if h.most != want || k.Status().Handled != 300 {
 				t.Errorf("Concurrency %d: got %d calls at once and %d messages, want %d and 300", limit, h.most, k.Status().Handled, want)
 			}
 		})
@@ -112,6 +119,7 @@ func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
 	cfg.Primary = func(_ context.Context, query string) (bool, error) {
 		return visible.Load() || !strings.Contains(query, "4711"), nil
 	}
+
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 		k.Publish(withCommit(inOne(1), 4711), withCommit(inOne(1), 4712)) // deduplication drops the first
 		other := 2
@@ -119,13 +127,16 @@ func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
 			other++
 		}
 		k.Publish(withCommit(change(other), 4713))
+
 		k.Pass(70 * time.Second)
 		if failing := k.Status().Partitions[1].Failing; h.of(1) > 0 || h.of(other) != 1 || failing == nil {
 			t.Errorf("got %v and the error %v, want only the visible row, and the wait in the status", h.times, failing)
 		}
+
 		visible.Store(true)
 		k.Pass(time.Second)
 		k.WantCommitted("products", 1, 2)
+
 		visible.Store(false)
 		k.Publish(withCommit(inOne(1), 4711)) // does not hold up the shutdown
 	})
@@ -137,13 +148,16 @@ func TestPrimary_GivesUpOnUnknownCommitsOnce(t *testing.T) {
 	cfg.Primary = func(_ context.Context, query string) (bool, error) {
 		return strings.Contains(query, "hidden AND known"), nil
 	}
+
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 		older := withCommit(inOne(2), 8)
 		older.Committed = time.Now().Add(-time.Second)
 		k.Publish(withCommit(inOne(1), 7))
 		k.Publish(older)
+
 		k.Pass(14 * time.Second)
 		k.WantCommitted("products", 1, 0)
+
 		k.Pass(2 * time.Second)
 		k.WantCommitted("products", 1, 2)
 	})
@@ -152,12 +166,14 @@ func TestPrimary_GivesUpOnUnknownCommitsOnce(t *testing.T) {
 func TestPrimary_IsNotAskedAboutUnusablePositions(t *testing.T) {
 	cfg := config()
 	cfg.Primary = func(_ context.Context, query string) (bool, error) { return false, errors.New(query) }
+
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		for i, pos := range []string{"", "0-1-100", "binlog.000003:157", "0/1'", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1'"} {
 			m := withCommit(inOne(i), 7)
 			m.Pos = pos
 			k.Publish(m)
 		}
+
 		k.Pass(time.Second)
 		k.WantCommitted("products", 1, 5)
 	})
@@ -168,17 +184,23 @@ func TestOvertake_EditIsHandledEarlyAndAgainInOrder(t *testing.T) {
 		var h calls
 		cfg := config()
 		cfg.Overtake, cfg.Concurrency = overtake, 1
+
 		consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 			k.Publish(bulk(5000)...)
 			foreign := inOne(9001)
 			foreign.For = "another group"
 			k.Publish(inOne(9000), foreign)
-			if k.Pass(100 * time.Millisecond); h.of(9000) != early || h.of(4999) > 0 {
+
+			k.Pass(100 * time.Millisecond)
+			if h.of(9000) != early || h.of(4999) > 0 {
 				t.Errorf("Overtake %t: got the edit %d times and the end of the bulk change %d times, want %d and 0", overtake, h.of(9000), h.of(4999), early)
 			}
 			k.WantCommitted("products", 1, 0)
-			if k.Pass(time.Minute); h.of(9000) != early+1 || h.of(9001) > 0 || h.most != early+1 {
-				t.Errorf("Overtake %t: got the edit %d times, and %d calls at once", overtake, h.of(9000), h.most)
+
+			k.Pass(time.Minute)
+			if h.of(9000) != early+1 || h.of(9001) > 0 || h.most != early+1 {
+				t.Errorf("Overtake %t: got the edit %d times and %d calls at once, want %d of each",
+					overtake, h.of(9000), h.most, early+1)
 			}
 			k.WantCommitted("products", 1, 5002)
 		})
@@ -189,15 +211,19 @@ func TestOvertake_NeverRunsBesideSameRowOrTruncate(t *testing.T) {
 	var h calls
 	cfg := config()
 	cfg.Overtake = true
+
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 		backlog := bulk(5000)
 		backlog[1500] = kafkasync.Message{Topic: "products", Partition: 1, Table: "public.products", Op: kafkasync.Truncated}
 		k.Publish(backlog...)
+
 		for i := range 100 {
 			k.Publish(inOne(i * 977 % 5000))
 			k.Pass(20 * time.Millisecond)
 		}
-		if k.Pass(time.Minute); h.overlaps > 0 || h.most != 2 {
+
+		k.Pass(time.Minute)
+		if h.overlaps > 0 || h.most != 2 {
 			t.Errorf("got %d overlaps and %d calls at once, want none and 2", h.overlaps, h.most)
 		}
 	})
@@ -210,18 +236,23 @@ func TestOvertake_EarlyCallWaitsForCommitAndIsNotRetried(t *testing.T) {
 		}
 		return nil
 	}}
+
 	var visible atomic.Bool
 	cfg := config()
 	cfg.Overtake, cfg.DeadLetters, cfg.Retries = true, "dead", 1
 	cfg.Primary = func(context.Context, string) (bool, error) { return visible.Load(), nil }
+
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
 		k.Publish(bulk(5500)...)
 		k.Publish(withCommit(inOne(9000), 7))
-		if k.Pass(300 * time.Millisecond); h.of(9000) > 0 {
-			t.Error("the edit was handled before it was visible")
+		k.Pass(300 * time.Millisecond)
+		if h.of(9000) > 0 {
+			t.Error("got the edit handled, want it to wait until its commit is visible")
 		}
+
 		visible.Store(true)
-		if k.Pass(4 * time.Second); h.of(9000) != 1 || len(k.DeadLetters()) > 0 || k.Status().Partitions[1].Failing != nil {
+		k.Pass(4 * time.Second)
+		if h.of(9000) != 1 || len(k.DeadLetters()) > 0 || k.Status().Partitions[1].Failing != nil {
 			t.Errorf("got %d calls, %d dead letters and %+v, want one call without consequences", h.of(9000), len(k.DeadLetters()), k.Status())
 		}
 	})
@@ -231,11 +262,13 @@ func TestTables_PassesEachMessageToHandlerOfItsTable(t *testing.T) {
 	var products, brands calls
 	cfg := config()
 	cfg.DeadLetters = "dead"
+
 	consumertest.Run(t, cfg, consumer.Tables{"public.products": &products, "public.brands": &brands}, func(k *consumertest.Kafka) {
 		all := bulk(4)
 		all[1].Table, all[2].Table = "public.brands", "public.other"
 		k.Publish(all...)
 		k.Pass(3 * time.Minute)
+
 		got := fmt.Sprint(products.times, brands.times)
 		if dead := k.DeadLetters(); got != "map[0:1 3:1] map[1:1]" || len(dead) != 1 || !strings.Contains(dead[0].Headers["dead-error"], "public.other") {
 			t.Errorf("got %s and the dead letters %v, want each row once, and the unknown table's as a dead letter", got, dead)
@@ -248,6 +281,7 @@ func TestOptions_InvalidOnesAreRefused(t *testing.T) {
 		return consumer.StoredOffset{}, nil
 	}
 	valid := consumer.Tables{"a": consumer.HandlerFunc(accept)}
+
 	for want, tt := range map[string]struct {
 		cfg consumer.Config
 		h   consumer.Tables
@@ -265,6 +299,7 @@ func TestOptions_InvalidOnesAreRefused(t *testing.T) {
 		if err == nil {
 			err = c.Run(t.Context(), tt.h)
 		}
+
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}

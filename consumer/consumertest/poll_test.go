@@ -19,6 +19,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
+// acceptAll is a handler that succeeds without doing anything.
+var acceptAll = consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
+
 // recreate replaces a topic, as if it had been deleted and created again.
 func (k *Kafka) recreate(topic string) {
 	k.broker.DeleteTopic(topic)
@@ -62,6 +65,7 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 			k.startConsumerOnBroker(k.broker, k.handler)
 		}, 6},
 	}
+
 	for name, tt := range tests {
 		for _, asks := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, with OnGap: %t", name, asks), func(t *testing.T) {
@@ -74,6 +78,7 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 						return nil
 					}
 				}
+
 				var got []int64
 				h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 					for i := range batch {
@@ -81,21 +86,26 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 					}
 					return nil
 				})
+
 				Run(t, cfg, h, func(k *Kafka) {
 					k.Publish(changes(3)...)
 					k.Pass(time.Second)
+
 					got = nil
 					tt.loss(k)
 					k.Publish(changes(5)...)
 					k.Pass(time.Minute)
 					k.WantCommitted("products", 1, tt.offset)
 				})
+
 				for offset := range tt.offset {
 					if !slices.Contains(got, offset) {
 						t.Errorf("got the offsets %d, want all up to %d", got, tt.offset-1)
 					}
 				}
-				if told := slices.ContainsFunc(gaps, func(g consumer.Gap) bool { return g.Partition == 1 }); told != asks || !strings.Contains(logged.String(), "level=WARN") {
+
+				reported := slices.ContainsFunc(gaps, func(g consumer.Gap) bool { return g.Partition == 1 })
+				if reported != asks || !strings.Contains(logged.String(), "level=WARN") {
 					t.Errorf("got the gaps %+v and the log %q, want a warning, and one gap of partition 1 if OnGap is set", gaps, logged.String())
 				}
 			})
@@ -116,23 +126,33 @@ func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
 func TestRecreatedTopic_IsDetectedOnNewlyAssignedPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gaps, handled := 0, 0
-		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test", Start: consumer.Latest(), OnGap: func(context.Context, consumer.Gap) error {
+		cfg := consumer.Config{Topics: []string{"products"}, Name: "test", Start: consumer.Latest()}
+		cfg.OnGap = func(context.Context, consumer.Gap) error {
 			gaps++
 			return nil
-		}})
-		k.broker.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: group.FormatMetadata("id-1", Partitions, 0)}) // by the other process
-		k.startConsumerOnBroker(&shared{k.broker}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		}
+		h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			handled += len(batch)
 			return nil
-		}))
+		})
+
+		// The other process has committed an offset of the old topic.
+		k := newKafka(t, cfg)
+		metadata := group.FormatMetadata("id-1", Partitions, 0)
+		k.broker.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: metadata})
+		k.startConsumerOnBroker(&shared{k.broker}, h)
+
 		k.Pass(time.Minute)
+
 		k.Lose("products", 0)
 		k.recreate("products")
 		k.Publish(changes(5)...)
 		k.Assign("products", 1)
 		k.Pass(time.Minute)
+
 		k.WantCommitted("products", 1, 5)
 		k.Stop()
+
 		if gaps != 1 || handled != 5 {
 			t.Errorf("got %d gaps and %d messages of the new topic, want 1 and 5", gaps, handled)
 		}
@@ -140,19 +160,21 @@ func TestRecreatedTopic_IsDetectedOnNewlyAssignedPartition(t *testing.T) {
 }
 
 func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
-	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
+	Run(t, consumer.Config{Topics: []string{"products"}}, acceptAll, func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
 		if k.Status().Err == nil {
-			t.Error("the status does not say that Kafka is away")
+			t.Error("got no error in the status, want the outage")
 		}
+
 		k.Pass(time.Minute)
 		if err := k.Status().Err; err != nil {
-			t.Errorf("got %v, want no error of a consumer that has nothing to do, once Kafka answers", err)
+			t.Errorf("got %v, want no error once Kafka answers", err)
 		}
+
 		k.say(ck.NewError(ck.ErrGroupAuthorizationFailed, "", false))
 		k.Pass(time.Minute)
 		if k.Status().Err == nil {
-			t.Error("the status says no more that the group is forbidden, and nothing has shown that it is not")
+			t.Error("got no error in the status, want the authorization failure to remain")
 		}
 	})
 }
@@ -166,7 +188,8 @@ type stuck struct {
 
 func (s *stuck) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := s.inMemoryBroker.Join(ctx)
-	if s.members++; s.members == 1 {
+	s.members++
+	if s.members == 1 {
 		joined = &stuckMember{joined.(*grouptest.Member)}
 	}
 	return joined, missing, err
@@ -190,15 +213,18 @@ func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		b := &stuck{inMemoryBroker: k.broker}
-		k.startConsumerOnBroker(b, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startConsumerOnBroker(b, acceptAll)
+
 		k.Pass(2 * time.Minute)
 		if b.members != 1 {
 			t.Errorf("got %d members, want one while there is nothing to read", b.members)
 		}
+
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 3)
 		k.Stop()
+
 		if b.members != 2 {
 			t.Errorf("got %d members, want a second one", b.members)
 		}
@@ -210,26 +236,31 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.broker}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			if batch[0].Partition == 1 {
 				return nil
 			}
-			if running++; running > 1 {
-				t.Error("a partition has two handlers at the same time")
+			running++
+			if running > 1 {
+				t.Error("got two concurrent handlers for one partition, want one")
 			}
 			calls++
 			<-time.After(10 * time.Minute)
 			running--
 			return nil
-		}))
+		})
+		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.broker}, h)
+
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}) // to partition 0
 		k.Publish(changes(3)...)
 		k.Pass(5 * time.Minute)
 		k.WantCommitted("products", 1, 3) // by the second member
 		k.WantCommitted("products", 0, 0)
+
 		k.Pass(20 * time.Minute)
 		k.WantCommitted("products", 0, 1)
 		k.Stop()
+
 		if calls != 2 {
 			t.Errorf("got %d calls, want one of each member", calls)
 		}
@@ -250,22 +281,26 @@ func TestLogTruncation_DeliversNewMessagesAtReusedOffsets(t *testing.T) {
 		}
 		return nil
 	})
+
 	Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) {
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.Publish(changes(2)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 5)
+
 		got = nil
 		// No partition is restarted while a revocation waits for a handler.
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Revoke("products", 0)
 		k.broker.TruncateLog("products", 1, 3)
 		k.Pass(time.Second)
+
 		k.Publish(changes(4)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 7)
 	})
+
 	if want := []int64{3, 4, 5, 6}; !slices.Equal(got, want) {
 		t.Errorf("got the offsets %d, want %d: those from 3 on are new", got, want)
 	}
@@ -281,19 +316,22 @@ func TestStaticMember_RejoinsIfFencedAfterSessionExpired(t *testing.T) {
 		n += len(batch)
 		return nil
 	})
+
 	Run(t, cfg, h, func(k *Kafka) {
 		k.Lose("products", 0)
 		k.Lose("products", 1)
 		k.say(fenced)
 		k.Pass(time.Minute)
+
 		k.Publish(changes(3)...)
 		k.Pass(time.Second)
 		if n != 3 {
 			t.Errorf("got %d messages handled after the session had ended, want 3", n)
 		}
+
 		k.say(fenced)
 		if err := k.WantError(); !strings.Contains(err.Error(), "another process has joined the consumer group") {
-			t.Errorf("got %v, want an error that says that there is another process", err)
+			t.Errorf("got %v, want an error that names the other process", err)
 		}
 	})
 }
@@ -315,7 +353,8 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 func TestConsumer_RejoinsGroupAfterLosingContactWithBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startConsumerOnBroker(&moved{inMemoryBroker: k.broker}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startConsumerOnBroker(&moved{inMemoryBroker: k.broker}, acceptAll)
+
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 3)
@@ -326,10 +365,12 @@ func TestConsumer_RejoinsGroupAfterLosingContactWithBrokers(t *testing.T) {
 func TestStatus_ReportsStuckHandler(t *testing.T) {
 	var logged strings.Builder
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
-	Run(t, cfg, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
+	slow := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		<-time.After(10 * time.Minute)
 		return nil
-	}), func(k *Kafka) {
+	})
+
+	Run(t, cfg, slow, func(k *Kafka) {
 		k.Publish(changes(1)...)
 		for _, step := range []struct {
 			pass  time.Duration
@@ -341,6 +382,7 @@ func TestStatus_ReportsStuckHandler(t *testing.T) {
 			}
 		}
 	})
+
 	if got := strings.Count(logged.String(), "a long-running handler call is blocking its partition"); got != 1 {
 		t.Errorf("got the log %q, want one warning", logged.String())
 	}
@@ -348,12 +390,13 @@ func TestStatus_ReportsStuckHandler(t *testing.T) {
 
 // After an authentication failure, librdkafka reports that all brokers are down.
 func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) {
-	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
+	Run(t, consumer.Config{Topics: []string{"products"}}, acceptAll, func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAuthentication, "", false))
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
 		if err := k.Status().Err; err == nil || !strings.Contains(err.Error(), "rejects the credentials") {
-			t.Errorf("got %v, want that the login is refused", err)
+			t.Errorf("got %v, want an authentication error", err)
 		}
+
 		k.Pass(time.Minute)
 		if err := k.Status().Err; err != nil {
 			t.Errorf("got %v, want no error once Kafka answers", err)

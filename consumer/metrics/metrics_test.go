@@ -21,11 +21,13 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
+
 	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	for partition, n := range map[int32]int{0: 3, 1: 1} {
 		for range n {
 			r := &kgo.Record{Topic: "products", Partition: partition, Key: []byte("1"), Value: []byte(`{"id":1}`)}
@@ -37,10 +39,12 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 			}
 		}
 	}
+
 	c, err := consumer.New(consumer.Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", RetryMin: time.Millisecond, RetryMax: 10 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -55,6 +59,7 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		cancel()
 		<-ended
 	}()
+
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(metrics.Of("indexer", c))
 	value := func(what, partition string) float64 {
@@ -63,6 +68,7 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, family := range found {
 			for _, m := range family.GetMetric() {
 				labels := map[string]string{}
@@ -76,12 +82,14 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		}
 		return -1
 	}
+
 	for deadline := time.Now().Add(time.Minute); value("done_offset", "0") < 3 || value("failing_attempts", "1") < 1; {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until one partition is done and the other one fails: %+v", c.Status())
+			t.Fatalf("got %+v after a minute, want one partition done and the other one failing", c.Status())
 		}
 		<-time.After(10 * time.Millisecond)
 	}
+
 	for _, test := range []struct {
 		what, partition string
 		want            float64
@@ -101,14 +109,17 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 			t.Errorf("%s of partition %q: got %v, want %v", test.what, test.partition, got, test.want)
 		}
 	}
+
 	if got := value("failing_seconds", "1"); got <= 0 {
 		t.Errorf("got a failure of %v seconds, want some", got)
 	}
 	if messages, took := value("messages_total", ""), value("handler_seconds", ""); messages < 1 || took <= 0 {
 		t.Errorf("got %v messages in %v seconds, want some of each", messages, took)
 	}
+
 	cancel()
-	if ended <- <-ended; value("up", "") != 0 {
-		t.Error("up is not 0 after Run has returned")
+	ended <- <-ended // waits for Run, and leaves its result for the deferred function
+	if got := value("up", ""); got != 0 {
+		t.Errorf("got up = %v after Run has returned, want 0", got)
 	}
 }
