@@ -32,7 +32,7 @@ func publishWithRestarts(t *testing.T, cfg kafka.Config, health *kafka.Health, m
 	return err
 }
 
-func noise(seed byte, size int) []byte {
+func randomBytes(seed byte, size int) []byte {
 	bytes := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{seed}).Read(bytes) // never fails
 	return bytes
@@ -53,12 +53,12 @@ func TestPublish_SendsSmallerBatchesIfTopicRefusesLargeOnes(t *testing.T) {
 			topic := devtest.Topic(t)
 			createTopic(t, topic, c.partitions, map[string]string{"max.message.bytes": "30000"})
 
-			cfg := settings(t)
+			cfg := sinkConfig(t)
 			cfg.Properties = map[string]string{"compression.type": c.codec, "linger.ms": "1000"}
 
 			msgs := sinktest.Messages(topic, 1, 250)
 			for i := range msgs {
-				msgs[i].Value = noise(byte(i), 1000)
+				msgs[i].Value = randomBytes(byte(i), 1000)
 			}
 			if c.codec != "none" {
 				msgs[100].Value = make([]byte, 400_000)
@@ -77,7 +77,8 @@ func TestPublish_SendsSmallerBatchesIfTopicRefusesLargeOnes(t *testing.T) {
 				t.Errorf("got %d messages, want %d", len(seen), len(msgs))
 			}
 
-			if notes := health.Notes(); len(notes) != 1 || !strings.Contains(notes[0], topic+" has refused a larger one") {
+			notes := health.Notes()
+			if len(notes) != 1 || !strings.Contains(notes[0], topic+" has refused a larger one") {
 				t.Errorf("got the notes %q, want only the limit on batches", notes)
 			}
 		})

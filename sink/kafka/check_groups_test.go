@@ -15,25 +15,47 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
+// allow returns an ACL that allows an operation on the resource with exactly this name.
+func allow(resource kmsg.ACLResourceType, name string, operation kmsg.ACLOperation) kfake.ACL {
+	return kfake.ACL{
+		Resource: resource, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: operation, Allow: true,
+	}
+}
+
+// clusterWithACLs starts a fake of Kafka on which the user of withCredentials has these ACLs.
+func clusterWithACLs(t *testing.T, acls ...kfake.ACL) kafka.Config {
+	t.Helper()
+	_, cfg := startFake(t, kfake.EnableSASL(), kfake.EnableACLs(),
+		kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret, acls...))
+	return cfg
+}
+
 func TestCheck_WarnsOfGroupsThatMayNotBeDescribed(t *testing.T) {
 	t.Parallel()
 	grant := func(prefix string, operation kmsg.ACLOperation) kfake.ACL {
-		return kfake.ACL{Resource: kmsg.ACLResourceTypeGroup, Name: prefix, Pattern: kmsg.ACLResourcePatternTypePrefixed, Operation: operation, Allow: true}
+		return kfake.ACL{
+			Resource: kmsg.ACLResourceTypeGroup, Name: prefix, Pattern: kmsg.ACLResourcePatternTypePrefixed,
+			Operation: operation, Allow: true,
+		}
 	}
-	_, cfg := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret,
-		grant("read-", kmsg.ACLOperationRead), grant("described-", kmsg.ACLOperationDescribe), kfake.ACL{
-			Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true,
-		}))
+	cfg := clusterWithACLs(t,
+		grant("read-", kmsg.ACLOperationRead),
+		grant("described-", kmsg.ACLOperationDescribe),
+		allow(kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLOperationAll),
+	)
+
 	var groups []kafka.GroupFamily
 	for _, prefix := range []string{"read-", "described-", "hidden-"} {
 		groups = append(groups, kafka.GroupFamily{Name: prefix + "1", Prefix: prefix})
 	}
+
 	var got []string
 	for _, f := range kafka.Check(t.Context(), withCredentials(cfg), nil, groups...) {
 		if _, rights, _ := strings.Cut(f.Fix, "--group "); f.ID == "K11" && f.Severity == kafkasync.SeverityWarning {
 			got = append(got, rights)
 		}
 	}
+
 	const rest = " --resource-pattern-type prefixed --operation Read"
 	if want := []string{"hidden-" + rest}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -42,7 +64,7 @@ func TestCheck_WarnsOfGroupsThatMayNotBeDescribed(t *testing.T) {
 
 func TestCheck_FindsRefusedSessionTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	cfg := settings(t)
+	cfg := sinkConfig(t)
 	name := devtest.Topic(t)
 
 	// This waits until the broker has a coordinator.
@@ -52,8 +74,11 @@ func TestCheck_FindsRefusedSessionTimeout(t *testing.T) {
 
 	// By default, the brokers allow 30 minutes at most.
 	for session, want := range map[time.Duration]bool{15 * time.Second: false, time.Hour: true} {
-		got, found := find(kafka.Check(t.Context(), cfg, nil, kafka.GroupFamily{Name: name, SessionTimeout: session}), "K12")
-		if found != want || found && (got.Severity != kafkasync.SeverityError || !strings.Contains(got.Fix, "session.timeout.ms")) {
+		group := kafka.GroupFamily{Name: name, SessionTimeout: session}
+		got, found := find(kafka.Check(t.Context(), cfg, nil, group), "K12")
+
+		namesSetting := got.Severity == kafkasync.SeverityError && strings.Contains(got.Fix, "session.timeout.ms")
+		if found != want || found && !namesSetting {
 			t.Errorf("a session of %s: got %+v, want an error with the setting: %t", session, got, want)
 		}
 	}
@@ -61,10 +86,10 @@ func TestCheck_FindsRefusedSessionTimeout(t *testing.T) {
 
 func TestCheck_FindsGroupThatMayBeDescribedButNotJoined(t *testing.T) {
 	t.Parallel()
-	_, cfg := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret,
-		kfake.ACL{Resource: kmsg.ACLResourceTypeGroup, Name: "*", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationDescribe, Allow: true},
-		kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true},
-	))
+	cfg := clusterWithACLs(t,
+		allow(kmsg.ACLResourceTypeGroup, "*", kmsg.ACLOperationDescribe),
+		allow(kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLOperationAll),
+	)
 	delayer := kafka.GroupFamily{Name: "shop-delayer-1000", Prefix: "shop-delayer-", SessionTimeout: 15 * time.Second}
 
 	got, _ := find(kafka.Check(t.Context(), withCredentials(cfg), nil, delayer), "K12")

@@ -10,7 +10,8 @@ import (
 
 func TestConfig_RejectsReservedProperties(t *testing.T) {
 	for _, name := range []string{
-		"acks", "request.required.acks", "enable.idempotence", "message.timeout.ms", "delivery.timeout.ms", "partitioner",
+		"acks", "request.required.acks", "enable.idempotence",
+		"message.timeout.ms", "delivery.timeout.ms", "partitioner",
 		"transactional.id", "group.id", "group.instance.id", "enable.auto.commit", "enable.auto.offset.store",
 		"bootstrap.servers", "metadata.broker.list", "allow.auto.create.topics", "max.in.flight", "retries",
 		"queue.buffering.max.kbytes", "go.delivery.reports", "delivery.report.only.error", "auto.offset.reset",
@@ -24,10 +25,11 @@ func TestConfig_RejectsReservedProperties(t *testing.T) {
 
 func TestConfig_AllowsTuningAndSecurityProperties(t *testing.T) {
 	for _, name := range []string{
-		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username", "client.id",
+		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username",
+		"client.id",
 	} {
 		if why := kafka.WhyPropertyIsForbidden(name); why != "" {
-			t.Errorf("%s: got refused because %q, want it to pass", name, why)
+			t.Errorf("%s: got the rejection %q, want none", name, why)
 		}
 	}
 }
@@ -37,11 +39,16 @@ func TestValidate_ReportsAllProblems(t *testing.T) {
 		Properties: map[string]string{"acks": "1", "partitioner": "random"},
 		Topics:     kafka.Topics{Partitions: -3, Replication: -2},
 	}
+
 	err := cfg.Validate()
 	if err == nil {
 		t.Fatal("got nil, want an error")
 	}
-	for _, want := range []string{"kafka.brokers", "kafka.config.acks", "kafka.config.partitioner", "partitions: -3 is invalid", "replication: -2 is invalid"} {
+
+	for _, want := range []string{
+		"kafka.brokers", "kafka.config.acks", "kafka.config.partitioner", "partitions: -3 is invalid",
+		"replication: -2 is invalid",
+	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %q, want %q in it", err, want)
 		}
@@ -53,9 +60,10 @@ func TestConfig_DisablesMetricsPushByDefault(t *testing.T) {
 	if got := cfg.Producer()["enable.metrics.push"]; got != "false" {
 		t.Errorf("by default: got %v, want false", got)
 	}
+
 	cfg.Properties = map[string]string{"enable.metrics.push": "true"}
 	if got := cfg.Producer()["enable.metrics.push"]; got != "true" {
-		t.Errorf("with the property: got %v, want it as it was set", got)
+		t.Errorf("with the property: got %v, want true", got)
 	}
 }
 
@@ -67,7 +75,10 @@ func TestConfig_ClosesIdleConnectionsBeforeLoadBalancerDoes(t *testing.T) {
 }
 
 func TestConfig_SocketTimeoutExceedsRequestTimeout(t *testing.T) {
-	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}, Properties: map[string]string{"request.timeout.ms": "60000"}}
+	cfg := kafka.Config{
+		Brokers:    []string{"127.0.0.1:9092"},
+		Properties: map[string]string{"request.timeout.ms": "60000"},
+	}
 	if got := cfg.Producer()["socket.timeout.ms"]; got != "65000" {
 		t.Errorf("got socket.timeout.ms %s, want 65000", got)
 	}

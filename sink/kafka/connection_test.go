@@ -46,10 +46,10 @@ func (l *gateConn) Read(b []byte) (int, error) {
 	}
 }
 
-// gated starts a fake of Kafka with a gate before each broker.
-func gated(t *testing.T, opts ...kfake.Opt) (cfg kafka.Config, gates []*gate) {
+// startGated starts a fake of Kafka with a gate before each broker.
+func startGated(t *testing.T, opts ...kfake.Opt) (cfg kafka.Config, gates []*gate) {
 	t.Helper()
-	_, cfg = fake(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
+	_, cfg = startFake(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), network, address)
 		gates = append(gates, &gate{Listener: listener})
 		return gates[len(gates)-1], err
@@ -70,6 +70,7 @@ func (g *gate) Accept() (net.Conn, error) {
 			g.mu.Unlock()
 			return l, nil
 		}
+
 		g.refused.Add(1)
 		_ = conn.Close()
 	}
@@ -87,23 +88,25 @@ func (g *gate) close() {
 
 func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	tier.Set(t, tier.Kafka)
-	cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
+	cfg, gates := startGated(t, kfake.SeedTopics(3, "products", "orders"))
 	broker := gates[0]
+
 	notified, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	if _, err := sinktest.PrepareDelayedTopic(t.Context(), s, "products", time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	for len(notified) > 0 { // on a busy machine that took a second, which was told
+	for len(notified) > 0 { // a busy machine may have caused a notification already
 		<-notified
 	}
+
 	broker.close()
 	go func() {
 		_, err := sinktest.PrepareDelayedTopic(t.Context(), s, "orders", time.Minute)
 		done <- err
 	}()
-	if reason := next(t, notified, "a word about the outage"); kafkasync.ClassOf(reason) != kafkasync.Wait {
-		t.Errorf("got told %v, want a fault of class wait", reason)
+	if reason := receive(t, notified, "a notification about the outage"); kafkasync.ClassOf(reason) != kafkasync.Wait {
+		t.Errorf("got the notification %v, want a fault of class wait", reason)
 	}
 
 	// By now the backoff has grown to about a second. The notifications cannot delimit the window:
@@ -113,30 +116,32 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	select {
 	case <-time.After(window):
 	case err := <-done:
-		t.Fatalf("got %v during the outage, want that the call waits", err)
+		t.Fatalf("got %v during the outage, want the call to wait", err)
 	}
 	if more := broker.refused.Load() - first; more > 100 {
 		t.Errorf("got %d connections in %s of the outage, want at most 100", more, window)
 	}
 
 	for range 2 {
-		if reason := next(t, notified, "a word about the outage"); reason == nil {
-			t.Error("got told that Kafka is back, which is not so")
+		if reason := receive(t, notified, "a notification about the outage"); reason == nil {
+			t.Error("got a nil notification during the outage, want an error")
 		}
 	}
 
 	broker.shut.Store(false)
 	back := time.Now()
-	if err := next(t, done, "Locate"); err != nil {
+	if err := receive(t, done, "PrepareDelayedTopic"); err != nil {
 		t.Errorf("got %v, want nil", err)
 	}
-	t.Logf("it went on %s after the return; %d connections before the first notification", time.Since(back).Round(time.Millisecond), first)
-	last := error(nil)
+	t.Logf("resumed %s after the outage; %d connections before the first notification",
+		time.Since(back).Round(time.Millisecond), first)
+
+	var last error
 	for len(notified) > 0 {
 		last = <-notified
 	}
 	if last != nil {
-		t.Errorf("got told %v in the end, want that it goes on", last)
+		t.Errorf("got the last notification %v, want nil", last)
 	}
 }
 
@@ -144,16 +149,19 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 func TestPublish_AbandonsDeadConnectionQuickly(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
-	cfg, gates := gated(t)
+
+	cfg, gates := startGated(t)
 	s := open(t, cfg, kafka.Options{})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	gates[0].mu.Lock()
 	for _, l := range gates[0].accepted {
 		l.dead.Store(true)
 	}
 	gates[0].mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 55*time.Second)
 	defer cancel()
 	if err := s.Publish(ctx, sinktest.Messages("products", 2, 1)); err != nil {
@@ -164,22 +172,26 @@ func TestPublish_AbandonsDeadConnectionQuickly(t *testing.T) {
 func TestCheckBrokersReachable_NamesUnreachableBroker(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
-	cfg, gates := gated(t, kfake.NumBrokers(3))
+	cfg, gates := startGated(t, kfake.NumBrokers(3))
+
 	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "responds: 3 brokers") {
-		t.Errorf("got %+v, want that all answer", got)
+		t.Errorf("got %+v, want a response from all 3 brokers", got)
 	}
+
 	gates[2].close()
 	want := "no response from broker 2 at " + gates[2].Addr().String()
-	eventually(t, "Reach names that broker alone", func() bool { // on a busy machine others may be late
+	eventually(t, "the error names only that broker", func() bool { // on a busy machine others may be late
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		err := kafka.CheckBrokersReachable(ctx, cfg)
 		if err == nil {
-			t.Fatal("got that Kafka is reached, want an error")
+			t.Fatal("got nil, want an error")
 		}
 		return kafkasync.Unreachable(err) && strings.Contains(err.Error(), want+";")
 	})
-	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); got.Severity != kafkasync.SeverityError || !strings.Contains(got.What, want) {
+
+	got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01")
+	if got.Severity != kafkasync.SeverityError || !strings.Contains(got.What, want) {
 		t.Errorf("got %+v, want an error that says: %s", got, want)
 	}
 }
@@ -188,12 +200,13 @@ func TestCheckBrokersReachable_NamesUnreachableBroker(t *testing.T) {
 // client does not report why it cannot.
 func TestAuthentication_ExpiredPasswordIsNotReportedAsOutage(t *testing.T) {
 	t.Parallel()
-	cluster, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", secret))
+	cluster, cfg := startFake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", secret))
 	notified := make(chan error, 1000)
 	s := open(t, withCredentials(cfg), kafka.Options{Notify: func(err error) { notified <- err }})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	cluster.ControlKey(int16(kmsg.SASLAuthenticate), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		refusal := r.ResponseKind().(*kmsg.SASLAuthenticateResponse)
@@ -201,13 +214,16 @@ func TestAuthentication_ExpiredPasswordIsNotReportedAsOutage(t *testing.T) {
 		return refusal, nil, true
 	})
 	s.ReconnectAdmin(t)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := background(t, func() error { return s.Publish(ctx, sinktest.Messages("orders", 2, 1)) })
-	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
-		reason := next(t, notified, "a word about the login")
-		return reason != nil && strings.Contains(reason.Error(), "rejects the credentials") && strings.Contains(reason.Error(), "restart the process")
+	done := inBackground(t, func() error { return s.Publish(ctx, sinktest.Messages("orders", 2, 1)) })
+	eventually(t, "a notification names the rejected login and advises a restart", func() bool {
+		reason := receive(t, notified, "a notification about the login")
+		return reason != nil && strings.Contains(reason.Error(), "rejects the credentials") &&
+			strings.Contains(reason.Error(), "restart the process")
 	})
+
 	cancel()
 	<-done
 }

@@ -25,8 +25,9 @@ func topicOverrides(t *testing.T, topic string) map[string]string {
 	t.Helper()
 	results, err := admin(t).DescribeConfigs(t.Context(), []ck.ConfigResource{{Type: ck.ResourceTopic, Name: topic}})
 	if err != nil || results[0].Error.Code() != ck.ErrNoError {
-		t.Fatalf("got %v, %v", results, err)
+		t.Fatalf("got %v, %v, want the topic's settings", results, err)
 	}
+
 	settings := make(map[string]string)
 	for name, entry := range results[0].Config {
 		if entry.Source == ck.ConfigSourceDynamicTopic {
@@ -38,6 +39,7 @@ func topicOverrides(t *testing.T, topic string) map[string]string {
 
 func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 	tier.Set(t, tier.Integration)
+
 	const delay = 5 * time.Minute
 	tests := []struct {
 		name  string
@@ -49,10 +51,13 @@ func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 		{"with a delay", nil, delay, map[string]string{
 			"message.timestamp.type": "LogAppendTime", "retention.ms": "605100000", "retention.bytes": "-1",
 		}},
-		{"with settings of the file's", map[string]string{"retention.ms": "1234567", "max.message.bytes": "2000000"}, delay, map[string]string{
-			"message.timestamp.type": "LogAppendTime", "retention.ms": "1234567", "retention.bytes": "-1", "max.message.bytes": "2000000",
+		{"with settings in the config file", map[string]string{
+			"retention.ms": "1234567", "max.message.bytes": "2000000",
+		}, delay, map[string]string{
+			"message.timestamp.type": "LogAppendTime", "retention.ms": "1234567", "retention.bytes": "-1",
+			"max.message.bytes": "2000000",
 		}},
-		{"with all settings of ours", map[string]string{
+		{"with every default overridden", map[string]string{
 			"message.timestamp.type": "CreateTime", "retention.ms": "1234567", "retention.bytes": "1000000000",
 		}, delay, map[string]string{
 			"message.timestamp.type": "CreateTime", "retention.ms": "1234567", "retention.bytes": "1000000000",
@@ -61,17 +66,21 @@ func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 			"message.timestamp.type": "LogAppendTime", "cleanup.policy": "compact,delete",
 		}},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			topic := devtest.Topic(t)
-			cfg := settings(t)
+			cfg := sinkConfig(t)
 			cfg.Topics.Partitions, cfg.Topics.Config, cfg.Topics.Delay = 5, test.file, test.delay
+
 			if err := open(t, cfg, kafka.Options{}).EnsureTopicsExist(t.Context(), []string{topic}); err != nil {
 				t.Fatal(err)
 			}
+
 			if got := topicOverrides(t, topic); !maps.Equal(got, test.want) {
 				t.Errorf("got %v, want %v", got, test.want)
 			}
+
 			metadata, err := admin(t).GetMetadata(&topic, false, 10000)
 			if err != nil {
 				t.Fatal(err)
@@ -79,11 +88,13 @@ func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 			if got := len(metadata.Topics[topic].Partitions); got != 5 {
 				t.Errorf("got %d partitions, want 5", got)
 			}
+
 			// The command for the operator creates the same topic.
 			cfg.Topics.Create = false
 			findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: topic + "-by-hand"}})
 			missing, _ := find(findings, "K02")
 			_, options, _ := strings.Cut(missing.Fix, " --partitions 5 --replication-factor 1 ")
+
 			got := make(map[string]string)
 			for option := range strings.SplitSeq(strings.TrimPrefix(options, "--config "), " --config ") {
 				name, value, _ := strings.Cut(option, "=")
@@ -101,11 +112,13 @@ func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 // repeated requests are not counted from then on.
 func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Config, func() int) {
 	t.Helper()
-	cluster, cfg := fake(t)
+	cluster, cfg := startFake(t)
 	cfg.Topics.Delay = 5 * time.Minute
+
 	var mu sync.Mutex
 	var refused int
-	began, seen := time.Now(), map[string]bool{}
+	began := time.Now()
+	seen := map[string]bool{}
 	cluster.ControlKey(int16(kmsg.CreateTopics), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		request := r.(*kmsg.CreateTopicsRequest)
@@ -114,6 +127,7 @@ func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Confi
 		}) {
 			return nil, nil, false
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		var names []string
@@ -126,12 +140,14 @@ func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Confi
 			refused++
 		}
 		seen[asked] = true
+
 		response := request.ResponseKind().(*kmsg.CreateTopicsResponse)
 		topic := kmsg.NewCreateTopicsResponseTopic()
 		topic.Topic, topic.ErrorCode = request.Topics[0].Topic, code
 		response.Topics = append(response.Topics, topic)
 		return response, nil, true
 	})
+
 	return cfg, func() int {
 		mu.Lock()
 		defer mu.Unlock()
@@ -141,6 +157,7 @@ func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Confi
 
 func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 	tier.Set(t, tier.Integration)
+
 	const invalid, policy = 40, 44
 	tests := []struct {
 		name    string
@@ -153,23 +170,33 @@ func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 		{"the clock", policy, []string{"message.timestamp.type"}, "message.timestamp.type=LogAppendTime", 1},
 		{"the bytes", invalid, []string{"retention.bytes"}, "retention.bytes=-1", 2},
 		{"the time", invalid, []string{"retention.ms"}, "retention.ms=605100000", 3},
-		{"clock and time", policy, []string{"message.timestamp.type", "retention.ms"}, "message.timestamp.type=LogAppendTime retention.ms=605100000", 5},
-		{"all", policy, []string{"message.timestamp.type", "retention.ms", "retention.bytes"}, "message.timestamp.type=LogAppendTime retention.bytes=-1 retention.ms=605100000", 7},
+		{
+			"clock and time", policy, []string{"message.timestamp.type", "retention.ms"},
+			"message.timestamp.type=LogAppendTime retention.ms=605100000", 5,
+		},
+		{
+			"all", policy, []string{"message.timestamp.type", "retention.ms", "retention.bytes"},
+			"message.timestamp.type=LogAppendTime retention.bytes=-1 retention.ms=605100000", 7,
+		},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			cfg, refused := rejectingCluster(t, test.code, test.refuses...)
 			var log bytes.Buffer
 			s := open(t, cfg, kafka.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+
 			if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 10)); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			if got := refused(); got != test.refused {
 				t.Errorf("got %d refusals, want %d", got, test.refused)
 			}
+
 			var want, got int
 			if test.omitted != "" {
 				want = 1
@@ -194,6 +221,7 @@ func TestCreateTopic_NeverOmitsConfiguredSettings(t *testing.T) {
 			name, value, _ := strings.Cut(setting, "=")
 			cfg, refused := rejectingCluster(t, policy, name)
 			cfg.Topics.Config = map[string]string{name: value}
+
 			err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("orders", 1, 10))
 			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "policy") {
 				t.Errorf("got %v, want a fault of class wait that names the policy", err)

@@ -18,9 +18,9 @@ func (s *Sink) InjectFatal(t *testing.T) {
 	rdkafkatest.RaiseFatal(s.producer, ck.ErrOutOfOrderSequenceNumber)
 }
 
-// Forget makes the sink use a topic whose partitions librdkafka does not know, as after an outage
-// of more than metadata.max.age.ms.
-func (s *Sink) Forget(t *testing.T, name string) {
+// ForgetPartitions makes the sink use a topic whose partitions librdkafka does not know, as after
+// an outage of more than metadata.max.age.ms.
+func (s *Sink) ForgetPartitions(t *testing.T, name string) {
 	t.Helper()
 	topic, err := s.producer.Topic(name)
 	if err != nil {
@@ -41,11 +41,11 @@ func (s *Sink) ReconnectAdmin(t *testing.T) {
 	s.admin.Admin = admin
 }
 
-// Held returns how many bytes are in flight.
-func (s *Sink) Held() int64 { return s.window.held.Load() }
+// BytesInFlight returns the size of the unacknowledged records.
+func (s *Sink) BytesInFlight() int64 { return s.window.held.Load() }
 
-// Write logs lines of librdkafka as the watcher of one sink does.
-func Write(log *slog.Logger, lines []ck.LogEvent) {
+// ForwardLogs logs lines of librdkafka as the watcher of one sink does.
+func ForwardLogs(log *slog.Logger, lines []ck.LogEvent) {
 	j := logForwarder{log: log}
 	for _, line := range lines {
 		j.forward(line)
@@ -55,13 +55,13 @@ func Write(log *slog.Logger, lines []ck.LogEvent) {
 // Producer returns librdkafka's properties.
 func (c Config) Producer() map[string]string { return c.producerProperties(DefaultInFlight) }
 
-// Forbidden exports forbidden: the tests' broker has no authorizer, so it lists no operations.
-func Forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
+// FindMissingACL exports findMissingACL, because the tests' broker has no authorizer.
+func FindMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	return findMissingACL(allowed, t)
 }
 
-// Alike exports alike.
-func Alike(m, before *kafkasync.Message) bool { return sameHeadersExceptSeq(m, before) }
+// SameHeadersExceptSeq exports sameHeadersExceptSeq.
+func SameHeadersExceptSeq(m, before *kafkasync.Message) bool { return sameHeadersExceptSeq(m, before) }
 
 // ExpireClockSample makes the next wide batch sample the brokers' clock.
 func (s *Sink) ExpireClockSample() { s.wide.sampled = time.Time{} }

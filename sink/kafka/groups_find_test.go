@@ -22,7 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func ofProducts(expected ...string) kafka.GroupQuery {
+func productsQuery(expected ...string) kafka.GroupQuery {
 	return kafka.GroupQuery{Topics: map[string]bool{"products": true}, Expected: expected}
 }
 
@@ -32,9 +32,11 @@ func newGroups(t *testing.T, cfg kafka.Config) *kafka.Groups {
 	return groups
 }
 
-func findGroups(ctx context.Context, t *testing.T, groups *kafka.Groups, expected ...string) (names []string, _ kafka.GroupListing) {
+func findGroups(
+	ctx context.Context, t *testing.T, groups *kafka.Groups, expected ...string,
+) (names []string, _ kafka.GroupListing) {
 	t.Helper()
-	listing, err := groups.Find(ctx, ofProducts(expected...))
+	listing, err := groups.Find(ctx, productsQuery(expected...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +84,8 @@ func TestFind_FindsConsumerAmongTenThousandOtherGroups(t *testing.T) {
 	}
 
 	requests := countRequests(cluster, kmsg.OffsetFetch)
-	if names, _ = findGroups(t.Context(), t, groups); len(names) != 1 || requests.Load() > 1100 {
+	names, _ = findGroups(t.Context(), t, groups)
+	if len(names) != 1 || requests.Load() > 1100 {
 		t.Errorf("got the groups %q after %d requests, want app0 after about 1,000", names, requests.Load())
 	}
 }
@@ -134,7 +137,7 @@ func TestFind_IsIncompleteIfBrokerCannotListItsGroups(t *testing.T) {
 }
 
 func TestGroups_StayConnectedIfGroupIsDenied(t *testing.T) {
-	cluster, cfg := fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
+	cluster, cfg := startFake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
 	addGroups(t, cluster, "app", "products", 2)
 	refuseOffsets(cluster, "app1", kerr.GroupAuthorizationFailed)
 	groups := newGroups(t, cfg)
@@ -173,9 +176,12 @@ func TestFind_ShowsDeletionButNotCompactionAsNewStart(t *testing.T) {
 		}
 	})
 
-	cfg := kafka.Config{Brokers: []string{broker.Brokers()}, Topics: kafka.Topics{Create: true, Partitions: 1, Config: map[string]string{
-		"cleanup.policy": "compact,delete", "segment.ms": "1", "min.cleanable.dirty.ratio": "0",
-	}}}
+	cfg := kafka.Config{
+		Brokers: []string{broker.Brokers()},
+		Topics: kafka.Topics{Create: true, Partitions: 1, Config: map[string]string{
+			"cleanup.policy": "compact,delete", "segment.ms": "1", "min.cleanable.dirty.ratio": "0",
+		}},
+	}
 	out := open(t, cfg, kafka.Options{})
 	for range messages {
 		if err := out.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
@@ -233,7 +239,9 @@ func deleteRecords(t *testing.T, cfg kafka.Config, topic string, before int64) {
 	defer client.Close()
 
 	request := kmsg.NewPtrDeleteRecordsRequest()
-	request.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}}}
+	request.Topics = []kmsg.DeleteRecordsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}},
+	}
 	if _, err := request.RequestWith(t.Context(), client); err != nil {
 		t.Fatal(err)
 	}

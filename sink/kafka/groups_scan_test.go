@@ -9,7 +9,9 @@ import (
 )
 
 // scanRound runs a round that has time for some inspections, and returns the inspected groups.
-func scanRound(s *groupScan, listed []rdkafka.GroupListing, limit int, expected ...string) (asked []string, uninspected int) {
+func scanRound(
+	s *groupScan, listed []rdkafka.GroupListing, limit int, expected ...string,
+) (asked []string, uninspected int) {
 	inspections := s.plan(listed, GroupQuery{Expected: expected})
 	for i := range min(limit, len(inspections)) {
 		inspections[i].asked = true
@@ -32,7 +34,8 @@ func TestGroupScan_ContinuesWhereTimeRanOut(t *testing.T) {
 	for _, want := range []int{6000, 2000, 0} {
 		asked, uninspected := scanRound(&s, listed, 1+4000, "unlisted")
 		if asked[0] != "unlisted" || uninspected != want {
-			t.Errorf("got %s first, and %d groups left, want the expected group first, and %d left", asked[0], uninspected, want)
+			t.Errorf("got %s first, and %d groups left, want the expected group first, and %d left",
+				asked[0], uninspected, want)
 		}
 	}
 }

@@ -22,9 +22,10 @@ import (
 
 func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	cfg := settings(t)
+	cfg := sinkConfig(t)
 	s := open(t, cfg, kafka.Options{})
 	a, b, other := devtest.Topic(t), devtest.Topic(t), devtest.Topic(t)
+
 	var messages []kafkasync.Message
 	for _, topic := range []string{a, b, other} {
 		for key := range byte(10) {
@@ -34,6 +35,7 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 	if err := s.Publish(t.Context(), messages); err != nil {
 		t.Fatal(err)
 	}
+
 	for group, topics := range map[string][]string{
 		"groups-behind": {a, other}, "groups-delayer-5000": {a}, "groups-elsewhere": {other},
 	} {
@@ -41,11 +43,13 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 			commit(t, cfg, group, topic, 1)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
-	finds := func(behind int64) {
+
+	assertLag := func(behind int64) {
 		t.Helper()
 		listing, err := groups.Find(ctx, kafka.GroupQuery{
 			Topics: map[string]bool{a: true, b: true},
@@ -54,47 +58,57 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := listing.Groups
 		want := []kafka.Group{{Name: "groups-behind", Topics: []kafka.GroupTopic{{Topic: a, Done: 1, Behind: behind}}}}
 		if len(got) == 1 && len(got[0].Topics) == 1 {
-			place, left := &got[0].Topics[0], int64(0)
+			place := &got[0].Topics[0]
+			var left int64
 			for p, end := range place.Ends {
 				left += end - place.Next[p]
 			}
 			if left != behind {
-				t.Errorf("got the places %v and the ends %v, want %d messages between them", place.Next, place.Ends, behind)
+				t.Errorf("got the offsets %v and the ends %v, want %d messages between them",
+					place.Next, place.Ends, behind)
 			}
 			place.Committed, place.Next, place.Starts, place.Ends = nil, nil, nil, nil
 		}
+
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
-	finds(9) // one partition is begun, and all of the topic are left but for its first record
+
+	// The group has read only the first record of one partition.
+	assertLag(9)
+
 	if err := s.Publish(t.Context(), messages[:1]); err != nil {
 		t.Fatal(err)
 	}
-	finds(10) // over the same client
+	assertLag(10) // over the same client
+
 	groups.Close()
-	finds(10)
+	assertLag(10)
 }
 
 func TestConsumerGroups_AreListedEvenIfPartitionHasNoLeader(t *testing.T) {
-	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
+	cluster, cfg := startFake(t, kfake.SeedTopics(2, "products"))
 	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
 	commit(t, cfg, "indexer", "products", 0)
+
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
 	for _, when := range []string{"with a leader", "without one"} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		listing, err := groups.Find(ctx, ofProducts())
+		listing, err := groups.Find(ctx, productsQuery())
 		got := listing.Groups
 		if err != nil || len(got) != 1 || got[0].Topics[0].Behind != 1 { // nobody can have written to it since
 			t.Errorf("%s: got %+v, %v, want a group that is one message behind", when, got, err)
 		}
+
 		devfake.MakePartitionsLeaderless(t, cluster, "products", 0, 1)
 	}
 }
@@ -102,7 +116,11 @@ func TestConsumerGroups_AreListedEvenIfPartitionHasNoLeader(t *testing.T) {
 // commit sets the offset of a group in the first partition that has records.
 func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offset) {
 	t.Helper()
-	c, err := ck.NewConsumer(&ck.ConfigMap{"bootstrap.servers": strings.Join(cfg.Brokers, ","), "group.id": group, "enable.auto.commit": false})
+	c, err := ck.NewConsumer(&ck.ConfigMap{
+		"bootstrap.servers":  strings.Join(cfg.Brokers, ","),
+		"group.id":           group,
+		"enable.auto.commit": false,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,6 +129,7 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 			t.Errorf("closing the consumer: %v", err)
 		}
 	}()
+
 	for partition := range int32(4) {
 		_, end, err := c.QueryWatermarkOffsets(topic, partition, 10000)
 		if err != nil {
@@ -119,6 +138,7 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 		if end == 0 {
 			continue
 		}
+
 		// On a new broker, the first group creates __consumer_offsets. The broker names itself as the
 		// coordinator before it has become one, and then loads the topic.
 		for {
@@ -126,7 +146,8 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 			if err == nil {
 				return
 			}
-			if !rdkafka.IsCode(err, ck.ErrCoordinatorNotAvailable, ck.ErrNotCoordinator, ck.ErrCoordinatorLoadInProgress) {
+			if !rdkafka.IsCode(err,
+				ck.ErrCoordinatorNotAvailable, ck.ErrNotCoordinator, ck.ErrCoordinatorLoadInProgress) {
 				t.Fatal(err)
 			}
 		}
@@ -137,9 +158,10 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 func TestConsumerGroups_ListingFailsIfKafkaDoesNotRespond(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	groups := kafka.NewGroups(kafka.Config{Brokers: []string{mute(t)}})
+	groups := kafka.NewGroups(kafka.Config{Brokers: []string{muteAddr(t)}})
 	defer groups.Close()
-	got, err := groups.Find(ctx, ofProducts())
+
+	got, err := groups.Find(ctx, productsQuery())
 	if err == nil {
 		t.Errorf("got %v, want an error", got)
 	}
@@ -148,9 +170,10 @@ func TestConsumerGroups_ListingFailsIfKafkaDoesNotRespond(t *testing.T) {
 func TestGroups_DeleteRequiresEmptyGroup(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	name := devtest.Topic(t)
-	if err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), sinktest.Messages(name, 1, 1)); err != nil {
+	if err := open(t, sinkConfig(t), kafka.Options{}).Publish(t.Context(), sinktest.Messages(name, 1, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	member, err := kgo.NewClient(kgo.SeedBrokers(brokers(t)...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name))
 	if err != nil {
 		t.Fatal(err)
@@ -159,17 +182,20 @@ func TestGroups_DeleteRequiresEmptyGroup(t *testing.T) {
 	if err := member.CommitRecords(t.Context(), member.PollFetches(t.Context()).Records()...); err != nil {
 		t.Fatal(err)
 	}
-	groups := kafka.NewGroups(settings(t))
+
+	groups := kafka.NewGroups(sinkConfig(t))
 	defer groups.Close()
 	if err := groups.Delete(t.Context(), name); !rdkafka.IsCode(err, ck.ErrNonEmptyGroup) {
-		t.Errorf("while it has a member: got %v, want that it is not empty", err)
+		t.Errorf("while it has a member: got %v, want ErrNonEmptyGroup", err)
 	}
+
 	member.LeaveGroup()
 	for _, when := range []string{"without members", "once it is gone"} {
 		if err := groups.Delete(t.Context(), name); err != nil {
 			t.Errorf("%s: got %v, want nil", when, err)
 		}
 	}
+
 	if left, err := groups.Topics(t.Context(), name); len(left) > 0 || err != nil {
 		t.Errorf("got offsets for %s and %v, want neither", left, err)
 	}

@@ -22,7 +22,7 @@ import (
 // topic products.
 func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 	t.Helper()
-	cluster, cfg := fake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products", "foreign"))
+	cluster, cfg := startFake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products", "foreign"))
 	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,9 @@ func addGroups(t *testing.T, cluster *kfake.Cluster, prefix, topic string, n int
 		request := kmsg.NewPtrOffsetCommitRequest()
 		request.Group = fmt.Sprint(prefix, i)
 		request.Topics = []kmsg.OffsetCommitRequestTopic{{
-			Topic: topic, TopicID: cluster.TopicInfo(topic).TopicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
+			Topic:      topic,
+			TopicID:    cluster.TopicInfo(topic).TopicID,
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
 		}}
 		if _, err := request.RequestWith(t.Context(), client); err != nil {
 			t.Fatal(err)
@@ -58,23 +60,28 @@ func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const n = 200
 	cluster, cfg := withGroups(t, n)
+
 	var lookups atomic.Int32
 	cluster.ControlKey(kmsg.FindCoordinator.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
-		if r.(*kmsg.FindCoordinatorRequest).CoordinatorKey != "kafkasync" { // the group.id of the client, which is no admin request
+		// The lookup of the client's own group.id is not for an admin request.
+		if r.(*kmsg.FindCoordinatorRequest).CoordinatorKey != "kafkasync" {
 			lookups.Add(1)
 		}
 		return nil, nil, false
 	})
-	hurry := devfake.DelayResponses(cluster, 3*time.Millisecond,
+	stopDelaying := devfake.DelayResponses(cluster, 3*time.Millisecond,
 		kmsg.FindCoordinator, kmsg.Metadata, kmsg.ListGroups, kmsg.OffsetFetch, kmsg.DeleteGroups, kmsg.ListOffsets)
+
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
 	find := func(ctx context.Context) ([]kafka.Group, error) {
-		listing, err := groups.Find(ctx, ofProducts())
+		listing, err := groups.Find(ctx, productsQuery())
 		return listing.Groups, err
 	}
-	for timeout := time.Millisecond; timeout < 150*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
+
+	// The deadline passes in every phase.
+	for timeout := time.Millisecond; timeout < 150*time.Millisecond; timeout += timeout / 2 {
 		for _, call := range []func(context.Context){
 			func(ctx context.Context) { _, _ = find(ctx) },
 			func(ctx context.Context) { _, _ = groups.Topics(ctx, "app1") },
@@ -85,12 +92,14 @@ func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
 			cancel()
 		}
 	}
-	hurry()
+
+	stopDelaying()
 	if found, err := find(t.Context()); err != nil || len(found) != n {
 		t.Errorf("got %d groups, %v, want %d", len(found), err, n)
 	}
 	if lookups.Load() > 0 {
-		t.Errorf("librdkafka has looked up %d coordinators for admin requests, want none: each of them can abort the process", lookups.Load())
+		t.Errorf("got %d coordinator lookups for admin requests, want none: each can abort the process",
+			lookups.Load())
 	}
 }
 
@@ -98,14 +107,17 @@ func TestGroups_KeepWorkingAfterCoordinatorMoves(t *testing.T) {
 	cluster, cfg := withGroups(t, 12)
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
-	listing, err := groups.Find(t.Context(), ofProducts())
+
+	listing, err := groups.Find(t.Context(), productsQuery())
 	found := listing.Groups
 	if err != nil || len(found) != 12 {
 		t.Fatalf("got %d groups, %v, want 12", len(found), err)
 	}
+
 	cluster.RehashCoordinators()
 	for _, g := range found {
-		if topics, err := groups.Topics(t.Context(), g.Name); err != nil || !slices.Equal(topics, []string{"products"}) {
+		topics, err := groups.Topics(t.Context(), g.Name)
+		if err != nil || !slices.Equal(topics, []string{"products"}) {
 			t.Errorf("group %s: got topics %v, %v, want products", g.Name, topics, err)
 		}
 		if err := groups.Delete(t.Context(), g.Name); err != nil || cluster.GroupInfo(g.Name) != nil {

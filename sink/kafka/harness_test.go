@@ -21,8 +21,8 @@ func brokers(t testing.TB) []string {
 	return []string{devtest.Kafka(t).Brokers()}
 }
 
-// settings returns the configuration of a sink that creates topics with 4 partitions.
-func settings(t testing.TB) kafka.Config {
+// sinkConfig returns the configuration of a sink that creates topics with 4 partitions.
+func sinkConfig(t testing.TB) kafka.Config {
 	t.Helper()
 	return kafka.Config{Brokers: brokers(t), Topics: kafka.Topics{Create: true, Partitions: 4, Replication: 1}}
 }
@@ -71,6 +71,7 @@ func readFrom(t testing.TB, brokers []string, topic string, n int) []record {
 			t.Errorf("closing the reader: %v", err)
 		}
 	}()
+
 	metadata, err := consumer.GetMetadata(&topic, false, 10000)
 	if err != nil {
 		t.Fatal(err)
@@ -82,13 +83,15 @@ func readFrom(t testing.TB, brokers []string, topic string, n int) []record {
 	if err := consumer.Assign(places); err != nil {
 		t.Fatal(err)
 	}
+
 	var records []record
 	ended := make(map[int32]bool)
 	for deadline := time.Now().Add(time.Minute); len(ended) < len(places) || len(records) < n; {
 		if time.Now().After(deadline) {
 			t.Fatalf("topic %s: got %d records and the end of %d of %d partitions, want at least %d records; %s",
-				topic, len(records), len(ended), len(places), n, missing(consumer, topic, records))
+				topic, len(records), len(ended), len(places), n, describeMissing(consumer, topic, records))
 		}
+
 		switch e := consumer.Poll(100).(type) {
 		case *ck.Message:
 			if e.TopicPartition.Error != nil {
@@ -96,7 +99,8 @@ func readFrom(t testing.TB, brokers []string, topic string, n int) []record {
 				continue
 			}
 			records = append(records, decode(t, e))
-			deadline = time.Now().Add(time.Minute) // a busy machine reads slowly: only a minute without a record is a failure
+			// A busy machine reads slowly: only a minute without a record is a failure.
+			deadline = time.Now().Add(time.Minute)
 		case ck.PartitionEOF:
 			ended[e.Partition] = true
 		case ck.Error:
@@ -106,19 +110,23 @@ func readFrom(t testing.TB, brokers []string, topic string, n int) []record {
 	return records
 }
 
-// missing describes whether the missing records are absent from Kafka or were only not read.
-func missing(consumer *ck.Consumer, topic string, records []record) string {
+// describeMissing describes whether the missing records are absent from Kafka or were only not
+// read.
+func describeMissing(consumer *ck.Consumer, topic string, records []record) string {
 	next := make(map[int32]int64)
 	var found []string
 	for _, r := range records {
 		if r.Offset != next[r.Partition] {
-			found = append(found, fmt.Sprintf("partition %d goes on from offset %d at %d", r.Partition, next[r.Partition], r.Offset))
+			found = append(found,
+				fmt.Sprintf("partition %d skips from offset %d to %d", r.Partition, next[r.Partition], r.Offset))
 		}
 		next[r.Partition] = r.Offset + 1
 	}
+
 	for partition, read := range next {
 		low, high, err := consumer.QueryWatermarkOffsets(topic, partition, 5000)
-		found = append(found, fmt.Sprintf("partition %d was read up to %d and holds %d to %d (%v)", partition, read, low, high, err))
+		found = append(found,
+			fmt.Sprintf("partition %d was read up to %d and holds %d to %d (%v)", partition, read, low, high, err))
 	}
 	return strings.Join(found, "; ")
 }
@@ -139,7 +147,10 @@ func decode(t testing.TB, e *ck.Message) record {
 // admin returns a client for what an operator would do with Kafka's own tools.
 func admin(t testing.TB) *ck.AdminClient {
 	t.Helper()
-	a, err := ck.NewAdminClient(&ck.ConfigMap{"bootstrap.servers": strings.Join(brokers(t), ","), "allow.auto.create.topics": false})
+	a, err := ck.NewAdminClient(&ck.ConfigMap{
+		"bootstrap.servers":        strings.Join(brokers(t), ","),
+		"allow.auto.create.topics": false,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,22 +167,23 @@ func createTopic(t testing.TB, name string, partitions int, config map[string]st
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if code := results[0].Error.Code(); code != ck.ErrNoError {
 		t.Fatal(results[0].Error)
 	}
-	eventually(t, "the topic is there", func() bool { return exists(t, a, name) })
+	eventually(t, "the topic is there", func() bool { return topicExists(t, a, name) })
 }
 
-func drop(t *testing.T, topic string) {
+func dropTopic(t *testing.T, topic string) {
 	t.Helper()
 	a := admin(t)
 	if _, err := a.DeleteTopics(t.Context(), []string{topic}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the topic is gone", func() bool { return !exists(t, a, topic) })
+	eventually(t, "the topic is gone", func() bool { return !topicExists(t, a, topic) })
 }
 
-func exists(t testing.TB, a *ck.AdminClient, name string) bool {
+func topicExists(t testing.TB, a *ck.AdminClient, name string) bool {
 	t.Helper()
 	result, err := a.DescribeTopics(t.Context(), ck.NewTopicCollectionOfTopicNames([]string{name}))
 	if err != nil {
@@ -186,8 +198,8 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	devtest.Until(t, time.Minute, what, ok)
 }
 
-// silent returns the address of a server that accepts connections and never answers.
-func silent(t testing.TB) string {
+// silentAddr returns the address of a server that accepts connections and never answers.
+func silentAddr(t testing.TB) string {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

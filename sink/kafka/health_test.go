@@ -14,21 +14,28 @@ import (
 func TestHealth_FallbackGrowsWhileOnlyFranzGoFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var h Health
+
 		fail := func(want time.Duration) {
 			t.Helper()
 			h.fallBack(errors.New("refused"))
 			h.fallBack(errors.New("another sink of the same pipeline"))
 			<-time.After(want - 1)
 			during := h.isFallingBack() && len(h.Notes()) == 1
-			if <-time.After(1); !during || h.isFallingBack() || len(h.Notes()) > 0 {
+			<-time.After(1)
+			if !during || h.isFallingBack() || len(h.Notes()) > 0 {
 				t.Fatalf("got a fallback of %s, want %s", h.fallback, want)
 			}
 		}
-		for _, want := range []time.Duration{15 * time.Second, time.Minute, 4 * time.Minute, 16 * time.Minute, 16 * time.Minute} {
+
+		for _, want := range []time.Duration{
+			15 * time.Second, time.Minute, 4 * time.Minute, 16 * time.Minute, 16 * time.Minute,
+		} {
 			fail(want)
 		}
+
 		<-time.After(time.Hour)
 		fail(15 * time.Second)
+
 		h.resetBackoff()
 		fail(15 * time.Second)
 	})
@@ -39,12 +46,16 @@ func TestWideConnector_SpacesItsAttempts(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var got []float64
 			began := time.Now()
-			w := wideState{connector: startWideConnector(t.Context(), Config{AWSRegion: region}, func(context.Context) (*wide.Producer, error) {
+			connect := func(context.Context) (*wide.Producer, error) {
 				got = append(got, time.Since(began).Seconds())
 				return nil, errors.New("too many connects")
-			})}
+			}
+			w := wideState{connector: startWideConnector(t.Context(), Config{AWSRegion: region}, connect)}
+
 			<-time.After(30 * time.Second)
-			if w.close(); !slices.Equal(got, want) {
+			w.close()
+
+			if !slices.Equal(got, want) {
 				t.Errorf("region %q: got attempts after %v seconds, want %v", region, got, want)
 			}
 		})

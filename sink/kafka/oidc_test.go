@@ -30,7 +30,8 @@ func TestShareOIDCTokens_FetchesOneTokenForAllClients(t *testing.T) {
 		_, _ = fmt.Fprintf(w, `{"access_token": "e30.%s.c2ln"}`, claims) // expires_in is optional
 	}))
 	defer provider.Close()
-	cluster, cfg := fake(t, kfake.ClusterID("one"))
+
+	cluster, cfg := startFake(t, kfake.ClusterID("one"))
 	cluster.ControlKey(int16(kmsg.SASLAuthenticate), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		if got := string(r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); strings.Contains(got, "\x01pool=b\x01") {
 			logins.Add(1)
@@ -38,11 +39,18 @@ func TestShareOIDCTokens_FetchesOneTokenForAllClients(t *testing.T) {
 		return nil, nil, false
 	})
 	devaws.RequireOAuthBearerTokens(cluster, func(string) (time.Time, error) { return expires, nil })
+
 	cfg.Properties = map[string]string{
-		"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.method": "oidc", "sasl.oauthbearer.extensions": "cluster=a, pool=b",
-		"sasl.oauthbearer.client.id": "cdc", "sasl.oauthbearer.client.secret": secret, "sasl.oauthbearer.token.endpoint.url": provider.URL,
+		"security.protocol":                   "sasl_plaintext",
+		"sasl.mechanism":                      "OAUTHBEARER",
+		"sasl.oauthbearer.method":             "oidc",
+		"sasl.oauthbearer.extensions":         "cluster=a, pool=b",
+		"sasl.oauthbearer.client.id":          "cdc",
+		"sasl.oauthbearer.client.secret":      secret,
+		"sasl.oauthbearer.token.endpoint.url": provider.URL,
 	}
 	cfg.ShareOIDCTokens()
+
 	for range 3 {
 		if id, err := kafka.FetchClusterID(t.Context(), cfg); id != "one" || err != nil {
 			t.Fatalf("got %q and %v, want the cluster's ID", id, err)
@@ -51,6 +59,7 @@ func TestShareOIDCTokens_FetchesOneTokenForAllClients(t *testing.T) {
 	if logins.Load() < 3 {
 		t.Errorf("got %d logins with the extensions, want one for each client", logins.Load())
 	}
+
 	if found := kafka.Check(t.Context(), cfg, nil); len(found) != 1 || found[0].Fix != "" {
 		t.Errorf("got %+v, want only that the brokers respond", found)
 	}
@@ -69,7 +78,7 @@ func TestShareOIDCTokens_ReplacesTokenThatBrokersRefuse(t *testing.T) {
 	}))
 	defer provider.Close()
 
-	cluster, cfg := fake(t)
+	cluster, cfg := startFake(t)
 	devaws.RequireOAuthBearerTokens(cluster, func(token string) (time.Time, error) {
 		if token == "token1" {
 			return time.Time{}, errors.New("the signing key was revoked")
@@ -78,23 +87,34 @@ func TestShareOIDCTokens_ReplacesTokenThatBrokersRefuse(t *testing.T) {
 	})
 
 	cfg.Properties = map[string]string{
-		"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.method": "oidc",
-		"sasl.oauthbearer.client.id": "cdc", "sasl.oauthbearer.client.secret": secret, "sasl.oauthbearer.token.endpoint.url": provider.URL,
+		"security.protocol":                   "sasl_plaintext",
+		"sasl.mechanism":                      "OAUTHBEARER",
+		"sasl.oauthbearer.method":             "oidc",
+		"sasl.oauthbearer.client.id":          "cdc",
+		"sasl.oauthbearer.client.secret":      secret,
+		"sasl.oauthbearer.token.endpoint.url": provider.URL,
 	}
 	cfg.ShareOIDCTokens()
 
-	_, returned := publishing(t, t.Context(), cfg, "products")
-	if err := next(t, returned, "Publish"); err != nil {
+	_, returned := startPublish(t, t.Context(), cfg, "products")
+	if err := receive(t, returned, "Publish"); err != nil {
 		t.Errorf("got %v, want the messages published with a new token", err)
 	}
 }
 
 func TestShareOIDCTokens_LeavesAssertionsToLibrdkafka(t *testing.T) {
 	cfg := kafka.Config{Properties: map[string]string{
-		"security.protocol": "sasl_ssl", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.method": "oidc", "sasl.oauthbearer.assertion.file": "jwt",
-		"sasl.oauthbearer.client.id": "cdc", "sasl.oauthbearer.client.secret": secret, "sasl.oauthbearer.token.endpoint.url": "https://idp.invalid",
+		"security.protocol":                   "sasl_ssl",
+		"sasl.mechanism":                      "OAUTHBEARER",
+		"sasl.oauthbearer.method":             "oidc",
+		"sasl.oauthbearer.assertion.file":     "jwt",
+		"sasl.oauthbearer.client.id":          "cdc",
+		"sasl.oauthbearer.client.secret":      secret,
+		"sasl.oauthbearer.token.endpoint.url": "https://idp.invalid",
 	}}
-	if cfg.ShareOIDCTokens(); cfg.Token != nil || cfg.Properties["sasl.oauthbearer.method"] != "oidc" {
+
+	cfg.ShareOIDCTokens()
+	if cfg.Token != nil || cfg.Properties["sasl.oauthbearer.method"] != "oidc" {
 		t.Error("got a shared token, want librdkafka's own OIDC")
 	}
 }

@@ -18,6 +18,7 @@ import (
 func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
+
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
@@ -28,6 +29,7 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	const batch, keys = 1000, 100
 	cfg := kafka.Config{
 		Brokers: []string{broker.Brokers()}, Topics: kafka.Topics{Create: true, Partitions: 3, Replication: 1},
@@ -35,10 +37,11 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 	}
 	notified := make(chan error, 1000)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
+
 	// Publishing goes on until the test sets a limit, so the broker dies amid requests at any speed.
 	var published, limit atomic.Int64
 	limit.Store(math.MaxInt64)
-	done := background(t, func() error {
+	done := inBackground(t, func() error {
 		for ; published.Load() < limit.Load(); published.Add(batch) {
 			msgs := sinktest.Messages("products", published.Load()+1, batch)
 			for i := range msgs {
@@ -50,40 +53,46 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 		}
 		return nil
 	})
+
 	eventually(t, "three batches are acknowledged", func() bool { return published.Load() >= 3*batch })
 	if err := broker.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is told to wait, because Kafka is unreachable", func() bool {
-		reason := next(t, notified, "a word about the death")
+	eventually(t, "a notification says that Kafka is unreachable", func() bool {
+		reason := receive(t, notified, "a notification about the outage")
 		if reason != nil && kafkasync.ClassOf(reason) != kafkasync.Wait {
-			t.Errorf("got told %v, want a fault of class wait", reason)
+			t.Errorf("got the notification %v, want a fault of class wait", reason)
 		}
 		return reason != nil && strings.Contains(reason.Error(), "is unreachable")
 	})
+
 	if len(done) > 0 {
 		t.Fatalf("got %v from Publish while the broker was dead, want it to wait", <-done)
 	}
+
 	records := int(published.Load()) + 3*batch
 	limit.Store(int64(records))
 	if err := broker.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := next(t, done, "Publish"); err != nil {
+	if err := receive(t, done, "Publish"); err != nil {
 		t.Fatalf("got %v, want nil", err)
 	}
+
 	seen, last := make(map[int64]bool), make(map[string]int64)
 	for _, r := range readFrom(t, cfg.Brokers, "products", records) {
 		if seen[r.Seq] {
-			t.Fatalf("got seq %d twice, want the idempotent producer to see to it", r.Seq)
+			t.Fatalf("got seq %d twice, want it once", r.Seq)
 		}
 		seen[r.Seq] = true
-		if key := string(r.Key); r.Seq <= last[key] {
-			t.Fatalf("key %s: got seq %d after %d, want them to grow", key, r.Seq, last[key])
-		} else {
-			last[key] = r.Seq
+
+		key := string(r.Key)
+		if r.Seq <= last[key] {
+			t.Fatalf("key %s: got seq %d after %d, want a higher one", key, r.Seq, last[key])
 		}
+		last[key] = r.Seq
 	}
+
 	if len(seen) != records {
 		t.Errorf("got %d of the messages, want all %d", len(seen), records)
 	}

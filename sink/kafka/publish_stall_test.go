@@ -19,7 +19,8 @@ func TestStall_MereSilenceIsReportedLaterThanRefusal(t *testing.T) {
 		{"librdkafka's timeout", ck.NewError(ck.ErrTimedOut, "no response", false), 3 * time.Second},
 		{"a refusal", ck.NewError(ck.ErrTransport, "connection refused", false), time.Second},
 	} {
-		began, reported := time.Now(), false
+		began := time.Now()
+		reported := false
 		s := &Sink{
 			window: newInFlightWindow(), health: &Health{}, stall: stall{since: began},
 			notify: func(error) { reported = true },

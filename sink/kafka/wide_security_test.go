@@ -36,7 +36,9 @@ func mutualTLS(t *testing.T) (kfake.Opt, map[string]string) {
 		t.Fatal(err)
 	}
 	cert := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certified.Certificate().Raw}))
-	return kfake.TLS(&tls.Config{Certificates: certified.TLS.Certificates, ClientAuth: tls.RequireAnyClientCert}), map[string]string{
+
+	broker := kfake.TLS(&tls.Config{Certificates: certified.TLS.Certificates, ClientAuth: tls.RequireAnyClientCert})
+	return broker, map[string]string{
 		"security.protocol": "SSL", "ssl.ca.pem": cert, "ssl.certificate.pem": cert,
 		"ssl.key.pem": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})),
 	}
@@ -50,39 +52,63 @@ func TestWide_SupportsEachAuthentication(t *testing.T) {
 		maps.Copy(f.cfg.Properties, more)
 		return f
 	}
+
 	t.Run("mutual TLS", func(t *testing.T) { fixture(t, nil).start(t).assertNote(t, "") })
+
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		t.Run(mechanism, func(t *testing.T) {
-			fixture(t, map[string]string{"security.protocol": "sasl_ssl", "sasl.mechanisms": mechanism, "sasl.username": "cdc", "sasl.password": secret},
-				kfake.EnableSASL(), kfake.Superuser(mechanism, "cdc", secret)).start(t).assertNote(t, "")
+			login := map[string]string{
+				"security.protocol": "sasl_ssl",
+				"sasl.mechanisms":   mechanism,
+				"sasl.username":     "cdc",
+				"sasl.password":     secret,
+			}
+			f := fixture(t, login, kfake.EnableSASL(), kfake.Superuser(mechanism, "cdc", secret))
+
+			f.start(t).assertNote(t, "")
 		})
 	}
+
 	t.Run("IAM", func(t *testing.T) {
-		account, f := devaws.NewAccount(t, time.Hour), fixture(t, map[string]string{"security.protocol": "SASL_SSL"})
+		account := devaws.NewAccount(t, time.Hour)
+		f := fixture(t, map[string]string{"security.protocol": "SASL_SSL"})
 		account.Setenv(t)
 		devaws.RequireOAuthBearerTokens(f.cluster, account.VerifyKafkaToken)
 		if err := f.cfg.UseIAM(devaws.Region, awsiam.New(devaws.Region).KafkaToken); err != nil {
 			t.Fatal(err)
 		}
+
 		f.start(t).assertNote(t, "")
 	})
+
 	t.Run("OIDC", func(t *testing.T) {
-		expires, encode := time.Now().Add(time.Hour), base64.RawURLEncoding.EncodeToString
-		jwt := encode([]byte(`{"alg":"none"}`)) + "." + encode(fmt.Appendf(nil, `{"sub":"cdc","exp":%d}`, expires.Unix())) + ".c2ln"
+		expires := time.Now().Add(time.Hour)
+		encode := base64.RawURLEncoding.EncodeToString
+		claims := fmt.Appendf(nil, `{"sub":"cdc","exp":%d}`, expires.Unix())
+		jwt := encode([]byte(`{"alg":"none"}`)) + "." + encode(claims) + ".c2ln"
 		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if id, password, _ := r.BasicAuth(); id == "cdc" && password == "a+b/c" && r.FormValue("scope") == "read write" {
+			id, password, _ := r.BasicAuth()
+			if id == "cdc" && password == "a+b/c" && r.FormValue("scope") == "read write" {
 				w.Header().Set("Content-Type", "application/json")
 				_, _ = fmt.Fprintf(w, `{"access_token":%q,"expires_in":"3600"}`, jwt)
 			}
 		}))
 		t.Cleanup(provider.Close)
+
 		f := fixture(t, map[string]string{
-			"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.method": "OIDC", "sasl.oauthbearer.client.id": "cdc",
-			"sasl.oauthbearer.client.secret": "a+b/c", "sasl.oauthbearer.scope": "read write", "sasl.oauthbearer.token.endpoint.url": provider.URL,
-			"sasl.oauthbearer.extensions": "logicalCluster=a,identityPoolId=b",
+			"security.protocol":                   "SASL_SSL",
+			"sasl.mechanism":                      "OAUTHBEARER",
+			"sasl.oauthbearer.method":             "OIDC",
+			"sasl.oauthbearer.client.id":          "cdc",
+			"sasl.oauthbearer.client.secret":      "a+b/c",
+			"sasl.oauthbearer.scope":              "read write",
+			"sasl.oauthbearer.token.endpoint.url": provider.URL,
+			"sasl.oauthbearer.extensions":         "logicalCluster=a,identityPoolId=b",
 		})
+
 		f.cluster.ControlKey(int16(kmsg.SASLAuthenticate), func(r kmsg.Request) (kmsg.Response, error, bool) {
-			if got := string(r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); !strings.Contains(got, "\x01identityPoolId=b\x01") {
+			got := string(r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+			if !strings.Contains(got, "\x01identityPoolId=b\x01") {
 				t.Errorf("got %q, want the extensions in it", got)
 			}
 			return nil, nil, false
@@ -93,6 +119,7 @@ func TestWide_SupportsEachAuthentication(t *testing.T) {
 			}
 			return expires, nil
 		})
+
 		f.start(t).assertNote(t, "")
 	})
 }
@@ -101,30 +128,40 @@ func TestWide_UnsupportedPropertySelectsLibrdkafka(t *testing.T) {
 	const property = "ssl.cipher.suites"
 	secure, properties := mutualTLS(t)
 	f := newWideFixture(t, 1, secure)
-	f.cfg.Properties, properties[property] = properties, "HIGH"
+	properties[property] = "HIGH"
+	f.cfg.Properties = properties
 	f.Sink = open(t, f.cfg, f.opts)
+
 	if slices.ContainsFunc(f.publish(t, f.changes(100)), fromFranz) {
 		t.Error("got a request of franz-go, want only librdkafka's")
 	}
 	f.assertNote(t, property)
+
 	found := kafka.Check(t.Context(), f.cfg, nil)
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "K10" && strings.Contains(f.What, property) }) {
+	namesProperty := func(f kafkasync.Finding) bool { return f.ID == "K10" && strings.Contains(f.What, property) }
+	if !slices.ContainsFunc(found, namesProperty) {
 		t.Errorf("got %+v, want K10 with the property", found)
 	}
 }
 
 func TestWide_LibrdkafkaPublishesUntilFranzGoConnects(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	f, allowed := newWideFixture(t, 1), make(chan struct{}, 1)
+	f := newWideFixture(t, 1)
+	allowed := make(chan struct{}, 1)
 	f.cluster.ControlKey(int16(kmsg.InitProducerID), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		f.cluster.KeepControl()
 		response := r.ResponseKind().(*kmsg.InitProducerIDResponse)
 		response.ErrorCode = kerr.InvalidRequest.Code
 		return response, nil, r.GetVersion() > 4 && len(allowed) == 0 // librdkafka uses version 4
 	})
+
 	f.Sink = open(t, f.cfg, f.opts)
-	eventually(t, "the fallback is reported", func() bool { f.publish(t, f.changes(100)); return len(f.opts.Health.Notes()) > 0 })
+	eventually(t, "the fallback is reported", func() bool {
+		f.publish(t, f.changes(100))
+		return len(f.opts.Health.Notes()) > 0
+	})
 	f.assertNote(t, "INVALID_REQUEST")
+
 	allowed <- struct{}{}
 	eventually(t, "franz-go publishes", func() bool { return fromFranz(f.publish(t, f.changes(100))[0]) })
 	f.assertNote(t, "")

@@ -45,15 +45,23 @@ func newWideFixture(t *testing.T, topics int, opts ...kfake.Opt) *wideFixture {
 	for i := range topics {
 		f.topics = append(f.topics, fmt.Sprint("t", i))
 	}
-	f.cluster, f.cfg = fake(t, append(opts, kfake.NumBrokers(3), kfake.SeedTopics(12, f.topics...), kfake.MaxVersions(kversion.V4_0_0()))...)
+
+	opts = append(opts, kfake.NumBrokers(3), kfake.SeedTopics(12, f.topics...), kfake.MaxVersions(kversion.V4_0_0()))
+	f.cluster, f.cfg = startFake(t, opts...)
 	f.cfg.Properties = map[string]string{}
-	f.opts = kafka.Options{Health: &kafka.Health{}, Notify: func(err error) { t.Log("stall:", err); f.notified <- err }}
+	f.opts = kafka.Options{Health: &kafka.Health{}, Notify: func(err error) {
+		t.Log("stall:", err)
+		f.notified <- err
+	}}
+
 	f.cluster.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		f.cluster.KeepControl()
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		request := r.(*kmsg.ProduceRequest)
-		if f.requests = append(f.requests, request); f.respond != nil {
+		f.requests = append(f.requests, request)
+		if f.respond != nil {
 			if response := f.respond(request); response != nil {
 				return response, nil, true
 			}
@@ -67,7 +75,9 @@ func newWideFixture(t *testing.T, topics int, opts ...kfake.Opt) *wideFixture {
 func (f *wideFixture) start(t *testing.T) *wideFixture {
 	t.Helper()
 	f.Sink = open(t, f.cfg, f.opts)
-	eventually(t, "a wide batch takes one request per broker", func() bool { return len(f.publish(t, f.changes(60*len(f.topics)))) <= 3 })
+	eventually(t, "a wide batch takes one request per broker", func() bool {
+		return len(f.publish(t, f.changes(60*len(f.topics)))) <= 3
+	})
 	return f
 }
 
@@ -81,7 +91,8 @@ func (f *wideFixture) intercept(respond func(*kmsg.ProduceRequest) *kmsg.Produce
 func (f *wideFixture) changes(n int) []kafkasync.Message {
 	msgs := sinktest.Messages("", int64(f.sent+1), n)
 	for i := range msgs {
-		msgs[i].Topic, msgs[i].Key = f.topics[i%len(f.topics)], fmt.Append(nil, (f.sent+i)%101)
+		msgs[i].Topic = f.topics[i%len(f.topics)]
+		msgs[i].Key = fmt.Append(nil, (f.sent+i)%101)
 	}
 	f.sent += n
 	return msgs
@@ -95,6 +106,7 @@ func (f *wideFixture) publish(t *testing.T, msgs []kafkasync.Message) (requests 
 	if err := f.Publish(ctx, msgs); err != nil {
 		t.Fatal(err)
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	requests, f.requests = f.requests, nil
@@ -110,14 +122,19 @@ func (f *wideFixture) assertOrdered(t *testing.T) (all []record) {
 		last, ends := map[int32]int64{}, make([]int64, len(acked.Ends))
 		for _, r := range readFrom(t, f.cfg.Brokers, acked.Name, 0) {
 			if r.Seq <= last[r.Partition] {
-				t.Fatalf("%s, partition %d: got seq %d after %d", r.Topic, r.Partition, r.Seq, last[r.Partition])
+				t.Fatalf("%s, partition %d: got seq %d after %d, want a higher one",
+					r.Topic, r.Partition, r.Seq, last[r.Partition])
 			}
-			all, seen[r.Seq], last[r.Partition], ends[r.Partition] = append(all, r), true, r.Seq, r.Offset+1
+			all = append(all, r)
+			seen[r.Seq] = true
+			last[r.Partition] = r.Seq
+			ends[r.Partition] = r.Offset + 1
 		}
 		if !slices.Equal(acked.Ends, ends) {
 			t.Errorf("%s: got the end offsets %v, want %v", acked.Name, acked.Ends, ends)
 		}
 	}
+
 	if len(seen) != f.sent {
 		t.Errorf("got %d messages, want %d", len(seen), f.sent)
 	}
@@ -179,6 +196,7 @@ func TestWide_SendsOneRequestPerBroker(t *testing.T) {
 			t.Errorf("%s for 360 partitions: got %d requests, want 3", name, got)
 		}
 	}
+
 	if slices.ContainsFunc(f.publish(t, f.changes(2)), fromFranz) {
 		t.Error("two partitions: got a request of franz-go, want librdkafka's")
 	}
@@ -188,8 +206,10 @@ func TestWide_SendsOneRequestPerBroker(t *testing.T) {
 func TestWide_KeepsOrderAndPartitionsBetweenProducers(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	f := newWideFixture(t, 2)
-	f.cfg.Properties["batch.size"], f.opts.InFlight = "8192", 1<<20
+	f.cfg.Properties["batch.size"] = "8192"
+	f.opts.InFlight = 1 << 20
 	f.start(t)
+
 	for round := range 42 {
 		msgs := f.changes([]int{1, 5, 100, 2, 17, 2000}[round%6])
 		switch m := &msgs[len(msgs)/2]; round % 7 {
@@ -202,6 +222,7 @@ func TestWide_KeepsOrderAndPartitionsBetweenProducers(t *testing.T) {
 		}
 		f.publish(t, msgs)
 	}
+
 	partitions := map[string]int32{}
 	for _, r := range f.assertOrdered(t) {
 		if known, ok := partitions[string(r.Key)]; ok && r.Key != nil && known != r.Partition {
@@ -214,8 +235,13 @@ func TestWide_KeepsOrderAndPartitionsBetweenProducers(t *testing.T) {
 func TestWide_UsesAddedPartitions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	f := newWideFixture(t, 1)
-	f.cfg.Properties["topic.metadata.refresh.interval.ms"], f.cfg.Properties["metadata.max.age.ms"] = "100", "300000"
-	f.start(t).request(t, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "t0", Count: 20}}})
+	f.cfg.Properties["topic.metadata.refresh.interval.ms"] = "100"
+	f.cfg.Properties["metadata.max.age.ms"] = "300000"
+
+	f.start(t).request(t, &kmsg.CreatePartitionsRequest{
+		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "t0", Count: 20}},
+	})
+
 	eventually(t, "franz-go sends to the new partitions", func() bool {
 		return fromFranz(f.publish(t, f.changes(101))[0]) && len(f.AckedEndOffsets()[0].Ends) == 20
 	})
@@ -232,6 +258,7 @@ func TestWide_NoBatchOvertakesRefusedOneAfterProducerStateExpires(t *testing.T) 
 			f := newWideFixture(t, 1)
 			f.cfg.Properties["batch.size"] = "8192"
 			f.start(t).publish(t, f.changes(101))
+
 			refused, retried := map[int32]int32{}, map[int32]bool{} // by partition
 			f.intercept(func(r *kmsg.ProduceRequest) (response *kmsg.ProduceResponse) {
 				for _, p := range r.Topics[0].Partitions {
@@ -241,7 +268,8 @@ func TestWide_NoBatchOvertakesRefusedOneAfterProducerStateExpires(t *testing.T) 
 					}
 					switch first, seen := refused[p.Partition]; {
 					case !seen:
-						refused[p.Partition], response = batch.FirstSequence, refuse(r, kerr.NotLeaderForPartition.Code)
+						refused[p.Partition] = batch.FirstSequence
+						response = refuse(r, kerr.NotLeaderForPartition.Code)
 						if !fromFranz(r) && batch.FirstSequence == 0 && batch.NumRecords > 1 {
 							t.Errorf("got %d records in librdkafka's first batch, want 1", batch.NumRecords)
 						}
@@ -249,15 +277,18 @@ func TestWide_NoBatchOvertakesRefusedOneAfterProducerStateExpires(t *testing.T) 
 					case first == batch.FirstSequence:
 						retried[p.Partition] = true
 					case !retried[p.Partition]:
-						t.Errorf("partition %d: got sequence number %d before the refused %d", p.Partition, batch.FirstSequence, first)
+						t.Errorf("partition %d: got sequence number %d first, want the refused %d",
+							p.Partition, batch.FirstSequence, first)
 					}
 				}
 				return response
 			})
+
 			msgs := f.changes(3000)
 			for i := 0; i < len(msgs) && !wide; i++ {
 				msgs[i].Key = msgs[0].Key
 			}
+
 			if got := fromFranz(f.publish(t, msgs)[0]); got != wide {
 				t.Errorf("got franz-go: %t, want %t", got, wide)
 			}
@@ -272,6 +303,7 @@ func TestWide_DetectsTruncatedLog(t *testing.T) {
 			f := newWideFixture(t, 1).start(t)
 			f.publish(t, f.changes(500))
 			before := f.AckedEndOffsets()[0].Ends
+
 			f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 				response := refuse(r, 0)
 				for i := range response.Topics[0].Partitions {
@@ -280,11 +312,13 @@ func TestWide_DetectsTruncatedLog(t *testing.T) {
 				}
 				return response
 			})
+
 			err := f.Publish(t.Context(), f.changes(size))
 			after := f.AckedEndOffsets()[0].Ends
 			p := slices.IndexFunc(after, func(end int64) bool { return end < 0 })
 			if err == nil || !strings.Contains(err.Error(), "has lost messages") || p < 0 || after[p] != ^before[p] {
-				t.Errorf("got %v and the end offsets %v, want a loss and the complement of one of %v", err, after, before)
+				t.Errorf("got %v and the end offsets %v, want a loss and the complement of one of %v",
+					err, after, before)
 			}
 			f.assertNote(t, "")
 		})
@@ -298,6 +332,7 @@ func TestWide_DuplicateWithoutOffsetIsNoTruncation(t *testing.T) {
 	f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 		return refuse(r, kerr.DuplicateSequenceNumber.Code)
 	})
+
 	f.publish(t, f.changes(500))
 	if got := f.AckedEndOffsets()[0].Ends; !slices.Equal(got, ends) {
 		t.Errorf("got the end offsets %v, want %v", got, ends)
@@ -310,18 +345,21 @@ func TestWide_FailureOfFranzGoSelectsLibrdkafka(t *testing.T) {
 		t.Run(cause.Message, func(t *testing.T) {
 			t.Parallel()
 			f := newWideFixture(t, 1)
-			f.cfg.Properties["request.timeout.ms"], f.cfg.Properties["socket.timeout.ms"] = "100", "5100"
+			f.cfg.Properties["request.timeout.ms"] = "100"
+			f.cfg.Properties["socket.timeout.ms"] = "5100"
 			f.start(t).intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 				if fromFranz(r) {
 					return refuse(r, cause.Code)
 				}
 				return nil
 			})
+
 			msgs := f.changes(101)
 			if err := f.Publish(t.Context(), msgs); err == nil || kafkasync.ClassOf(err) != kafkasync.Retry {
 				t.Fatalf("got %v, want an error of class retry", err)
 			}
 			f.assertNote(t, "franz-go has failed")
+
 			f.Sink = open(t, f.cfg, f.opts)
 			f.publish(t, msgs)
 			f.assertOrdered(t)
@@ -332,7 +370,8 @@ func TestWide_FailureOfFranzGoSelectsLibrdkafka(t *testing.T) {
 func TestWide_ReportsDeletedTopic(t *testing.T) {
 	f := newWideFixture(t, 2).start(t)
 	f.request(t, &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t1")}}})
-	if err := f.Publish(t.Context(), f.changes(100)); err == nil || !strings.Contains(err.Error(), "the topic t1 was deleted") {
+	err := f.Publish(t.Context(), f.changes(100))
+	if err == nil || !strings.Contains(err.Error(), "the topic t1 was deleted") {
 		t.Errorf("got %v, want the deleted topic named", err)
 	}
 }
@@ -340,9 +379,15 @@ func TestWide_ReportsDeletedTopic(t *testing.T) {
 func TestWide_ReportsDeletedTopicWhileAnotherLacksLeader(t *testing.T) {
 	f := newWideFixture(t, 2).start(t)
 	f.request(t, &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t1")}}})
-	f.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets, kmsg.Produce}, Topic: "t0", Err: kerr.LeaderNotAvailable, Count: -1})
+	f.cluster.Fault(kfake.Fault{
+		Keys:  []kmsg.Key{kmsg.ListOffsets, kmsg.Produce},
+		Topic: "t0",
+		Err:   kerr.LeaderNotAvailable,
+		Count: -1,
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	if err := f.Publish(ctx, f.changes(100)); err == nil || !strings.Contains(err.Error(), "the topic t1 was deleted") {
 		t.Errorf("got %v, want the deleted topic named", err)
 	}
@@ -360,10 +405,12 @@ func (f *wideFixture) awaitStall(t *testing.T, want string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := background(t, func() error { return f.Publish(ctx, f.changes(101)) })
-	eventually(t, "a stall is reported with "+want, func() bool { return strings.Contains(fmt.Sprint(next(t, f.notified, "a stall")), want) })
+	done := inBackground(t, func() error { return f.Publish(ctx, f.changes(101)) })
+	eventually(t, "a stall is reported with "+want, func() bool {
+		return strings.Contains(fmt.Sprint(receive(t, f.notified, "a stall")), want)
+	})
 	cancel()
-	if err := next(t, done, "Publish"); !errors.Is(err, context.Canceled) {
+	if err := receive(t, done, "Publish"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the context's error", err)
 	}
 }
@@ -374,6 +421,7 @@ func TestPublish_NamesQuota(t *testing.T) {
 			f := newWideFixture(t, 1)
 			f.cfg.Properties = properties
 			f.Sink = open(t, f.cfg, f.opts)
+
 			var records atomic.Int32
 			f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 				response := refuse(r, 0)
@@ -390,7 +438,10 @@ func TestPublish_NamesQuota(t *testing.T) {
 				return response
 			})
 			f.publish(t, f.changes(5))
-			f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse { return refuse(r, kerr.RequestTimedOut.Code) })
+
+			f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
+				return refuse(r, kerr.RequestTimedOut.Code)
+			})
 			f.awaitStall(t, "producer_byte_rate")
 			f.assertNote(t, "quota")
 		})
@@ -404,12 +455,14 @@ func TestWide_SamplesClockWithOnePartitionOfEachTopicInTurn(t *testing.T) {
 	f.start(t).intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 		response := refuse(r, 0)
 		if p := &response.Topics[0].Partitions[0]; !fromFranz(r) {
-			if p.BaseOffset = offset.Add(1 << 20); r.Topics[0].Topic == "t2" {
+			p.BaseOffset = offset.Add(1 << 20)
+			if r.Topics[0].Topic == "t2" {
 				p.LogAppendTime = 4711
 			}
 		}
 		return response
 	})
+
 	for range f.topics {
 		f.ExpireClockSample()
 		sampled := map[string]bool{}
@@ -420,6 +473,7 @@ func TestWide_SamplesClockWithOnePartitionOfEachTopicInTurn(t *testing.T) {
 			t.Errorf("got librdkafka's requests for %v, want one partition", sampled)
 		}
 	}
+
 	if got := appended.Load(); got != 4711 {
 		t.Errorf("got the broker's time %d, want 4711", got)
 	}

@@ -10,14 +10,20 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// A message that is alike gets the headers of the one before it, so it must have the same value in
-// each field that a header holds.
+// A message reuses the headers of the previous one if the comparison finds no difference, so the
+// comparison must cover each field that a header holds.
 func TestHeaderComparison_IgnoresOnlySequenceNumber(t *testing.T) {
 	before := kafkasync.Message{
-		Topic: "products", Key: []byte("1"), Value: []byte(`{"id":1}`), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products",
-		Seq: 1, Committed: time.UnixMilli(1), Pos: "0/1", Delay: time.Minute,
+		Topic:    "products",
+		Key:      []byte("1"),
+		Value:    []byte(`{"id":1}`),
+		Op:       kafkasync.Updated,
+		Pipeline: "shop",
+		Table:    "public.products",
+		Seq:      1, Committed: time.UnixMilli(1), Pos: "0/1", Delay: time.Minute,
 	}
 	free := []string{"Topic", "Partition", "Offset", "Key", "Value", "Seq"} // they are in no header, or in the last one
+
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[kafkasync.Message]()) {
 		m := before
 		field := reflect.ValueOf(&m).Elem().FieldByIndex(f.Index)
@@ -37,8 +43,9 @@ func TestHeaderComparison_IgnoresOnlySequenceNumber(t *testing.T) {
 		default:
 			field.SetInt(field.Int() + 1)
 		}
-		if got, want := kafka.Alike(&m, &before), slices.Contains(free, f.Name); got != want {
-			t.Errorf("another %s: got alike %v, want %v", f.Name, got, want)
+
+		if got, want := kafka.SameHeadersExceptSeq(&m, &before), slices.Contains(free, f.Name); got != want {
+			t.Errorf("with another %s: got the same headers: %t, want %t", f.Name, got, want)
 		}
 	}
 }

@@ -20,6 +20,7 @@ func TestSinkConformance_Memory(t *testing.T) {
 		}
 		return s
 	}
+
 	sinktest.Run(t, sinktest.Harness{
 		Open: open,
 		Topic: func(*testing.T) (string, int32) {
@@ -48,12 +49,14 @@ func TestMemorySink_InjectedFailureLeavesBatchPartlyPublished(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 5)); err != nil {
 		t.Fatalf("first call: got %v, want nil", err)
 	}
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 6, 5)); !errors.Is(err, sinktest.ErrScripted) {
 		t.Fatalf("second call: got %v, want the scripted failure", err)
 	}
+
 	var got []int64
 	for _, r := range store.Records() {
 		got = append(got, r.Seq)

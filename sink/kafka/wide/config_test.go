@@ -42,27 +42,36 @@ func TestTranslate_RefusesWhatItCannotMatch(t *testing.T) {
 }
 
 func TestTranslate_OverridesDefaultsOfFranzGo(t *testing.T) {
-	cfg, err := translate("message.max.bytes=500000 request.timeout.ms=60000 linger.ms=20 session.timeout.ms=30000 security.protocol=SSL")
+	cfg, err := translate("message.max.bytes=500000 request.timeout.ms=60000 linger.ms=20 " +
+		"session.timeout.ms=30000 security.protocol=SSL")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client, err := kgo.NewClient(cfg.options...) // it connects only for a request
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	for option, want := range map[string]any{
-		"ClientID": "kafkasync", "BrokerMaxWriteBytes": int32(500000), "ProducerBatchMaxBytes": int32(500000), "RequiredAcks": kgo.AllISRAcks(),
-		"ProduceRequestTimeout": time.Minute, "ConnIdleTimeout": 3 * time.Minute, "StopProducerOnDataLossDetected": true,
+		"ClientID":                       "kafkasync",
+		"BrokerMaxWriteBytes":            int32(500000),
+		"ProducerBatchMaxBytes":          int32(500000),
+		"RequiredAcks":                   kgo.AllISRAcks(),
+		"ProduceRequestTimeout":          time.Minute,
+		"ConnIdleTimeout":                3 * time.Minute,
+		"StopProducerOnDataLossDetected": true,
 	} {
 		if got := client.OptValue(option); got != want {
 			t.Errorf("%s: got %v, want %v", option, got, want)
 		}
 	}
+
 	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
 	defer untrusted.Close()
 	dialer := tls.Dialer{Config: client.OptValue(kgo.DialTLSConfig).(*tls.Config)}
 	if _, err := dialer.DialContext(t.Context(), "tcp", untrusted.Listener.Addr().String()); err == nil {
-		t.Error("got a connection to a server with an unknown CA")
+		t.Error("got a connection to a server with an unknown CA, want an error")
 	}
 }

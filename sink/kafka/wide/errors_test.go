@@ -17,6 +17,7 @@ func TestHooks_ClosedConnectionDiscardsUnsentData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -26,8 +27,10 @@ func TestHooks_ClosedConnectionDiscardsUnsentData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer broker.Close()
+
 	new(hooks).OnBrokerConnect(kgo.BrokerMetadata{}, 0, tls.Client(conn, &tls.Config{}), nil)
 	conn.Close()
+
 	if _, err := broker.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("got %v, want a reset", err)
 	}

@@ -15,7 +15,12 @@ func (anyTopic) AdvanceEndOffset(int32, int64) error { return nil }
 
 func TestProducer_SendsFirstRecordAloneAfterLongPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &Producer{cfg: &Config{maxBytes: 1 << 20, maxRecords: 10}, events: Events{Acked: func() {}}, partitions: map[partitionID]*partition{}}
+		p := &Producer{
+			cfg:        &Config{maxBytes: 1 << 20, maxRecords: 10},
+			events:     Events{Acked: func() {}},
+			partitions: map[partitionID]*partition{},
+		}
+
 		for _, step := range []struct {
 			pause time.Duration
 			want  int
@@ -28,6 +33,7 @@ func TestProducer_SendsFirstRecordAloneAfterLongPause(t *testing.T) {
 			if got != step.want {
 				t.Errorf("after %s: got a flush of %d records, want %d", step.pause, got, step.want)
 			}
+
 			for range got {
 				p.records[0].to.promise(&p.records[0].Record, nil)
 			}
