@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func account(t *testing.T, lifetime time.Duration) *devaws.Account {
+func newAccount(t *testing.T, lifetime time.Duration) *devaws.Account {
 	t.Helper()
 	a := devaws.NewAccount(t, lifetime)
 	a.Setenv(t)
@@ -46,12 +46,15 @@ func logIn(t *testing.T, a *devaws.Account, s *awsiam.Signer) error {
 
 func TestSigner_CachesCredentialsUntilNearExpiry(t *testing.T) {
 	for lifetime, want := range map[time.Duration]int{time.Hour: 1, 4 * time.Minute: 3} {
-		a, s := account(t, lifetime), awsiam.New(devaws.Region)
+		a := newAccount(t, lifetime)
+		s := awsiam.New(devaws.Region)
+
 		for range 3 {
 			if err := logIn(t, a, s); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if got := a.CountUsedAccessKeys(); got != want {
 			t.Errorf("credentials for %s: got %d of them for three logins, want %d", lifetime, got, want)
 		}
@@ -60,7 +63,7 @@ func TestSigner_CachesCredentialsUntilNearExpiry(t *testing.T) {
 
 func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 	for _, lifetime := range []time.Duration{time.Hour, 10 * time.Minute, 2 * time.Minute} {
-		a := account(t, lifetime)
+		a := newAccount(t, lifetime)
 		token, got, err := awsiam.New(devaws.Region).KafkaToken(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -72,9 +75,12 @@ func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 }
 
 func TestSignOpenSearchRequest_SignsURLAndBody(t *testing.T) {
-	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
-	server := httptest.NewServer(a.RequireOpenSearchSignature(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	a := newAccount(t, time.Hour)
+	s := awsiam.New(devaws.Region)
+	accept := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	server := httptest.NewServer(a.RequireOpenSearchSignature(accept))
 	defer server.Close()
+
 	for sent, want := range map[string]int{`{"a":1}`: http.StatusOK, `{"a":2}`: http.StatusForbidden} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
 			server.URL+"/a-*,b/_doc/%C3%BC%2F%20?refresh&filter_path=items.*.error,took", strings.NewReader(sent))
@@ -84,12 +90,14 @@ func TestSignOpenSearchRequest_SignsURLAndBody(t *testing.T) {
 		if err := s.SignOpenSearchRequest(t.Context(), request, []byte(`{"a":1}`)); err != nil {
 			t.Fatal(err)
 		}
+
 		response, err := server.Client().Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
 		answer, _ := io.ReadAll(response.Body)
 		response.Body.Close()
+
 		if response.StatusCode != want {
 			t.Errorf("body %s: got %d %s, want %d", sent, response.StatusCode, answer, want)
 		}
@@ -98,11 +106,12 @@ func TestSignOpenSearchRequest_SignsURLAndBody(t *testing.T) {
 
 // The other tests prove nothing if the stand-in accepts everything.
 func TestFakeAWS_RejectsInvalidTokens(t *testing.T) {
-	a := account(t, time.Hour)
+	a := newAccount(t, time.Hour)
 	token, err := awsiam.New(devaws.Region).DatabaseToken(t.Context(), "db:5432", "cdc")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	refused := map[string]error{
 		"another host":   a.VerifyDatabaseToken(token, "other:5432", "cdc"),
 		"another user":   a.VerifyDatabaseToken(token, "db:5432", "root"),
@@ -111,21 +120,26 @@ func TestFakeAWS_RejectsInvalidTokens(t *testing.T) {
 	}
 	a.ExpireCredentials()
 	refused["expired credentials"] = a.VerifyDatabaseToken(token, "db:5432", "cdc")
+
 	for name, err := range refused {
 		if err == nil {
-			t.Errorf("%s: accepted, want it refused", name)
+			t.Errorf("%s: got the token accepted, want it refused", name)
 		}
 	}
 }
 
 func TestSigner_ReturnsFaultUntilCredentialsAppear(t *testing.T) {
-	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
+	a := newAccount(t, time.Hour)
+	s := awsiam.New(devaws.Region)
 	endpoint := os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", "")
+
 	var fault *kafkasync.Fault
-	if err := logIn(t, a, s); !errors.As(err, &fault) || fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, "IAM role") {
+	err := logIn(t, a, s)
+	if !errors.As(err, &fault) || fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, "IAM role") {
 		t.Errorf("got %v, want a Fault of class Wait that says where credentials come from", err)
 	}
+
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", endpoint)
 	if err := logIn(t, a, s); err != nil {
 		t.Errorf("got %v once there are credentials, want a login", err)
@@ -134,7 +148,8 @@ func TestSigner_ReturnsFaultUntilCredentialsAppear(t *testing.T) {
 
 func TestSigner_KeepsSessionNameAcrossRenewals(t *testing.T) {
 	for configured, want := range map[string]string{"": "kafkasync", "node-1": "node-1"} {
-		a, s := account(t, time.Minute), awsiam.New(devaws.Region)
+		a := newAccount(t, time.Minute)
+		s := awsiam.New(devaws.Region)
 		identity := filepath.Join(t.TempDir(), "token")
 		if err := os.WriteFile(identity, []byte("jwt"), 0o600); err != nil {
 			t.Fatal(err)
@@ -142,6 +157,7 @@ func TestSigner_KeepsSessionNameAcrossRenewals(t *testing.T) {
 		t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", identity)
 		t.Setenv("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/cdc")
 		t.Setenv("AWS_ROLE_SESSION_NAME", configured)
+
 		if err := errors.Join(logIn(t, a, s), logIn(t, a, s)); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,9 @@ var styles = []struct {
 	name   string
 	pieces []string
 }{
-	{"prose", strings.Split("the |a |store |reads |rows |and |writes |them |quickly |e.g. |3.5 |end. It |why? We |so\n|done.\n\nThen ", "|")},
+	{"prose", strings.Split(
+		"the |a |store |reads |rows |and |writes |them |quickly |e.g. |3.5 |end. It |why? We |so\n|done.\n\nThen ",
+		"|")},
 	{"Chinese", strings.Split("茶|杯|数据|库|搜索|文档|的|是|我们|，|。|！", "|")},
 	{"CRLF", strings.Split("one |two |three |four |five. Six |\r\n|\r\n\r\n|\r\n## Title\r\n|\r\n- item ", "|")},
 	{"code", strings.Split("if x.y() {\n|\t|}\n|return |a[i]| = |f(\"s\");|// note\n|    ", "|")},
@@ -37,19 +39,23 @@ func randomText(r *rand.Rand, pieces []string, length int) string {
 // split returns the chunks of a text, and checks what holds for every text.
 func split(t *testing.T, text string, size int) (chunks []string) {
 	t.Helper()
-	end, valid := 0, utf8.ValidString(text)
+	valid := utf8.ValidString(text)
+	end := 0
+
 	for at, one := range chunk.Split(text, size) {
 		if one == "" || len(one) > size || valid && !utf8.ValidString(one) || !strings.HasPrefix(text[at:], one) {
 			t.Fatalf("got %q at %d, want 1 to %d bytes of the text's characters", one, at, size)
 		}
 		if lost := strings.TrimSpace(text[end:at]); lost != "" {
-			t.Fatalf("got no chunk with %q", lost)
+			t.Fatalf("got no chunk with %q, want all text kept", lost)
 		}
-		chunks, end = append(chunks, one), at+len(one)
+		chunks = append(chunks, one)
+		end = at + len(one)
 	}
 	if lost := strings.TrimSpace(text[end:]); lost != "" {
-		t.Fatalf("got no chunk with the end %q", lost)
+		t.Fatalf("got no chunk with the end %q, want all text kept", lost)
 	}
+
 	// The work for one chunk depends only on size, so this bound makes the time linear.
 	if most := len(text)/(size/5) + 1; len(chunks) > most {
 		t.Fatalf("got %d chunks, want at most %d", len(chunks), most)
@@ -95,7 +101,9 @@ func TestSplit_IsStableAcrossReleases(t *testing.T) {
 		text := randomText(r, style.pieces, 30_000)
 		all = slices.Concat(all, split(t, text, 100), split(t, text, 1000))
 	}
-	if got, want := fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(all, "\x00")))), "c63bb35812c69adf"; got != want {
+
+	got, want := fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(all, "\x00")))), "c63bb35812c69adf"
+	if got != want {
 		t.Errorf("got the digest %s, want %s", got, want)
 	}
 }

@@ -80,7 +80,8 @@ const (
 
 func drivers() []driver {
 	sslmodes := options("sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full")
-	libpqOptions := slices.Concat(sslmodes, []string{"sslrootcert=CA", "sslrootcert=system", "requiressl=1", "sslcert=CERT&sslkey=KEY"})
+	libpqOptions := slices.Concat(sslmodes,
+		[]string{"sslrootcert=CA", "sslrootcert=system", "requiressl=1", "sslcert=CERT&sslkey=KEY"})
 	prismaOptions := append(options("sslaccept", "strict", "accept_invalid_certs"), "sslcert=CA", "connection_limit=1")
 
 	return []driver{{
@@ -91,13 +92,15 @@ func drivers() []driver {
 		name: "libpq keywords", kind: "postgres", strict: true, protect: libpq,
 		forms: []string{"host=IP port=PORT user=cdc dbname=shop "}, own: libpqOptions,
 	}, {
-		name: "asyncpg", kind: "postgres", strict: true, protect: func(q query) protection { return postgresMode(q.get("ssl")) },
-		forms: []string{"postgresql+asyncpg://cdc@HOST/shop?"},
-		own:   options("ssl", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
+		name: "asyncpg", kind: "postgres", strict: true,
+		protect: func(q query) protection { return postgresMode(q.get("ssl")) },
+		forms:   []string{"postgresql+asyncpg://cdc@HOST/shop?"},
+		own:     options("ssl", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
 	}, {
 		name: "pgjdbc", kind: "postgres", protect: pgjdbc,
 		forms: []string{"jdbc:postgresql://HOST/shop?user=cdc&"},
-		own:   slices.Concat(sslmodes, flags("ssl"), []string{"ssl", "sslrootcert=CA"}, options("sslfactory", trustingFactory, javaFactory)),
+		own: slices.Concat(sslmodes, flags("ssl"), []string{"ssl", "sslrootcert=CA"},
+			options("sslfactory", trustingFactory, javaFactory)),
 	}, {
 		name: "Prisma on Postgres", kind: "postgres", protect: prismaOnPostgres,
 		forms: []string{"postgresql://cdc@HOST/shop?schema=public&"},
@@ -108,7 +111,8 @@ func drivers() []driver {
 	}, {
 		name: "kafkasync", kind: "mariadb", strict: true, protect: native,
 		forms: []string{"mysql://cdc@HOST/?", "mariadb://cdc@HOST/?"},
-		own:   append(options("tls", "disabled", "preferred", "required", "verify-ca", "verify-full"), "ssl-ca=CA", "ssl-cert=CERT&ssl-key=KEY"),
+		own: append(options("tls", "disabled", "preferred", "required", "verify-ca", "verify-full"),
+			"ssl-ca=CA", "ssl-cert=CERT&ssl-key=KEY"),
 	}, {
 		name: "Connector/J", kind: "mysql", protect: connectorJ,
 		forms: []string{"jdbc:mysql://HOST/shop?user=cdc&"},
@@ -116,7 +120,10 @@ func drivers() []driver {
 			flags("useSSL", "requireSSL", "verifyServerCertificate")...),
 	}, {
 		name: "MariaDB Connector/J", kind: "mariadb", protect: mariadbJ,
-		forms: []string{"jdbc:mariadb://HOST/shop?user=cdc&", "jdbc:mysql://HOST/shop?user=cdc&permitMysqlScheme=true&", "jdbc:mysql:sequential://HOST/shop?user=cdc&"},
+		forms: []string{
+			"jdbc:mariadb://HOST/shop?user=cdc&", "jdbc:mysql://HOST/shop?user=cdc&permitMysqlScheme=true&",
+			"jdbc:mysql:sequential://HOST/shop?user=cdc&",
+		},
 		own: slices.Concat(options("sslMode", "disable", "trust", "verify-ca", "verify-full"),
 			flags("useSSL", "useSsl", "trustServerCertificate"), []string{"serverSslCert=CA"}),
 	}, {
@@ -128,7 +135,8 @@ func drivers() []driver {
 		name: "PyMySQL", kind: "mysql", strict: true, protect: pyMySQL,
 		forms: []string{"mysql+pymysql://cdc@HOST/shop?", "mariadb+pymysql://cdc@HOST/shop?"},
 		own: append(flags("ssl_check_hostname"),
-			"ssl_disabled=true", "ssl_verify_cert=true", "ssl_verify_identity=true", "ssl_ca=CA", "ssl_cert=CERT&ssl_key=KEY"),
+			"ssl_disabled=true", "ssl_verify_cert=true", "ssl_verify_identity=true",
+			"ssl_ca=CA", "ssl_cert=CERT&ssl_key=KEY"),
 	}, {
 		name: "Go", kind: "mysql", strict: true, protect: goMySQL,
 		forms: []string{"cdc@tcp(HOST)/shop?"}, own: options("tls", "true", "false", "skip-verify", "preferred"),
@@ -159,7 +167,8 @@ func (d *driver) generate(random *rand.Rand, all []driver) (url string, q query,
 	optsOut := slices.ContainsFunc(q, func(pair string) bool {
 		return pair == "tls=disabled" || pair == "sslmode=disable" || pair == "sslmode=allow"
 	})
-	if floor = d.protect(q); rejected || floor == opportunistic && optsOut {
+	floor = d.protect(q)
+	if rejected || floor == opportunistic && optsOut {
 		floor = plaintext
 	}
 	return url, q, floor
@@ -168,7 +177,13 @@ func (d *driver) generate(random *rand.Rand, all []driver) (url string, q query,
 func pick[T any](random *rand.Rand, from []T) T { return from[random.IntN(len(from))] }
 
 func postgresMode(mode string) protection {
-	return map[string]protection{"": opportunistic, "prefer": opportunistic, "require": encrypted, "verify-ca": trustedCA, "verify-full": trustedHost}[mode]
+	return map[string]protection{
+		"":            opportunistic,
+		"prefer":      opportunistic,
+		"require":     encrypted,
+		"verify-ca":   trustedCA,
+		"verify-full": trustedHost,
+	}[mode]
 }
 
 // libpq takes the last mode. The manual promises the strictest one, which is at least that.
@@ -235,11 +250,23 @@ func native(q query) protection {
 	if !q.has("tls") && q.has("ssl-ca") {
 		return trustedHost
 	}
-	return map[string]protection{"": opportunistic, "preferred": opportunistic, "required": encrypted, "verify-ca": trustedCA, "verify-full": trustedHost}[q.get("tls")]
+	return map[string]protection{
+		"":            opportunistic,
+		"preferred":   opportunistic,
+		"required":    encrypted,
+		"verify-ca":   trustedCA,
+		"verify-full": trustedHost,
+	}[q.get("tls")]
 }
 
 func mysqlMode(mode string) protection {
-	return map[string]protection{"": opportunistic, "preferred": opportunistic, "required": encrypted, "verify_ca": trustedCA, "verify_identity": trustedHost}[strings.ToLower(mode)]
+	return map[string]protection{
+		"":                opportunistic,
+		"preferred":       opportunistic,
+		"required":        encrypted,
+		"verify_ca":       trustedCA,
+		"verify_identity": trustedHost,
+	}[strings.ToLower(mode)]
 }
 
 func connectorJ(q query) protection {
@@ -265,7 +292,8 @@ func mariadbJ(q query) protection {
 	}
 
 	mode := q.get("sslMode")
-	if level, ok := map[string]protection{"trust": encrypted, "verify-ca": trustedCA, "verify-full": trustedHost}[mode]; ok {
+	levels := map[string]protection{"trust": encrypted, "verify-ca": trustedCA, "verify-full": trustedHost}
+	if level, ok := levels[mode]; ok {
 		return level
 	}
 	if mode == "" || mode == "PREFERRED" {
@@ -309,5 +337,9 @@ func pyMySQL(q query) protection {
 }
 
 func goMySQL(q query) protection {
-	return map[string]protection{"preferred": opportunistic, "skip-verify": encrypted, "true": trustedHost}[q.get("tls")]
+	return map[string]protection{
+		"preferred":   opportunistic,
+		"skip-verify": encrypted,
+		"true":        trustedHost,
+	}[q.get("tls")]
 }

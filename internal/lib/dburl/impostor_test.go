@@ -47,7 +47,10 @@ func must[T any](value T, err error) T {
 func issue(ip string, ca *tls.Certificate) tls.Certificate {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{
-		IPAddresses: []net.IP{net.ParseIP(ip)}, NotAfter: time.Now().Add(24 * time.Hour), IsCA: ca == nil, BasicConstraintsValid: true,
+		IPAddresses:           []net.IP{net.ParseIP(ip)},
+		NotAfter:              time.Now().Add(24 * time.Hour),
+		IsCA:                  ca == nil,
+		BasicConstraintsValid: true,
 	}
 	template.Subject.CommonName = ip
 
@@ -77,7 +80,8 @@ type impostor struct {
 // and returns the folder with the files ca, cert and key.
 func trustTestCA(t *testing.T) string {
 	t.Helper()
-	dir, c := t.TempDir(), issueCertificates()
+	dir := t.TempDir()
+	c := issueCertificates()
 
 	for name, block := range map[string]*pem.Block{
 		"ca":   {Type: "CERTIFICATE", Bytes: c.ca.Leaf.Raw},

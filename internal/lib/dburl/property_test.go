@@ -64,13 +64,17 @@ func TestURL_PropertiesHoldForManyMoreURLs(t *testing.T) {
 // checkTLSOfAllDrivers checks that many config files for each driver.
 func checkTLSOfAllDrivers(t *testing.T, samples int) {
 	t.Helper()
-	files, all := trustTestCA(t), drivers()
+	files := trustTestCA(t)
+	all := drivers()
 	impostors := map[bool]*impostor{true: startImpostor(t, true, files), false: startImpostor(t, false, files)}
 
 	for i := range all {
-		d, random := &all[i], rand.New(rand.NewPCG(1, uint64(i)))
+		d := &all[i]
+		random := rand.New(rand.NewPCG(1, uint64(i)))
 		m := impostors[d.kind == "postgres"]
-		relatives := slices.DeleteFunc(slices.Clone(all), func(other driver) bool { return (other.kind == "postgres") != m.postgres })
+		relatives := slices.DeleteFunc(slices.Clone(all), func(other driver) bool {
+			return (other.kind == "postgres") != m.postgres
+		})
 
 		seen := map[protection]bool{}
 		for range samples {
@@ -134,7 +138,9 @@ var secretWord = regexp.MustCompile(`(?i)zq|471`)
 // that from a real parameter.
 func generatePassword(random *rand.Rand) string {
 	words := []string{"zq", "Zq7", "4711", "zqsslx", "tlsZq", "Zq_X", "Zq.X", ""}
-	delimiters := []string{"@", "@", "/", "/", "?", "?", "&", "&", "=", "=", ":", "#", ";", ",", " ", "%", "+", "'", `\`, "(", ")"}
+	delimiters := []string{
+		"@", "@", "/", "/", "?", "?", "&", "&", "=", "=", ":", "#", ";", ",", " ", "%", "+", "'", `\`, "(", ")",
+	}
 
 	parts := []string{pick(random, words)}
 	for range 1 + random.IntN(4) {
@@ -149,13 +155,16 @@ func passwordForms() map[string][]string {
 		"postgres": {
 			"postgres://cdc:PASSWORD@db/shop", "postgresql+psycopg://cdc:PASSWORD@db:5432/shop?sslmode=require",
 			"postgres://db/shop?user=cdc&password=PASSWORD", "postgres://db:5432?user=cdc&password=PASSWORD",
-			"postgres://cdc@db/shop?sslpassword=PASSWORD&work_mem=1MB", "postgres://db?dbname=shop&user=cdc&Password=PASSWORD",
-			"jdbc:postgresql://db/shop?user=cdc&password=PASSWORD", "jdbc:postgresql://db/shop?password=PASSWORD&user=cdc&ssl",
+			"postgres://cdc@db/shop?sslpassword=PASSWORD&work_mem=1MB",
+			"postgres://db?dbname=shop&user=cdc&Password=PASSWORD",
+			"jdbc:postgresql://db/shop?user=cdc&password=PASSWORD",
+			"jdbc:postgresql://db/shop?password=PASSWORD&user=cdc&ssl",
 			"jdbc:postgresql://db/shop?user=cdc;password=PASSWORD", "jdbc:postgresql://cdc:PASSWORD@db/shop",
 			"host=db user=cdc password=PASSWORD dbname=shop", "host=db user=cdc dbname=shop password='PASSWORD'",
 		},
 		"mysql": {
-			"mysql://cdc:PASSWORD@db/shop", "mysql2://cdc:PASSWORD@db:3306?ssl_mode=required", "cdc:PASSWORD@tcp(db)/shop?tls=true",
+			"mysql://cdc:PASSWORD@db/shop", "mysql2://cdc:PASSWORD@db:3306?ssl_mode=required",
+			"cdc:PASSWORD@tcp(db)/shop?tls=true",
 			"jdbc:mysql://db/shop?user=cdc&password=PASSWORD", "jdbc:mysql://db:3306?user=cdc&password=PASSWORD",
 		},
 		"mariadb": {"mariadb://cdc:PASSWORD@db/", "jdbc:mariadb://db/shop?password=PASSWORD&user=cdc&useSsl=true"},

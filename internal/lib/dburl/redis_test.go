@@ -39,7 +39,8 @@ func TestRedis_RefusesByNameWithoutPassword(t *testing.T) {
 		"redis://:a@Za#b@cache":                     "an @ after the host",
 		"redis://:1?Za=1@cache":                     "an unknown parameter",
 	} {
-		if _, err := dburl.Redis(given); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Za") {
+		_, err := dburl.Redis(given)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Za") {
 			t.Errorf("%s: got %v, want %q and no password", given, err, want)
 		}
 	}
@@ -49,7 +50,8 @@ func FuzzRedis(f *testing.F) {
 	f.Add("rediss://u:p@cache/1?db=2&ssl=true")
 	f.Add("cache:6380,password=a&b,ssl=True")
 	f.Fuzz(func(t *testing.T, text string) {
-		if got, err := dburl.Redis(text); err == nil && strings.HasPrefix(text, "rediss://") && !strings.HasPrefix(got, "rediss:") {
+		got, err := dburl.Redis(text)
+		if err == nil && strings.HasPrefix(text, "rediss://") && !strings.HasPrefix(got, "rediss:") {
 			t.Errorf("%q: got %q, want TLS kept", text, got)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 )
 
@@ -28,6 +29,7 @@ func TestMatch_MatchesWholeText(t *testing.T) {
 		{"", "", true},
 		{"", "x", false},
 	}
+
 	for _, tt := range tests {
 		if got := Match(tt.pattern, tt.text); got != tt.want {
 			t.Errorf("%q against %q: got %t, want %t", tt.pattern, tt.text, got, tt.want)
@@ -37,8 +39,16 @@ func TestMatch_MatchesWholeText(t *testing.T) {
 
 // A matcher that backtracks to every star would take exponential time here.
 func TestMatch_IsFastWithManyStars(t *testing.T) {
-	if Match(strings.Repeat("*a", 100)+"b", strings.Repeat("a", 10_000)) {
-		t.Error("got a match, want none")
+	matched := make(chan bool, 1)
+	go func() { matched <- Match(strings.Repeat("*a", 100)+"b", strings.Repeat("a", 10_000)) }()
+
+	select {
+	case got := <-matched:
+		if got {
+			t.Error("got a match, want none")
+		}
+	case <-time.After(time.Minute):
+		t.Fatal("got no result after a minute, want one within milliseconds")
 	}
 }
 
@@ -46,10 +56,12 @@ func FuzzGlob(f *testing.F) {
 	f.Add("*a?b*", "xaybazb")
 	f.Add("**", "")
 	f.Add("shop.*", "shop.products")
+
 	f.Fuzz(func(t *testing.T, pattern, text string) {
 		if !utf8.ValidString(pattern) || !utf8.ValidString(text) || len(pattern) > 100 {
 			return
 		}
+
 		quoted := strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(pattern))
 		want := regexp.MustCompile(`(?s)^` + quoted + `$`).MatchString(text)
 		if got := Match(pattern, text); got != want {

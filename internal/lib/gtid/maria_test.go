@@ -58,6 +58,7 @@ func mustParsePosition(t *testing.T, text string) gtid.MariaPosition {
 func TestMariaPosition_AddReplacesGTIDOfSameDomain(t *testing.T) {
 	p := mustParsePosition(t, "0-1-100,3-1-7")
 	before := p.Clone()
+
 	for _, tt := range []struct {
 		id   gtid.MariaID
 		want string
@@ -68,15 +69,17 @@ func TestMariaPosition_AddReplacesGTIDOfSameDomain(t *testing.T) {
 		// gtid_strict_mode=OFF: binlog order wins.
 		{gtid.MariaID{Domain: 0, Server: 1, Sequence: 90}, "0-1-90,1-2-1,3-1-7"},
 	} {
-		if p.Add(tt.id); p.String() != tt.want {
+		p.Add(tt.id)
+		if p.String() != tt.want {
 			t.Errorf("%s: got %s, want %s", tt.id, p, tt.want)
 		}
 	}
+
 	if others := p.WithoutServer(1).String(); others != "1-2-1" {
 		t.Errorf("got %s of other servers, want 1-2-1", others)
 	}
 	if got := before.String(); got != "0-1-100,3-1-7" {
-		t.Errorf("the clone became %s", got)
+		t.Errorf("got the clone %s, want it unchanged", got)
 	}
 }
 
@@ -116,6 +119,7 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var lacks []string
 		for _, id := range h.UnknownGTIDs(mustParsePosition(t, tt.ours)) {
 			lacks = append(lacks, id.String())
@@ -124,8 +128,9 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.lacks)
 		}
 	}
+
 	if _, err := gtid.ParseMariaHistory("0-1"); err == nil {
-		t.Error("got no error for what is no history")
+		t.Error("got no error for an invalid history, want one")
 	}
 }
 
@@ -134,6 +139,7 @@ func TestMariaID_IsComparedWithHistoryAndPosition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for id, want := range map[gtid.MariaID]bool{
 		{Domain: 0, Server: 1, Sequence: 900}: true, {Domain: 0, Server: 2, Sequence: 1}: true,
 		{Domain: 1, Server: 2, Sequence: 7}: false, {Domain: 2, Server: 1, Sequence: 1}: false,
@@ -142,9 +148,11 @@ func TestMariaID_IsComparedWithHistoryAndPosition(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
+
 	p := mustParsePosition(t, "0-1-100,1-1-7")
 	for id, want := range map[gtid.MariaID]uint64{
-		{Domain: 0, Server: 2, Sequence: 130}: 30, {Domain: 0, Server: 3, Sequence: 60}: 0, {Domain: 2, Server: 1, Sequence: 9}: 9,
+		{Domain: 0, Server: 2, Sequence: 130}: 30, {Domain: 0, Server: 3, Sequence: 60}: 0,
+		{Domain: 2, Server: 1, Sequence: 9}: 9,
 	} {
 		if got := p.TransactionsBehind(id); got != want {
 			t.Errorf("%s: got %d missing transactions, want %d", id, got, want)
@@ -159,14 +167,18 @@ func FuzzMariaPosition(f *testing.F) {
 	for text := range writtenPositions {
 		f.Add(text)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		p, err := gtid.ParseMariaPosition(text)
 		if err != nil {
 			return
 		}
-		if again, err := gtid.ParseMariaPosition(p.String()); err != nil || again.String() != p.String() || !again.Reached(p) {
-			t.Fatalf("%q became %q %v", p, again, err)
+
+		again, err := gtid.ParseMariaPosition(p.String())
+		if err != nil || again.String() != p.String() || !again.Reached(p) {
+			t.Fatalf("%q: got %q and %v after a round trip, want it unchanged", p, again, err)
 		}
+
 		// go-mysql must parse the string to the same position, apart from the order.
 		theirs, err := mysql.ParseMariadbGTIDSet(p.String())
 		if err != nil {
@@ -176,7 +188,7 @@ func FuzzMariaPosition(f *testing.F) {
 			return // go-mysql writes it as an empty string, and no server assigns it
 		}
 		if back, err := gtid.ParseMariaPosition(theirs.String()); err != nil || back.String() != p.String() {
-			t.Fatalf("%q is %q %v to go-mysql", p, theirs, err)
+			t.Fatalf("%q: got %q and %v from go-mysql, want it unchanged", p, theirs, err)
 		}
 	})
 }

@@ -38,10 +38,10 @@ func TestGTIDSet_IsFormattedLikeMySQLFormatsIt(t *testing.T) {
 	for text, want := range written {
 		got := queryRow(t, m, "SELECT GTID_SUBTRACT('"+text+"', '')")[0]
 		if strings.ReplaceAll(got, "\n", "") != want {
-			t.Errorf("%q: the server writes %q, we %q", text, got, want)
+			t.Errorf("%q: got %q from the server, want %q", text, got, want)
 		}
 		if s := mustParseSet(t, got); s.String() != want {
-			t.Errorf("%q of the server became %q", got, s)
+			t.Errorf("parsing the server's %q: got %q, want %q", got, s, want)
 		}
 	}
 }
@@ -49,28 +49,36 @@ func TestGTIDSet_IsFormattedLikeMySQLFormatsIt(t *testing.T) {
 func TestSet_ArithmeticMatchesServer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	m := devtest.MySQL(t)
+
 	random := func() gtid.Set {
 		var s gtid.Set
 		for range rand.IntN(40) {
-			id := gtid.ID{Source: gtid.UUID{15: byte(rand.IntN(2))}, Tag: []string{"", "", "blue"}[rand.IntN(3)], Number: rand.Int64N(30) + 1}
+			id := gtid.ID{
+				Source: gtid.UUID{15: byte(rand.IntN(2))},
+				Tag:    []string{"", "", "blue"}[rand.IntN(3)],
+				Number: rand.Int64N(30) + 1,
+			}
 			s.Add(id)
 		}
 		return s
 	}
+
 	for range 100 {
 		s, other := random(), random()
-		got := queryRow(t, m, fmt.Sprintf("SELECT GTID_SUBTRACT('%s', '%s'), GTID_SUBSET('%[2]s', '%[1]s'), GTID_SUBTRACT('%[1]s,%[2]s', '')", s, other))
+		const sql = "SELECT GTID_SUBTRACT('%s', '%s'), GTID_SUBSET('%[2]s', '%[1]s'), GTID_SUBTRACT('%[1]s,%[2]s', '')"
+		got := queryRow(t, m, fmt.Sprintf(sql, s, other))
+
 		if want := s.Minus(other).String(); strings.ReplaceAll(got[0], "\n", "") != want {
-			t.Errorf("%s minus %s: the server has %q, we %q", s, other, got[0], want)
+			t.Errorf("%s minus %s: got %q from the server, want %q", s, other, got[0], want)
 		}
 		if want := s.Contains(other); (got[1] == "1") != want {
-			t.Errorf("%s contains %s: the server has %s, we %v", s, other, got[1], want)
+			t.Errorf("%s contains %s: got %s from the server, want %v", s, other, got[1], want)
 		}
 		if s.Empty() || other.Empty() {
 			continue // a comma with nothing beside it
 		}
 		if want := s.Union(other).String(); strings.ReplaceAll(got[2], "\n", "") != want {
-			t.Errorf("%s and %s: the server has %q, we %q", s, other, got[2], want)
+			t.Errorf("%s and %s: got %q from the server, want %q", s, other, got[2], want)
 		}
 	}
 }
@@ -82,14 +90,16 @@ func TestGTIDSet_MatchesServerAfterReadingBinlog(t *testing.T) {
 	m := devtest.MySQL(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	executed := func() gtid.Set { return mustParseSet(t, queryRow(t, m, "SELECT @@global.gtid_executed")[0]) }
+
 	from := executed()
-	insert(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
+	execAll(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
 		"SET gtid_next = 'AUTOMATIC:Blue'; INSERT INTO t VALUES (2); INSERT INTO t VALUES (3)",
 		"SET gtid_next = '"+a+":77'; INSERT INTO t VALUES (4)")
 	end := executed()
 	if got, want := end.Minus(from).Count(), int64(5); got != want {
 		t.Errorf("got %d transactions in %s, want %d", got, end.Minus(from), want)
 	}
+
 	at := from.Clone()
 	readBinlog(t, m, from.String(), func(event replication.Event) bool {
 		switch e := event.(type) {
@@ -100,7 +110,8 @@ func TestGTIDSet_MatchesServerAfterReadingBinlog(t *testing.T) {
 		}
 		return at.String() == end.String()
 	})
-	insert(t, m, db, "SET gtid_next = 'AUTOMATIC:Blue'; INSERT INTO t VALUES (5)")
+
+	execAll(t, m, db, "SET gtid_next = 'AUTOMATIC:Blue'; INSERT INTO t VALUES (5)")
 	want := executed().Minus(end).String()
 	var got gtid.Set
 	readBinlog(t, m, end.String(), func(event replication.Event) bool {
@@ -119,14 +130,16 @@ func TestMariaPosition_MatchesServerAfterReadingBinlog(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	m := devtest.MariaDB(t)
 	db := devtest.DatabaseOnMySQL(t, m)
-	place := func() gtid.MariaPosition {
+
+	position := func() gtid.MariaPosition {
 		return mustParsePosition(t, queryRow(t, m, "SELECT @@global.gtid_binlog_pos")[0])
 	}
-	from := place()
-	insert(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
+	from := position()
+	execAll(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
 		"SET gtid_domain_id = 10; INSERT INTO t VALUES (2)", "SET gtid_domain_id = 2; INSERT INTO t VALUES (3)",
 		"SET server_id = 7; INSERT INTO t VALUES (4)")
-	end := place()
+	end := position()
+
 	at := from.Clone()
 	readBinlog(t, m, from.String(), func(event replication.Event) bool {
 		if e, ok := event.(*replication.MariadbGTIDEvent); ok {
@@ -134,16 +147,17 @@ func TestMariaPosition_MatchesServerAfterReadingBinlog(t *testing.T) {
 		}
 		return at.String() == end.String()
 	})
+
 	history, err := gtid.ParseMariaHistory(queryRow(t, m, "SELECT @@global.gtid_binlog_state")[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	if lacks := history.UnknownGTIDs(end); lacks != nil || !end.Reached(from) || from.Reached(end) {
-		t.Errorf("from %s to %s: the server lacks %v, want a place that is further on and nothing", from, end, lacks)
+		t.Errorf("from %s to %s: got the unknown GTIDs %v, want none, and a later position", from, end, lacks)
 	}
 }
 
-func insert(t *testing.T, m *devstack.MySQL, db string, sql ...string) {
+func execAll(t *testing.T, m *devstack.MySQL, db string, sql ...string) {
 	t.Helper()
 	for _, text := range sql {
 		if err := m.Exec(t.Context(), db, text); err != nil {
@@ -156,12 +170,20 @@ func insert(t *testing.T, m *devstack.MySQL, db string, sql ...string) {
 func readBinlog(t *testing.T, m *devstack.MySQL, from string, done func(replication.Event) bool) {
 	t.Helper()
 	host, port, _ := strings.Cut(m.Addr(), ":")
-	cfg := replication.BinlogSyncerConfig{ServerID: 7400, Flavor: m.Flavour(), Host: host, User: "root", DisableRetrySync: true, Logger: nil}
+	cfg := replication.BinlogSyncerConfig{
+		ServerID:         7400,
+		Flavor:           m.Flavour(),
+		Host:             host,
+		User:             "root",
+		DisableRetrySync: true,
+		Logger:           nil,
+	}
 	if _, err := fmt.Sscan(port, &cfg.Port); err != nil {
 		t.Fatal(err)
 	}
 	syncer := replication.NewBinlogSyncer(cfg)
 	defer syncer.Close()
+
 	start, err := mysql.ParseGTIDSet(m.Flavour(), from)
 	if err != nil {
 		t.Fatal(err)
@@ -170,6 +192,7 @@ func readBinlog(t *testing.T, m *devstack.MySQL, from string, done func(replicat
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for {

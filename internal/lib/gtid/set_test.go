@@ -111,8 +111,13 @@ func TestSet_ComputesUnionDifferenceAndIntersection(t *testing.T) {
 		{a + ":1-3", a + ":x:1-3", a + ":1-3", "", a + ":1-3:x:1-3"},
 		{a + ":x:1-3", a + ":y:2", a + ":x:1-3", "", a + ":x:1-3:y:2"},
 		{a + ":1-3:x:1-3", a + ":2:x:3", a + ":1:3:x:1-2", a + ":2:x:3", a + ":1-3:x:1-3"},
-		{a + ":1-9223372036854775806", a + ":9223372036854775806", a + ":1-9223372036854775805", a + ":9223372036854775806", a + ":1-9223372036854775806"},
+		{
+			a + ":1-9223372036854775806", a + ":9223372036854775806", a + ":1-9223372036854775805",
+			a + ":9223372036854775806", a + ":1-9223372036854775806",
+		},
 	}
+
+
 	for _, tt := range tests {
 		s, other := mustParseSet(t, tt.s), mustParseSet(t, tt.other)
 		if got := s.Minus(other).String(); got != tt.minus {
@@ -125,10 +130,10 @@ func TestSet_ComputesUnionDifferenceAndIntersection(t *testing.T) {
 			t.Errorf("%s or %s: got %s, want %s", tt.s, tt.other, got, tt.either)
 		}
 		if got := s.Contains(other); got != (tt.both == tt.other) {
-			t.Errorf("%s contains %s: got %v", tt.s, tt.other, got)
+			t.Errorf("%s contains %s: got %v, want %v", tt.s, tt.other, got, !got)
 		}
 		if s.String() != tt.s || other.String() != tt.other {
-			t.Errorf("%s and %s became %s and %s", tt.s, tt.other, s, other)
+			t.Errorf("got the operands %s and %s, want %s and %s", s, other, tt.s, tt.other)
 		}
 	}
 }
@@ -138,7 +143,9 @@ func TestSet_ReportsItsSourceServers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]bool{"": false, a + ":1": true, a + ":x:1": true, b + ":1-9": false, b + ":1," + a + ":7": true} {
+	for text, want := range map[string]bool{
+		"": false, a + ":1": true, a + ":x:1": true, b + ":1-9": false, b + ":1," + a + ":7": true,
+	} {
 		if got := mustParseSet(t, text).HasTransactionFrom(first); got != want {
 			t.Errorf("%q: got %v, want %v", text, got, want)
 		}
@@ -153,20 +160,24 @@ func TestSet_AddAcceptsTransactionsInAnyOrder(t *testing.T) {
 		}
 	}
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+
 	var s gtid.Set
 	for n, id := range all {
 		var one gtid.Set
 		one.Add(id)
 		if s.Contains(one) {
-			t.Fatalf("%s is in %s already", id, s)
+			t.Fatalf("got %s in %s before adding it, want it absent", id, s)
 		}
+
 		before := s.Clone()
 		s.Add(id)
 		s.Add(id) // again, as after a reconnect
-		if !s.Contains(one) || before.Contains(one) || s.Count() != int64(n+1) || s.Minus(before).String() != id.String() {
-			t.Fatalf("adding %s to %s: got %s", id, before, s)
+		if !s.Contains(one) || before.Contains(one) || s.Count() != int64(n+1) ||
+			s.Minus(before).String() != id.String() {
+			t.Fatalf("adding %s to %s: got %s, want exactly that one more", id, before, s)
 		}
 	}
+
 	if want := "01000000-0000-0000-0000-000000000000:1-300:blue:1-300"; s.String() != want {
 		t.Errorf("got %s, want %s", s, want)
 	}
@@ -176,7 +187,12 @@ func TestSet_AddingConsecutiveGTIDDoesNotAllocate(t *testing.T) {
 	s := mustParseSet(t, b+":1-7:9,"+a+":1-5")
 	id := gtid.ID{Number: 6}
 	id.Source, _ = gtid.ParseUUID(a)
-	if n := testing.AllocsPerRun(1000, func() { s.Add(id); id.Number++ }); n != 0 {
+
+	n := testing.AllocsPerRun(1000, func() {
+		s.Add(id)
+		id.Number++
+	})
+	if n != 0 {
 		t.Errorf("got %v allocations, want none", n)
 	}
 }
@@ -206,6 +222,7 @@ func TestSet_MinusFindsLostAndUnknownGTIDs(t *testing.T) {
 		{"another server", a + ":1-5", b + ":1-900", b + ":1-100", b + ":1-100", a + ":1-5"},
 		{"a hole that a replica left", a + ":1-2:4", a + ":1-9", a + ":1-4", a + ":3", ""},
 	}
+
 	for _, tt := range tests {
 		ours, executed, purged := mustParseSet(t, tt.ours), mustParseSet(t, tt.executed), mustParseSet(t, tt.purged)
 		if got := purged.Minus(ours).String(); got != tt.lost {
@@ -221,34 +238,41 @@ func FuzzSet(f *testing.F) {
 	for text := range written {
 		f.Add(text, a+":2-3:blue:1")
 	}
+
 	f.Fuzz(func(t *testing.T, text, otherText string) {
 		s, err := gtid.ParseSet(text)
 		if err != nil {
 			return
 		}
+
 		if again, err := gtid.ParseSet(s.String()); err != nil || again.String() != s.String() {
-			t.Fatalf("%q became %q %v", s, again, err)
+			t.Fatalf("%q: got %q and %v after a round trip, want it unchanged", s, again, err)
 		}
+
 		// go-mysql must read the same set from the string.
 		theirs, err := mysql.ParseMysqlGTIDSet(s.String())
 		if err != nil || theirs.String() != s.String() {
-			t.Fatalf("%q is %q %v to go-mysql", s, theirs, err)
+			t.Fatalf("%q: got %q and %v from go-mysql, want it unchanged", s, theirs, err)
 		}
 		if decoded, err := mysql.DecodeMysqlGTIDSet(theirs.Encode()); err != nil || decoded.String() != s.String() {
-			t.Fatalf("%q is %q %v on the wire", s, decoded, err)
+			t.Fatalf("%q: got %q and %v from the binary format, want it unchanged", s, decoded, err)
 		}
+
 		other, err := gtid.ParseSet(otherText)
 		if err != nil {
 			return
 		}
+
 		minus, both, either := s.Minus(other), s.Intersect(other), s.Union(other)
 		switch {
-		case minus.Overlaps(other), !other.Contains(both), !s.Contains(minus), !either.Contains(s), !either.Contains(other):
-			t.Errorf("%q and %q: minus %q, both %q, either %q", s, other, minus, both, either)
+		case minus.Overlaps(other), !other.Contains(both), !s.Contains(minus),
+			!either.Contains(s), !either.Contains(other):
+			t.Errorf("%q and %q: got the difference %q, intersection %q and union %q, want consistent ones",
+				s, other, minus, both, either)
 		case minus.Union(both).String() != s.String():
-			t.Errorf("%q and %q: minus %q and both %q are not all of it", s, other, minus, both)
+			t.Errorf("%q and %q: got %q and %q, want their union to be the first set", s, other, minus, both)
 		case either.Minus(minus).String() != other.String():
-			t.Errorf("%q and %q: either %q less minus %q is not the other", s, other, either, minus)
+			t.Errorf("%q and %q: got %q and %q, want their difference to be the second set", s, other, either, minus)
 		}
 	})
 }
@@ -268,8 +292,9 @@ func FuzzSetAgainstBits(f *testing.F) {
 				t.Errorf("%b and %b: %s: got %s, want %s", x, y, what, tt.got, tt.want)
 			}
 		}
+
 		if got := s.Contains(other); got != (x&y == y) {
-			t.Errorf("%b contains %b: got %v", x, y, got)
+			t.Errorf("%b contains %b: got %v, want %v", x, y, got, !got)
 		}
 	})
 }

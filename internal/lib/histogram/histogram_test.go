@@ -13,6 +13,7 @@ func TestObserve_BoundsAreInclusive(t *testing.T) {
 	for _, seconds := range []float64{0, 0.001, 0.0011, 1800, 1801} {
 		h.Observe(seconds, 2)
 	}
+
 	last := len(h.Bounds)
 	for at, want := range map[int]uint64{0: 4, 1: 2, last - 1: 2, last: 2} {
 		if h.Counts[at] != want {

@@ -36,7 +36,11 @@ func TestMain(m *testing.M) {
 	defer server.Close()
 
 	address := "http://user:" + password + "@" + server.Listener.Addr().String()
-	for name, value := range map[string]string{"HTTP_PROXY": address, "HTTPS_PROXY": address, "NO_PROXY": "direct.localhost"} {
+	for name, value := range map[string]string{
+		"HTTP_PROXY":  address,
+		"HTTPS_PROXY": address,
+		"NO_PROXY":    "direct.localhost",
+	} {
 		if err := os.Setenv(name, value); err != nil {
 			panic(err)
 		}
@@ -66,7 +70,9 @@ var clients = map[string]func(ctx context.Context, address string) error{
 		if err != nil {
 			return err
 		}
-		embedder, err := embedding.New(index.Target(), []embedding.Config{{From: "name", To: "vector", URL: address, Model: "m"}})
+		embedder, err := embedding.New(index.Target(), []embedding.Config{
+			{From: "name", To: "vector", URL: address, Model: "m"},
+		})
 		if err != nil {
 			return err
 		}
@@ -128,11 +134,31 @@ func TestExplain_BlamesProxyOnlyIfItMayBeTheCause(t *testing.T) {
 		err       error
 		what, fix string // their ends
 	}{
-		"a host in NO_PROXY":        {address: "http://direct.localhost", status: 403, what: "own cause", fix: "own fix"},
-		"a response through TLS":    {address: "https://a.localhost", status: 403, what: "own cause", fix: "own fix"},
-		"a status of servers":       {address: "http://a.localhost", status: 401, what: "own cause", fix: "to NO_PROXY"},
-		"a status that both use":    {address: "http://a.localhost", status: 403, what: "(HTTP_PROXY) has failed", fix: "own fix"},
-		"a proxy that is not there": {address: "https://a.localhost", err: down, what: "cannot be reached", fix: "correct HTTPS_PROXY"},
+		"a host in NO_PROXY": {
+			address: "http://direct.localhost",
+			status:  403,
+			what:    "own cause",
+			fix:     "own fix",
+		},
+		"a response through TLS": {address: "https://a.localhost", status: 403, what: "own cause", fix: "own fix"},
+		"a status of servers": {
+			address: "http://a.localhost",
+			status:  401,
+			what:    "own cause",
+			fix:     "to NO_PROXY",
+		},
+		"a status that both use": {
+			address: "http://a.localhost",
+			status:  403,
+			what:    "(HTTP_PROXY) has failed",
+			fix:     "own fix",
+		},
+		"a proxy that is not there": {
+			address: "https://a.localhost",
+			err:     down,
+			what:    "cannot be reached",
+			fix:     "correct HTTPS_PROXY",
+		},
 	} {
 		address, err := url.Parse(c.address)
 		if err != nil {

@@ -15,16 +15,21 @@ import (
 
 type fakeConn struct{ closed bool }
 
-func (c *fakeConn) Close() error { c.closed = true; return nil }
+func (c *fakeConn) Close() error {
+	c.closed = true
+	return nil
+}
 
 func TestIdle_ReplacesAllConnectionsTogether(t *testing.T) {
 	for _, cause := range []string{"nothing", "age", "a timeout", "Reconnect", "Clear"} {
 		synctest.Test(t, func(t *testing.T) {
 			var pool Idle[*fakeConn]
-			idle, inUse, ctx := &fakeConn{}, &fakeConn{}, t.Context()
+			ctx := t.Context()
+			idle, inUse := &fakeConn{}, &fakeConn{}
 			_, epoch := pool.Take()
 			wait.For(ctx, MaxAge-time.Second)
 			pool.Put(idle, epoch)
+
 			switch cause {
 			case "age":
 				wait.For(ctx, time.Second)
@@ -35,13 +40,16 @@ func TestIdle_ReplacesAllConnectionsTogether(t *testing.T) {
 			case "Clear":
 				pool.Clear()
 			}
+
 			got, next := pool.Take()
 			pool.Put(inUse, epoch)
 			want := cause != "nothing"
 			if (got == nil) != want || idle.closed != want || inUse.closed != want {
 				t.Errorf("after %s: got %v, and closed %v and %v, want replaced = %t", cause, got, idle, inUse, want)
 			}
-			if pool.End(epoch); want && pool.Current() != next {
+
+			pool.End(epoch)
+			if want && pool.Current() != next {
 				t.Errorf("after %s: got another epoch, want the new connections kept", cause)
 			}
 		})
@@ -70,7 +78,10 @@ func TestWatch_EndsStreamOnlyIfAddressHasMoved(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
-			n, began, warning := -1, time.Now(), error(nil)
+
+			n := -1
+			began := time.Now()
+			var warning error
 			err := Watch(ctx, func(context.Context) (Server, error) {
 				n++
 				c := test.servers[n%len(test.servers)]
@@ -83,9 +94,13 @@ func TestWatch_EndsStreamOnlyIfAddressHasMoved(t *testing.T) {
 					warning = why
 				}
 			})
-			if moved := errors.Is(err, ErrMoved); moved != (test.moved > 0) || moved && time.Since(began) != test.moved {
-				t.Errorf("%s: got %v after %s, want a move after %s (0: none)", name, err, time.Since(began), test.moved)
+
+			moved := errors.Is(err, ErrMoved)
+			if moved != (test.moved > 0) || moved && time.Since(began) != test.moved {
+				t.Errorf("%s: got %v after %s, want a move after %s (0: none)",
+					name, err, time.Since(began), test.moved)
 			}
+
 			if (warning == nil) != (test.warning == "") || !strings.Contains(fmt.Sprint(warning), test.warning) {
 				t.Errorf("%s: got the warning %v, want %q", name, warning, test.warning)
 			}
@@ -99,7 +114,13 @@ func TestWatch_LogsInToReplicaOnceForEachCheck(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), checks*checkInterval+time.Second)
 		defer cancel()
 		logins := 0
-		err := Watch(ctx, func(context.Context) (Server, error) { logins++; return Server{Same: true}, nil }, func(error) {})
+		probe := func(context.Context) (Server, error) {
+			logins++
+			return Server{Same: true}, nil
+		}
+
+		err := Watch(ctx, probe, func(error) {})
+
 		if want := Attempts + checks - 1; err != nil || logins != want {
 			t.Errorf("got %d logins and %v, want %d", logins, err, want)
 		}
@@ -107,20 +128,29 @@ func TestWatch_LogsInToReplicaOnceForEachCheck(t *testing.T) {
 }
 
 func TestWatch_BacksOffWhileLoginIsRefused(t *testing.T) {
-	for unreachable, want := range map[bool]string{false: "[15s 15s 15s 30s 1m0s 2m0s 2m0s 15s]", true: "[15s 15s 15s 15s 15s 15s 15s 15s]"} {
+	for unreachable, want := range map[bool]string{
+		false: "[15s 15s 15s 30s 1m0s 2m0s 2m0s 15s]",
+		true:  "[15s 15s 15s 15s 15s 15s 15s 15s]",
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			var pauses []time.Duration
 			last := time.Now()
 			err := Watch(ctx, func(context.Context) (Server, error) {
-				if pauses, last = append(pauses, time.Since(last)), time.Now(); len(pauses) < 7 {
+				pauses = append(pauses, time.Since(last))
+				last = time.Now()
+
+				if len(pauses) < 7 {
 					return Server{}, &kafkasync.Fault{Class: kafkasync.Wait, What: "no login", Unreachable: unreachable}
-				} else if len(pauses) == 8 {
+				}
+				if len(pauses) == 8 {
 					cancel()
 				}
 				return Server{Same: true, Primary: true}, nil
 			}, func(error) {})
+
 			if err != nil || fmt.Sprint(pauses) != want {
 				t.Errorf("got the pauses %v and %v, want %s", pauses, err, want)
 			}
@@ -129,15 +159,27 @@ func TestWatch_BacksOffWhileLoginIsRefused(t *testing.T) {
 }
 
 func TestWhileBusy_CancelsOnlyIfServerIsIdle(t *testing.T) {
-	for answers, want := range map[string]time.Duration{"i": 40 * time.Second, "b": time.Hour, "ib": time.Hour, "-": time.Hour} {
+	for answers, want := range map[string]time.Duration{
+		"i":  40 * time.Second,
+		"b":  time.Hour,
+		"ib": time.Hour,
+		"-":  time.Hour,
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			n, began := -1, time.Now()
+			n := -1
+			began := time.Now()
+
 			err := WhileBusy(t.Context(), func(context.Context) (bool, error) {
-				if n++; answers == "-" {
+				n++
+				if answers == "-" {
 					return false, errors.New("too many connections")
 				}
 				return answers[n%len(answers)] == 'b', nil
-			}, func(ctx context.Context) error { wait.For(ctx, time.Hour); return ctx.Err() })
+			}, func(ctx context.Context) error {
+				wait.For(ctx, time.Hour)
+				return ctx.Err()
+			})
+
 			if time.Since(began) != want || errors.Is(err, errSilent) != (want < time.Hour) {
 				t.Errorf("answers %s: got %v after %s, want the end after %s", answers, err, time.Since(began), want)
 			}

@@ -10,13 +10,14 @@ import (
 func TestFileCache_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testing.T) {
 	var now string
 	var unreadable error
-	told := 0
-	files := renewed.New("start", func() (string, error) { return now, unreadable }, func(error) { told++ })
+	warnings := 0
+	files := renewed.New("start", func() (string, error) { return now, unreadable }, func(error) { warnings++ })
+
 	for _, step := range []struct {
-		now  string
-		err  error
-		want string
-		told int
+		now      string
+		err      error
+		want     string
+		warnings int
 	}{
 		{"", errors.New("no such file"), "start", 1},
 		{"second", nil, "second", 1},
@@ -25,8 +26,8 @@ func TestFileCache_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testin
 		{"third", nil, "third", 2},
 	} {
 		now, unreadable = step.now, step.err
-		if got := files.Reload(); got != step.want || told != step.told {
-			t.Errorf("got %q and %d warnings, want %q and %d", got, told, step.want, step.told)
+		if got := files.Reload(); got != step.want || warnings != step.warnings {
+			t.Errorf("got %q and %d warnings, want %q and %d", got, warnings, step.want, step.warnings)
 		}
 	}
 }

@@ -53,8 +53,10 @@ func TestObstacleToReading_JudgesAsTheServicesUser(t *testing.T) {
 		"open to its group": {inGroup, 0o750, 0o640, nil},
 		"closed to a group": {inGroup, 0o755, 0o604, &systemd.Obstacle{Path: file}},
 		"root":              {"DynamicUser=no\n", 0o700, 0o600, nil},
-		"hidden":            {dynamic + "InaccessiblePaths=-" + dir, 0o755, 0o644, &systemd.Obstacle{Path: dir, Hidden: true}},
-		"mounted":           {dynamic + "PrivateTmp=yes\nBindReadOnlyPaths=/x:" + top + ":rbind", 0o755, 0o644, nil},
+		"hidden": {
+			dynamic + "InaccessiblePaths=-" + dir, 0o755, 0o644, &systemd.Obstacle{Path: dir, Hidden: true},
+		},
+		"mounted": {dynamic + "PrivateTmp=yes\nBindReadOnlyPaths=/x:" + top + ":rbind", 0o755, 0o644, nil},
 	}
 	for name, tt := range tests {
 		if err := errors.Join(os.Chmod(dir, tt.dirMode), os.Chmod(file, tt.fileMode)); err != nil {
@@ -62,7 +64,8 @@ func TestObstacleToReading_JudgesAsTheServicesUser(t *testing.T) {
 		}
 
 		for _, path := range []string{file, link} {
-			if got := systemd.ParseUnit("a.service", tt.settings).ObstacleToReading(path); !reflect.DeepEqual(got, tt.want) {
+			got := systemd.ParseUnit("a.service", tt.settings).ObstacleToReading(path)
+			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("%s: %s: got %+v, want %+v", name, path, got, tt.want)
 			}
 		}
@@ -72,7 +75,13 @@ func TestObstacleToReading_JudgesAsTheServicesUser(t *testing.T) {
 func TestMayWrite_OnlyInStateDirectoryAndListedPaths(t *testing.T) {
 	unit := systemd.ParseUnit("a.service", "ProtectSystem=strict\nStateDirectory=a\nReadWritePaths=-/srv/a /mnt/a\n")
 
-	for path, want := range map[string]bool{"/var/lib/a": true, "/var/lib/a/b": true, "/srv/a": true, "/var/lib/ab": false, "/srv": false} {
+	for path, want := range map[string]bool{
+		"/var/lib/a":   true,
+		"/var/lib/a/b": true,
+		"/srv/a":       true,
+		"/var/lib/ab":  false,
+		"/srv":         false,
+	} {
 		if got := unit.MayWrite(path); got != want {
 			t.Errorf("%s: got %t, want %t", path, got, want)
 		}

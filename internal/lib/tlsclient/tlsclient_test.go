@@ -21,9 +21,11 @@ import (
 func start(t *testing.T) (*httptest.Server, *tls.Config) {
 	t.Helper()
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
-	server.TLS, server.Config.ErrorLog = &tls.Config{ClientAuth: tls.RequireAnyClientCert}, log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	t.Cleanup(server.Close)
+
 	cfg := &tls.Config{RootCAs: x509.NewCertPool()}
 	cfg.RootCAs.AddCert(server.Certificate())
 	return server, cfg
@@ -35,7 +37,9 @@ func get(t *testing.T, url string, cfg *tls.Config) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}}).Do(request)
+
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}}
+	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
@@ -46,13 +50,17 @@ func TestAdvice_NamesCauseOfRefusal(t *testing.T) {
 	server, trusting := start(t)
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
+
 	for want, tt := range map[string]struct {
 		url    string
 		change func(*tls.Config)
 	}{
 		"set the store's ca": {server.URL, func(c *tls.Config) { c.RootCAs = x509.NewCertPool() }},
 		"use a host name":    {server.URL, func(c *tls.Config) { c.ServerName = "other.invalid" }},
-		"renew":              {server.URL, func(c *tls.Config) { c.Time = func() time.Time { return time.Now().AddDate(500, 0, 0) } }},
+		"renew": {
+			server.URL,
+			func(c *tls.Config) { c.Time = func() time.Time { return time.Now().AddDate(500, 0, 0) } },
+		},
 		"client certificate": {server.URL, func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }},
 		"does not use TLS":   {strings.Replace(plain.URL, "http", "https", 1), func(*tls.Config) {}},
 	} {
@@ -62,6 +70,7 @@ func TestAdvice_NamesCauseOfRefusal(t *testing.T) {
 			t.Errorf("got %v, want an error with the advice %q", err, want)
 		}
 	}
+
 	if got := tlsclient.Advice(io.EOF, false, "rediss"); !strings.Contains(got, "use rediss://") {
 		t.Errorf("got %q for a closed plain connection, want the advice to use TLS", got)
 	}
@@ -74,10 +83,12 @@ func TestCertificate_IsSentEvenDuringRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "client.pem")
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	whole := tlsclient.Certificate{Cert: file, Key: file}
 	if _, err := tlsclient.NewConfig(file, whole, false); err == nil {
 		t.Error("got no error, want one for a url without TLS")
@@ -85,10 +96,12 @@ func TestCertificate_IsSentEvenDuringRenewal(t *testing.T) {
 	if _, err := tlsclient.NewConfig(file, tlsclient.Certificate{Cert: file}, true); err == nil {
 		t.Error("got no error, want one for a missing key")
 	}
+
 	cfg, err := tlsclient.NewConfig(file, whole, true)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}

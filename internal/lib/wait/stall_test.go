@@ -28,14 +28,18 @@ func TestRetryOnTimeout_GivesUpAfterRefusalOrTwoTimeouts(t *testing.T) {
 		{"a refusal", 0, syscall.ECONNREFUSED, time.Hour, syscall.ECONNREFUSED, 1, 0},
 		{"a slow server", 5 * time.Second, nil, time.Hour, nil, 2, 8 * time.Second},
 		{"a silent server", time.Minute, nil, time.Hour, errClosed, 2, 9 * time.Second},
-		{"the driver's own timeout", time.Second, os.ErrDeadlineExceeded, time.Hour, os.ErrDeadlineExceeded, 2, 2 * time.Second},
+		{
+			"the driver's own timeout", time.Second, os.ErrDeadlineExceeded, time.Hour, os.ErrDeadlineExceeded,
+			2, 2 * time.Second,
+		},
 		{"the caller's timeout", time.Minute, nil, time.Second, errClosed, 1, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), tt.patience)
 			defer cancel()
 
-			calls, began := 0, time.Now()
+			calls := 0
+			began := time.Now()
 			got, err := wait.RetryOnTimeout(ctx, 3*time.Second, func(ctx context.Context) (int, error) {
 				calls++
 				if !wait.For(ctx, tt.takes) {
