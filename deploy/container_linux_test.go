@@ -35,10 +35,13 @@ func buildImage(t *testing.T) *image {
 	t.Helper()
 	tier.Claim(t, "binary of a release")
 	devtest.InstallComponents(t, devstack.ComponentBuildah)
-	dir, dockerfile := t.TempDir(), read(t, "Dockerfile")
+
+	dir := t.TempDir()
+	dockerfile := read(t, "Dockerfile")
 	line := []string{
 		"env", "BUILDAH_ISOLATION=chroot", "TMPDIR=" + dir,
-		"buildah", "--root", filepath.Join(dir, "storage"), "--runroot", filepath.Join(dir, "run"), "--storage-driver", "vfs",
+		"buildah", "--root", filepath.Join(dir, "storage"), "--runroot", filepath.Join(dir, "run"),
+		"--storage-driver", "vfs",
 	}
 	buildah := func(args ...string) string { return run(t, slices.Concat(line, args)...) }
 	goEnv := func(name string) string { return run(t, "go", "env", name) }
@@ -54,15 +57,18 @@ func buildImage(t *testing.T) *image {
 
 	release := onlyMatch(t, `^FROM debian:([a-z]+)-slim$`, dockerfile)
 	standIn("debian:"+release+"-slim", debianRoot(t, release), func(string) {})
-	standIn(onlyMatch(t, `^FROM (.*) AS build$`, dockerfile), debianRoot(t, release, "gcc", "libc6-dev"), func(files string) {
+	builder := onlyMatch(t, `^FROM (.*) AS build$`, dockerfile)
+	standIn(builder, debianRoot(t, release, "gcc", "libc6-dev"), func(files string) {
 		// The module cache keeps its path, or the packages with C code would miss the build cache.
-		const wrapper = "#!/bin/sh\nGOCACHE=/gocache GOMODCACHE=%s GOPROXY=off GOTOOLCHAIN=local exec /usr/local/go/bin/go \"$@\"\n"
+		const wrapper = "#!/bin/sh\nGOCACHE=/gocache GOMODCACHE=%s GOPROXY=off GOTOOLCHAIN=local " +
+			"exec /usr/local/go/bin/go \"$@\"\n"
 		write(t, filepath.Join(files, "usr/local/bin/go"), fmt.Sprintf(wrapper, goEnv("GOMODCACHE")), 0o755)
 	})
 
 	run(t, "go", "-C", root, "mod", "download")
 	buildah("build", "--pull-never", "--format", "docker", "--network", "host", "--tag", "kafkasync",
-		"-v", goEnv("GOROOT")+":/usr/local/go:ro", "-v", goEnv("GOMODCACHE")+":"+goEnv("GOMODCACHE"), "-v", goEnv("GOCACHE")+":/gocache", root)
+		"-v", goEnv("GOROOT")+":/usr/local/go:ro", "-v", goEnv("GOMODCACHE")+":"+goEnv("GOMODCACHE"),
+		"-v", goEnv("GOCACHE")+":/gocache", root)
 
 	var inspected struct{ Docker image }
 	if err := json.Unmarshal([]byte(buildah("inspect", "--type", "image", "kafkasync")), &inspected); err != nil {
@@ -118,7 +124,8 @@ func (e *engine) start(t *testing.T, o runOptions) *runningContainer {
 	}
 	line := []string{
 		"--net=/run/netns/" + e.network.namespaceOf(o.host),
-		"unshare", "--mount", "--pid", "--ipc", "--uts", "--fork", "--kill-child", "sh", "-ec", strings.Join(script, "\n"), e.root,
+		"unshare", "--mount", "--pid", "--ipc", "--uts", "--fork", "--kill-child", "sh", "-ec",
+		strings.Join(script, "\n"), e.root,
 	}
 
 	c := &runningContainer{engine: e, options: o}
@@ -127,7 +134,8 @@ func (e *engine) start(t *testing.T, o runOptions) *runningContainer {
 	return c
 }
 
-// prepareMount creates the mount point and any named volume, and returns the command that mounts it.
+// prepareMount creates the mount point and any named volume, and returns the command that mounts
+// it.
 func (e *engine) prepareMount(t *testing.T, mount string) string {
 	t.Helper()
 	source, destination, _ := strings.Cut(mount, ":")
@@ -153,7 +161,8 @@ func (e *engine) prepareMount(t *testing.T, mount string) string {
 func (e *engine) asUser(o runOptions, command []string) []string {
 	uid, gid, _ := strings.Cut(cmp.Or(o.user, e.Config.User), ":")
 	return slices.Concat([]string{
-		"setpriv", "--reuid", uid, "--regid", gid, "--clear-groups", "--no-new-privs", "--bounding-set=-all", "--pdeathsig", "KILL",
+		"setpriv", "--reuid", uid, "--regid", gid, "--clear-groups", "--no-new-privs", "--bounding-set=-all",
+		"--pdeathsig", "KILL",
 		"env", "-i", "-C", cmp.Or(o.dir, e.Config.WorkingDir), "HOME=/",
 	}, e.Config.Env, o.env, command)
 }
@@ -206,7 +215,7 @@ func (c *runningContainer) stop(t *testing.T) {
 	t.Helper()
 	pid, err := strconv.Atoi(childOf(c.Process))
 	if err != nil {
-		t.Fatalf("the container has ended already:\n%s", c.Tail(40))
+		t.Fatalf("got a container that has ended already, want it running:\n%s", c.Tail(40))
 	}
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)

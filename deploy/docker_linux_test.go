@@ -28,7 +28,8 @@ func TestImage_RunsAsManualAndComposeFilesSay(t *testing.T) {
 // names that the manual and the compose files use.
 func newEngine(t *testing.T, built *image, hosts ...string) (*engine, *devstack.Postgres) {
 	t.Helper()
-	database, broker := startShop(t), devtest.Kafka(t).Brokers()
+	database := startShop(t)
+	broker := devtest.Kafka(t).Brokers()
 	_, advertised, _ := strings.Cut(broker, ":")
 
 	n := newNetwork(t, map[string]string{
@@ -94,26 +95,29 @@ func dockerRunOfManual(t *testing.T, dir string, env map[string]string) (initOpt
 
 func runConfigOfREADME(t *testing.T, built *image) {
 	e, database := newEngine(t, built, "host")
-	psql(t, database, `SET ROLE shop; CREATE TABLE categories (id int PRIMARY KEY, name text); ALTER TABLE products ADD category_id int;
+	psql(t, database, `SET ROLE shop; CREATE TABLE categories (id int PRIMARY KEY, name text);
+		ALTER TABLE products ADD category_id int;
 		INSERT INTO categories VALUES (1, 'Kitchen'); INSERT INTO products (name, category_id) VALUES ('teapot', 1)`)
 
 	dir, index := homeOfStranger(t), uniqueName(t)
 	file := filepath.Join(dir, "kafkasync.yaml")
 	sample := onlyMatch(t, "^```yaml\n(kafka: embedded(?s:.*?))^```", read(t, "README.md"))
-	write(t, file, swap(t, sample, "index: products", "index: "+index), 0o644)
+	write(t, file, mustReplace(t, sample, "index: products", "index: "+index), 0o644)
 
 	// The token is as in a Secret that was made from a file.
-	_, options := dockerRunOfManual(t, dir, map[string]string{"PGPASSWORD": cdcPassword, "KAFKASYNC_TOKEN": "0123456789abcdef\n"})
+	env := map[string]string{"PGPASSWORD": cdcPassword, "KAFKASYNC_TOKEN": "0123456789abcdef\n"}
+	_, options := dockerRunOfManual(t, dir, env)
 	node := e.start(t, options)
 	node.awaitHealthy(t)
 	awaitDocument(t, index, "Kitchen")
 	node.await(t, "All is well", "kafkasync", "status")
-	expectIn(t, "the log", node.Log(), "a published port cannot reach the status page")
+	assertContains(t, "the log", node.Log(), "a published port cannot reach the status page")
 	node.stop(t)
 
 	// The next container finds the state, also with only the config file in the image's directory.
 	psql(t, database, "UPDATE categories SET name = 'Garden'")
-	options.dir, options.mounts = "", []string{file + ":/etc/kafkasync/kafkasync.yaml:ro", "kafkasync:/var/lib/kafkasync"}
+	options.dir = ""
+	options.mounts = []string{file + ":/etc/kafkasync/kafkasync.yaml:ro", "kafkasync:/var/lib/kafkasync"}
 	node = e.start(t, options)
 	awaitDocument(t, index, "Garden")
 	node.await(t, "All is well", "kafkasync", "status")
@@ -131,21 +135,26 @@ func runConfigOfInit(t *testing.T, built *image) {
 
 	initOptions.args = append(initOptions.args, "--database", "postgres://cdc@db/shop", "--brokers", "embedded",
 		"--store", "opensearch=http://opensearch:9200", "--table", "books", "--index", index)
-	expectIn(t, "init", e.start(t, initOptions).wait(t, 0), "the index mapping")
+	assertContains(t, "init", e.start(t, initOptions).wait(t, 0), "the index mapping")
 
-	asDefaultUser := runOptions{host: "host", mounts: []string{filepath.Join(dir, "kafkasync.yaml") + ":/etc/kafkasync/kafkasync.yaml:ro"}}
-	expectIn(t, "the node of another user", e.start(t, asDefaultUser).wait(t, 1), "--user "+stranger+":"+stranger)
+	asDefaultUser := runOptions{
+		host:   "host",
+		mounts: []string{filepath.Join(dir, "kafkasync.yaml") + ":/etc/kafkasync/kafkasync.yaml:ro"},
+	}
+	assertContains(t, "the node of another user", e.start(t, asDefaultUser).wait(t, 1), "--user "+stranger+":"+stranger)
 
 	node := e.start(t, options)
 	node.awaitHealthy(t)
 	awaitDocument(t, index, "Jane Eyre")
-	expectIn(t, "a published port", e.network.getFromOutside(t, "host", "/healthz"), "200 OK")
+	assertContains(t, "a published port", e.network.getFromOutside(t, "host", "/healthz"), "200 OK")
 	node.stop(t)
 }
 
 // startService starts a service of a compose file. edit changes the config file that it mounts, so
 // that its topics and indexes are unique on the shared servers.
-func (e *engine) startService(t *testing.T, composeFile, name string, edit func(config string) string) *runningContainer {
+func (e *engine) startService(
+	t *testing.T, composeFile, name string, edit func(config string) string,
+) *runningContainer {
 	t.Helper()
 	s := composeServices(t, read(t, composeFile))[name]
 	o := runOptions{host: name}
@@ -164,7 +173,8 @@ func (e *engine) startService(t *testing.T, composeFile, name string, edit func(
 			if filepath.Ext(source) == ".yaml" {
 				write(t, copied, edit(read(t, original)), 0o644)
 			} else {
-				write(t, filepath.Join(copied, "kafkasync.yaml"), edit(read(t, filepath.Join(original, "kafkasync.yaml"))), 0o644)
+				config := read(t, filepath.Join(original, "kafkasync.yaml"))
+				write(t, filepath.Join(copied, "kafkasync.yaml"), edit(config), 0o644)
 			}
 			mount = copied + ":" + rest
 		}
@@ -178,7 +188,7 @@ func runSearchCompose(t *testing.T, built *image) {
 	index := uniqueName(t)
 
 	node := e.startService(t, searchCompose+"compose.yaml", "kafkasync", func(config string) string {
-		return swap(t, config, "index: books", "index: "+index)
+		return mustReplace(t, config, "index: books", "index: "+index)
 	})
 	node.awaitHealthy(t)
 
@@ -187,7 +197,7 @@ func runSearchCompose(t *testing.T, built *image) {
 	awaitDocument(t, index, "Charlotte Bronte")
 
 	node.await(t, "The config file was accepted", "kafkasync", "reload")
-	expectIn(t, "a published port", e.network.getFromOutside(t, "kafkasync", "/readyz"), "200 OK")
+	assertContains(t, "a published port", e.network.getFromOutside(t, "kafkasync", "/readyz"), "200 OK")
 	node.stop(t)
 }
 
@@ -199,7 +209,8 @@ func runClusterCompose(t *testing.T, built *image) {
 	nodes := map[string]*runningContainer{}
 	start := func(host string) {
 		nodes[host] = e.startService(t, "compose.yaml", host, func(config string) string {
-			return "name: " + name + "\n" + swap(t, config, "- match: public.*", "- {match: public.products, topic: "+name+"}")
+			rule := "- {match: public.products, topic: " + name + "}"
+			return "name: " + name + "\n" + mustReplace(t, config, "- match: public.*", rule)
 		})
 	}
 	awaitHealthy := func(host string) {

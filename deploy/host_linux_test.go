@@ -77,7 +77,7 @@ func lacks(got, want string) string {
 	return fmt.Sprintf("got:\n%s\nwant %q in it", got, want)
 }
 
-func expectIn(t *testing.T, what, got, want string) {
+func assertContains(t *testing.T, what, got, want string) {
 	t.Helper()
 	if problem := lacks(got, want); problem != "" {
 		t.Errorf("%s: %s", what, problem)
@@ -98,7 +98,9 @@ const cdcPassword = `p#ss $word\`
 func startShop(t *testing.T) *devstack.Postgres {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentPostgres)
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{HBA: []string{"host all cdc 127.0.0.1/32 scram-sha-256"}})
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		HBA: []string{"host all cdc 127.0.0.1/32 scram-sha-256"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,14 +119,16 @@ func startShop(t *testing.T) *devstack.Postgres {
 
 func psql(t *testing.T, server *devstack.Postgres, script string) string {
 	t.Helper()
-	return run(t, "env", "CDC_PASSWORD="+cdcPassword, "sh", "-c", `printf '%s\n' "$2" | "$0" -qAtX -v ON_ERROR_STOP=1 "$1"`,
+	return run(t, "env", "CDC_PASSWORD="+cdcPassword, "sh", "-c",
+		`printf '%s\n' "$2" | "$0" -qAtX -v ON_ERROR_STOP=1 "$1"`,
 		filepath.Join(server.BinDir(), "psql"), server.URL("shop"), script)
 }
 
 // awaitDocument waits until the document 1 of an index contains a text.
 func awaitDocument(t *testing.T, index, want string) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, devtest.OpenSearch(t).URL()+"/"+index+"/_doc/1", nil)
+	url := devtest.OpenSearch(t).URL() + "/" + index + "/_doc/1"
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

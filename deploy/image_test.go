@@ -18,7 +18,7 @@ func onlyMatch(t *testing.T, pattern, text string) string {
 	t.Helper()
 	found := regexp.MustCompile(`(?m)`+pattern).FindAllStringSubmatch(text, -1)
 	if len(found) != 1 {
-		t.Fatalf("got %d places of %s, want one", len(found), pattern)
+		t.Fatalf("got %d matches of %s, want one", len(found), pattern)
 	}
 	return found[0][1]
 }
@@ -41,9 +41,10 @@ const release = "2031-01-05"
 func buildAsImage(t *testing.T, dockerfile string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "kafkasync")
-	command := swap(t, onlyMatch(t, `^ +(CGO_ENABLED=1 go build .*)$`, dockerfile), "/out/kafkasync", program)
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", swap(t, command, " -trimpath ", " "))
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "RELEASE="+release)
+	command := mustReplace(t, onlyMatch(t, `^ +(CGO_ENABLED=1 go build .*)$`, dockerfile), "/out/kafkasync", program)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", mustReplace(t, command, " -trimpath ", " "))
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "RELEASE="+release)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}
@@ -55,9 +56,12 @@ func TestBinary_AcceptsCommandLinesFromDockerfileSystemdAndKubernetes(t *testing
 	tier.Set(t, tier.Delivery)
 	dockerfile := read(t, "Dockerfile")
 	program := buildAsImage(t, dockerfile)
-	if out, err := exec.CommandContext(t.Context(), program, "--version").Output(); err != nil || onlyMatch(t, `^kafkasync +(.*)$`, string(out)) != release {
+
+	out, err := exec.CommandContext(t.Context(), program, "--version").Output()
+	if err != nil || onlyMatch(t, `^kafkasync +(.*)$`, string(out)) != release {
 		t.Errorf("--version: got %s (%v), want the release %s", out, err, release)
 	}
+
 	entry := parseExecForm(t, onlyMatch(t, `^ENTRYPOINT (.*)$`, dockerfile))
 	unit := read(t, "deploy/systemd/kafkasync.service")
 	pod := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))["StatefulSet"].Spec.Template.Spec.Containers[0]
@@ -67,17 +71,22 @@ func TestBinary_AcceptsCommandLinesFromDockerfileSystemdAndKubernetes(t *testing
 		"pod":          append(entry[:1:1], pod.Args...),
 		"unit":         strings.Fields(onlyMatch(t, `^ExecStart=(.*)$`, unit)),
 	}
+
 	for name, words := range tests {
 		if path.Base(words[0]) != "kafkasync" || len(words) < 2 {
 			t.Errorf("%s: got %q, want a command of kafkasync", name, words)
 			continue
 		}
+
 		// The flags before --help are still parsed, and nothing starts.
-		if out, err := exec.CommandContext(t.Context(), program, append(words[1:], "--help")...).CombinedOutput(); err != nil {
+		help := exec.CommandContext(t.Context(), program, append(words[1:], "--help")...)
+		if out, err := help.CombinedOutput(); err != nil {
 			t.Errorf("%s: %q: %v\n%s", name, words, err, out)
 		}
-		if out, err := exec.CommandContext(t.Context(), program, append(words[1:], "--no-such-flag", "--help")...).CombinedOutput(); err == nil {
-			t.Errorf("%s: %q: a flag that does not exist is understood:\n%s", name, words, out)
+
+		unknown := exec.CommandContext(t.Context(), program, append(words[1:], "--no-such-flag", "--help")...)
+		if out, err := unknown.CombinedOutput(); err == nil {
+			t.Errorf("%s: %q: got an unknown flag accepted, want an error:\n%s", name, words, out)
 		}
 	}
 }
@@ -90,8 +99,10 @@ func healthCheck(t *testing.T) []string {
 // Swarm replaces a container that fails its health check, and the container of the stores has no
 // node to answer one.
 func TestHealthCheck_PassesInContainerThatRunsOnlyStores(t *testing.T) {
-	check, cmdline := healthCheck(t), filepath.Join(t.TempDir(), "cmdline")
-	script := "kafkasync() { return 1; }; " + swap(t, check[2], "/proc/1/cmdline", cmdline)
+	check := healthCheck(t)
+	cmdline := filepath.Join(t.TempDir(), "cmdline")
+	script := "kafkasync() { return 1; }; " + mustReplace(t, check[2], "/proc/1/cmdline", cmdline)
+
 	for command, healthy := range map[string]bool{
 		"kafkasync stores --log-format json":    true,
 		"/sbin/docker-init -- kafkasync stores": true,
@@ -111,7 +122,10 @@ func TestHealthCheck_PassesInContainerThatRunsOnlyStores(t *testing.T) {
 // final.
 func TestSystemd_RestartsAfterAnyExit(t *testing.T) {
 	unit := read(t, "deploy/systemd/kafkasync.service")
-	if restart, limit := onlyMatch(t, `^Restart=(.*)$`, unit), onlyMatch(t, `^StartLimitIntervalSec=(.*)$`, unit); restart != "always" || limit != "0" {
+	restart := onlyMatch(t, `^Restart=(.*)$`, unit)
+	limit := onlyMatch(t, `^StartLimitIntervalSec=(.*)$`, unit)
+
+	if restart != "always" || limit != "0" {
 		t.Errorf("got Restart=%s and StartLimitIntervalSec=%s, want always and 0", restart, limit)
 	}
 	if except := regexp.MustCompile(`(?m)^RestartPreventExitStatus=.*$`).FindString(unit); except != "" {
@@ -124,7 +138,8 @@ func TestSystemd_RestartsAfterAnyExit(t *testing.T) {
 func TestSystemd_CopiesConfigFileAtStartAndReload(t *testing.T) {
 	for _, name := range []string{"kafkasync", "kafkasync-stores"} {
 		unit := read(t, "deploy/systemd/"+name+".service")
-		original, copied := onlyMatch(t, `^ExecStart=.* -c (\S+)`, unit), onlyMatch(t, `^ExecStart=.* --config-override (\S+)`, unit)
+		original := onlyMatch(t, `^ExecStart=.* -c (\S+)`, unit)
+		copied := onlyMatch(t, `^ExecStart=.* --config-override (\S+)`, unit)
 
 		for _, key := range []string{"ExecStartPre", "ExecReload"} {
 			if got, want := onlyMatch(t, `^`+key+`=\+install .* 0444 (.*)$`, unit), original+" "+copied; got != want {
@@ -137,9 +152,9 @@ func TestSystemd_CopiesConfigFileAtStartAndReload(t *testing.T) {
 	}
 }
 
-// ignored reports whether .dockerignore excludes a file. It supports only the kinds of pattern that
-// the file uses.
-func ignored(patterns []string, file string) bool {
+// isIgnored reports whether .dockerignore excludes a file. It supports only the kinds of pattern
+// that the file uses.
+func isIgnored(patterns []string, file string) bool {
 	for _, p := range patterns {
 		anywhere, deep := strings.CutPrefix(p, "**/")
 		for at := file; at != "."; at = path.Dir(at) {
@@ -154,20 +169,24 @@ func ignored(patterns []string, file string) bool {
 func TestDockerignore_KeepsSourcesAndExcludesLocalFiles(t *testing.T) {
 	var patterns []string
 	for p := range strings.Lines(read(t, ".dockerignore")) {
-		if p = strings.TrimSpace(p); p != "" && !strings.HasPrefix(p, "#") {
+		p = strings.TrimSpace(p)
+		if p != "" && !strings.HasPrefix(p, "#") {
 			patterns = append(patterns, p)
 		}
 	}
+
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f",
 		`{{if .Module}}{{if .Module.Main}}{{$dir := .Dir}}{{range .GoFiles}}{{$dir}}/{{.}}
 {{end}}{{range .CgoFiles}}{{$dir}}/{{.}}
 {{end}}{{range .EmbedFiles}}{{$dir}}/{{.}}
 {{end}}{{end}}{{end}}`, "./cmd/kafkasync")
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=1")
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
 	listed, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	here, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
@@ -176,14 +195,19 @@ func TestDockerignore_KeepsSourcesAndExcludesLocalFiles(t *testing.T) {
 	if len(needed) < 100 {
 		t.Fatalf("got %d files, want the whole program: %q", len(needed), needed)
 	}
+
 	for _, file := range needed {
-		if rel, err := filepath.Rel(here, file); err != nil || ignored(patterns, rel) {
-			t.Errorf("the image is built without %s (%v)", rel, err)
+		if rel, err := filepath.Rel(here, file); err != nil || isIgnored(patterns, rel) {
+			t.Errorf("got %s excluded (%v), want it in the build", rel, err)
 		}
 	}
-	for _, file := range []string{".git/config", ".env", "kafkasync.yaml", "bin/kafkasync", ".cache/x", "bench/out/x", "config/load_test.go", "cmd/kafkasync/testdata/x"} {
-		if !ignored(patterns, file) {
-			t.Errorf("%s gets into the build", file)
+
+	for _, file := range []string{
+		".git/config", ".env", "kafkasync.yaml", "bin/kafkasync", ".cache/x", "bench/out/x",
+		"config/load_test.go", "cmd/kafkasync/testdata/x",
+	} {
+		if !isIgnored(patterns, file) {
+			t.Errorf("got %s in the build, want it excluded", file)
 		}
 	}
 }
@@ -191,12 +215,17 @@ func TestDockerignore_KeepsSourcesAndExcludesLocalFiles(t *testing.T) {
 // A binary that was linked against a newer glibc does not start.
 func TestDockerfile_BuildsAndRunsOnSameDebian(t *testing.T) {
 	dockerfile := read(t, "Dockerfile")
-	made, runs := onlyMatch(t, `^FROM golang:[0-9.]+-([a-z]+) AS build$`, dockerfile), onlyMatch(t, `^FROM debian:([a-z]+)-slim$`, dockerfile)
-	if made != runs {
-		t.Errorf("built on %s, runs on %s", made, runs)
+
+	builds := onlyMatch(t, `^FROM golang:[0-9.]+-([a-z]+) AS build$`, dockerfile)
+	runs := onlyMatch(t, `^FROM debian:([a-z]+)-slim$`, dockerfile)
+	if builds != runs {
+		t.Errorf("got a build on %s, want %s, on which it runs", builds, runs)
 	}
-	if image, module := onlyMatch(t, `^FROM golang:([0-9]+\.[0-9]+)-`, dockerfile), onlyMatch(t, `^go ([0-9]+\.[0-9]+)`, read(t, "go.mod")); image != module {
-		t.Errorf("the image is built with Go %s, go.mod says %s", image, module)
+
+	image := onlyMatch(t, `^FROM golang:([0-9]+\.[0-9]+)-`, dockerfile)
+	module := onlyMatch(t, `^go ([0-9]+\.[0-9]+)`, read(t, "go.mod"))
+	if image != module {
+		t.Errorf("got Go %s in the image, want %s as in go.mod", image, module)
 	}
 }
 

@@ -34,7 +34,8 @@ func condaProgram(t *testing.T, program, name, version string) string {
 func startEtcd(t *testing.T) (url string) {
 	t.Helper()
 	url, peers := "http://"+devtest.FreeAddress(t), "http://"+devtest.FreeAddress(t)
-	startProcess(t, "etcd", exec.CommandContext(t.Context(), condaProgram(t, "etcd", "etcd", "3.4.16"), "--data-dir", t.TempDir(),
+	etcd := condaProgram(t, "etcd", "etcd", "3.4.16")
+	startProcess(t, "etcd", exec.CommandContext(t.Context(), etcd, "--data-dir", t.TempDir(),
 		"--listen-client-urls", url, "--advertise-client-urls", url,
 		"--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers, "--initial-cluster", "default="+peers))
 	return url
@@ -43,7 +44,9 @@ func startEtcd(t *testing.T) (url string) {
 // startAPIServer starts a server whose default namespace has the Pod Security level restricted.
 func startAPIServer(t *testing.T) *apiServer {
 	t.Helper()
-	dir, address, token := t.TempDir(), devtest.FreeAddress(t), rand.Text()
+	dir := t.TempDir()
+	address := devtest.FreeAddress(t)
+	token := rand.Text()
 	host, port, _ := net.SplitHostPort(address)
 	write(t, filepath.Join(dir, "tokens.csv"), token+",admin,admin,system:masters\n", 0o600)
 	run(t, "openssl", "genrsa", "-out", filepath.Join(dir, "accounts.key"))
@@ -59,7 +62,8 @@ func startAPIServer(t *testing.T) *apiServer {
 	// The level is enforced for pods. For their templates, it is a warning.
 	s := &apiServer{dir: t.TempDir(), kubectl: fmt.Sprintf(`kubectl() {
 		case "$1 $2" in "exec "* | "rollout status") return ;; esac # these wait for pods
-		HOME=%s KUBECONFIG= %s --server https://%s --certificate-authority %[1]s/apiserver.crt --token %[4]s --warnings-as-errors "$@"
+		HOME=%s KUBECONFIG= %s --server https://%s --certificate-authority %[1]s/apiserver.crt \
+			--token %[4]s --warnings-as-errors "$@"
 	}`, dir, condaProgram(t, "kubectl", "kubernetes-client", kubernetesVersion), address, token)}
 	run(t, "cp", "-r", filepath.Join(root, "deploy/kubernetes")+"/.", s.dir)
 
@@ -81,10 +85,11 @@ func (s *apiServer) follow(t *testing.T, heading, image string) {
 	run(t, s.shell("IMAGE="+image+"\n"+codeUnder(t, "deploy/containers.md", heading))...)
 }
 
-// ofTemplates returns a field of the pod templates of the nodes and of the store processes.
-func (s *apiServer) ofTemplates(t *testing.T, field string) []string {
+// templateFields returns a field of the pod templates of the nodes and of the store processes.
+func (s *apiServer) templateFields(t *testing.T, field string) []string {
 	t.Helper()
-	const get = "kubectl get statefulset/kafkasync deployment/kafkasync-stores -o jsonpath='{.items[*].spec.template.%s}'"
+	const get = "kubectl get statefulset/kafkasync deployment/kafkasync-stores " +
+		"-o jsonpath='{.items[*].spec.template.%s}'"
 	return strings.Fields(run(t, s.shell(fmt.Sprintf(get, field))...))
 }
 
@@ -93,7 +98,7 @@ func TestKubernetes_ManualsCommandsInstallUpgradeAndRestartAllPods(t *testing.T)
 	s := startAPIServer(t)
 	expectImage := func(after, want string) {
 		t.Helper()
-		if got := s.ofTemplates(t, "spec.containers[*].image"); len(got) != 2 || got[0] != want || got[1] != want {
+		if got := s.templateFields(t, "spec.containers[*].image"); len(got) != 2 || got[0] != want || got[1] != want {
 			t.Errorf("after %s: got the images %q, want %s twice", after, got, want)
 		}
 	}
@@ -107,8 +112,8 @@ func TestKubernetes_ManualsCommandsInstallUpgradeAndRestartAllPods(t *testing.T)
 	run(t, s.shell("sed -i s/kafka:9092/broker:9092/ kafkasync.yaml")...)
 	s.follow(t, "Changing the ConfigMap or the Secret", "")
 	expectImage("a change of the ConfigMap", "registry.test/kafkasync:v2")
-	expectIn(t, "the ConfigMap", run(t, s.shell("kubectl get configmap kafkasync -o yaml")...), "broker:9092")
-	if got := s.ofTemplates(t, `metadata.annotations.kubectl\.kubernetes\.io/restartedAt`); len(got) != 2 {
+	assertContains(t, "the ConfigMap", run(t, s.shell("kubectl get configmap kafkasync -o yaml")...), "broker:9092")
+	if got := s.templateFields(t, `metadata.annotations.kubectl\.kubernetes\.io/restartedAt`); len(got) != 2 {
 		t.Errorf("got the restarts %q, want one of the nodes and one of the store processes", got)
 	}
 

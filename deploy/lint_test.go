@@ -35,9 +35,11 @@ func (l linter) lint(t *testing.T, text string) string {
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), l.line[0], append(l.line[1:len(l.line):len(l.line)], path)...)
 	cmd.Env = append(os.Environ(), l.env...)
 	out, err := cmd.CombinedOutput()
+
 	var exit *exec.ExitError
 	switch {
 	case errors.As(err, &exit) || err == nil && l.silent && len(out) > 0:
@@ -54,19 +56,23 @@ func linters(t *testing.T) map[string]linter {
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentSystemd); err != nil {
 		t.Fatal(err)
 	}
-	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "linters", []byte(read(t, "deploy/lint/requirements.txt")))
+
+	requirements := []byte(read(t, "deploy/lint/requirements.txt"))
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "linters", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	actionlint, err := devstack.InstallCondaProgram(t.Context(), t.Output(), "actionlint", "1.7.12")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// for the workflows' scripts
+	// actionlint passes the workflows' scripts to shellcheck.
 	shellcheck, err := devstack.InstallCondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	program := func(name string) string { return filepath.Join(filepath.Dir(python), name) }
 	const (
 		manifests       = "deploy/kubernetes/kafkasync.yaml"
@@ -75,8 +81,10 @@ func linters(t *testing.T) map[string]linter {
 		storesUnit      = "deploy/systemd/kafkasync-stores.service"
 	)
 	workflows := []string{".github/workflows/ci.yml", ".github/workflows/nightly.yml", ".github/workflows/make.yml"}
+
 	tier.Claim(t, "binaries of linters")
 	tools := []string{"go", "-C", filepath.Join(root, "deploy", "lint")}
+
 	return map[string]linter{
 		"actionlint": {file: workflow, also: workflows, line: []string{actionlint, "-shellcheck", shellcheck}},
 		"hadolint":   {file: "Dockerfile", line: []string{program("hadolint"), "--failure-threshold", "style"}},
@@ -84,14 +92,31 @@ func linters(t *testing.T) map[string]linter {
 			file: "compose.yaml", also: []string{searchCompose + "compose.yaml"}, line: append(tools[:3:3], "run", "."),
 			env: []string{"POSTGRES_PASSWORD=x", "CDC_PASSWORD=y", "KAFKASYNC_TOKEN=z"},
 		},
-		"kubernetes-validate": {file: manifests, also: []string{storesManifests}, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
+		"kubernetes-validate": {
+			file: manifests,
+			also: []string{storesManifests},
+			line: []string{program("kubernetes-validate"), "--strict", "--quiet"},
+		},
 		// Tags are immutable, so images need not be pulled again. A storage limit would evict a
 		// node because of its logs.
-		"kube-score": {file: manifests, also: []string{storesManifests}, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
-			"--ignore-container-cpu-limit", "--ignore-test", "container-image-pull-policy",
-			"--ignore-test", "container-ephemeral-storage-request-and-limit")},
-		"systemd-analyze verify":   {file: unit, also: []string{storesUnit}, line: []string{"systemd-analyze", "verify", "--man=no"}, silent: true},
-		"systemd-analyze security": {file: unit, also: []string{storesUnit}, line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"}},
+		"kube-score": {
+			file: manifests,
+			also: []string{storesManifests},
+			line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
+				"--ignore-container-cpu-limit", "--ignore-test", "container-image-pull-policy",
+				"--ignore-test", "container-ephemeral-storage-request-and-limit"),
+		},
+		"systemd-analyze verify": {
+			file:   unit,
+			also:   []string{storesUnit},
+			line:   []string{"systemd-analyze", "verify", "--man=no"},
+			silent: true,
+		},
+		"systemd-analyze security": {
+			file: unit,
+			also: []string{storesUnit},
+			line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"},
+		},
 	}
 }
 
@@ -102,7 +127,7 @@ func withLocalBinary(t *testing.T, unit string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return swap(t, unit, "ExecStart=kafkasync ", "ExecStart="+self+" ")
+	return mustReplace(t, unit, "ExecStart=kafkasync ", "ExecStart="+self+" ")
 }
 
 func (l linter) text(t *testing.T) string {
@@ -120,7 +145,7 @@ func TestLinters_AcceptDeploymentFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, l.file = range append([]string{l.file}, l.also...) {
 				if out := l.lint(t, l.text(t)); out != "" {
-					t.Errorf("%s: got %s", l.file, out)
+					t.Errorf("%s: got %s, want no complaint", l.file, out)
 				}
 			}
 		})
@@ -147,36 +172,49 @@ func TestLinters_DetectPlantedMistakes(t *testing.T) {
 		{"compose", "${CDC_PASSWORD:?", "${NO_PASSWORD:?", "NO_PASSWORD"},
 		{"kubernetes-validate", "podManagementPolicy:", "podManagement:", "podManagement"},
 		{"kubernetes-validate", "serviceName: kafkasync\n", "serviceName: [kafkasync]\n", "serviceName"},
-		{"kubernetes-validate", "  selector:\n    matchLabels: {app.kubernetes.io/name: kafkasync}\n  template:", "  template:", "selector"},
+		{
+			"kubernetes-validate",
+			"  selector:\n    matchLabels: {app.kubernetes.io/name: kafkasync}\n  template:", "  template:",
+			"selector",
+		},
 		{"kube-score", "readOnlyRootFilesystem: true", "readOnlyRootFilesystem: false", "ReadOnlyRootFilesystem"},
 		{"kube-score", "readinessProbe:", "startupProbe:", "readinessProbe"},
 		{"kube-score", "serviceName: kafkasync\n", "serviceName: other\n", "ServiceName"},
 		{"kube-score", "limits: {memory: 512Mi}", "limits: {}", "Memory limit"},
-		{"kube-score", "maxUnavailable: 1\n  selector:\n    matchLabels: {app.kubernetes.io/name: ", "maxUnavailable: 1\n  selector:\n    matchLabels: {app: ", "PodDisruptionBudget"},
+		{
+			"kube-score", "maxUnavailable: 1\n  selector:\n    matchLabels: {app.kubernetes.io/name: ",
+			"maxUnavailable: 1\n  selector:\n    matchLabels: {app: ", "PodDisruptionBudget",
+		},
 		{"systemd-analyze verify", "ProtectHome=yes", "ProtectHomes=yes", "ProtectHomes"},
 		{"systemd-analyze verify", "TimeoutStopSec=60", "TimeoutStopSec=a minute", "ignoring: a minute"},
 		{"systemd-analyze verify", "~@privileged", "~@privilege", "@privilege"},
 		{"systemd-analyze security", "CapabilityBoundingSet=\n", "", "Overall exposure level"},
-		{"systemd-analyze security", "SystemCallFilter=@system-service\nSystemCallFilter=~@privileged @resources\n", "", "Overall exposure level"},
+		{
+			"systemd-analyze security",
+			"SystemCallFilter=@system-service\nSystemCallFilter=~@privileged @resources\n", "",
+			"Overall exposure level",
+		},
 	}
-	asked := map[string]bool{}
+
+	tested := map[string]bool{}
 	for _, tt := range tests {
-		asked[tt.linter] = true
-		t.Run(tt.linter+"/"+words(tt.old), func(t *testing.T) {
+		tested[tt.linter] = true
+		t.Run(tt.linter+"/"+subtestName(tt.old), func(t *testing.T) {
 			l := all[tt.linter]
-			if out := l.lint(t, swap(t, l.text(t), tt.old, tt.with)); !strings.Contains(out, tt.want) {
+			if out := l.lint(t, mustReplace(t, l.text(t), tt.old, tt.with)); !strings.Contains(out, tt.want) {
 				t.Errorf("got %q, want an objection with %q", out, tt.want)
 			}
 		})
 	}
+
 	for name := range all {
-		if !asked[name] {
-			t.Errorf("%s was shown no mistake", name)
+		if !tested[name] {
+			t.Errorf("%s: got no case with a mistake, want one", name)
 		}
 	}
 }
 
-// words turns a piece of a file into a subtest name.
-func words(text string) string {
+// subtestName turns a piece of a file into a subtest name.
+func subtestName(text string) string {
 	return strings.Trim(regexp.MustCompile(`[^A-Za-z]+`).ReplaceAllString(text, "_"), "_")
 }

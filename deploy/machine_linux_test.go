@@ -32,9 +32,11 @@ func bootDebian(t *testing.T, release string) *machine {
 	// With --keep-unit, the container takes over the control groups of systemd-nspawn.
 	name := strings.ReplaceAll(uniqueName(t), "_", "-")
 	const script = `for group in $CGROUPS; do echo $$ >"$group/cgroup.procs"; done; exec "$@"`
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, "sh", "systemd-nspawn", "--directory", m.root, "--machine", name, "--boot",
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, "sh",
+		"systemd-nspawn", "--directory", m.root, "--machine", name, "--boot",
 		"--register=no", "--keep-unit", "--link-journal=no", "--console=passive", "--resolv-conf=off", "--timezone=off")
-	cmd.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1", "CGROUPS="+strings.Join(createCgroups(t, name), " "))
+	cmd.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1",
+		"CGROUPS="+strings.Join(createCgroups(t, name), " "))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // powers off
 	cmd.WaitDelay = patience
 
@@ -51,7 +53,8 @@ func bootDebian(t *testing.T, release string) *machine {
 	t.Cleanup(func() {
 		if t.Failed() {
 			//nolint:noctx // the test's context has ended
-			journal, _ := exec.Command("journalctl", "--directory", m.file("var/log/journal"), "-n", "80", "-u", "kafkasync*").CombinedOutput()
+			cmd := exec.Command("journalctl", "--directory", m.file("var/log/journal"), "-n", "80", "-u", "kafkasync*")
+			journal, _ := cmd.CombinedOutput()
 			t.Logf("the journal:\n%s", journal)
 		}
 	})
@@ -99,7 +102,10 @@ func (m *machine) file(path string) string { return filepath.Join(m.root, path) 
 
 // shell returns the command line that runs a script as root, with the umask of a hardened server.
 func (m *machine) shell(script string) []string {
-	return []string{"nsenter", "--target", m.init, "--all", "env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec", "umask 027\n" + script}
+	return []string{
+		"nsenter", "--target", m.init, "--all", "env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec",
+		"umask 027\n" + script,
+	}
 }
 
 func (m *machine) try(t *testing.T, script string) (string, error) {

@@ -38,7 +38,8 @@ func newNetwork(t *testing.T, servers map[string]string, hosts ...string) *netwo
 		namespace, port := n.namespaceOf(host), fmt.Sprint("port", i)
 		n.hosts[host] = fmt.Sprint("10.0.0.", i+2)
 		createNamespace(t, namespace)
-		run(t, "ip", "-n", n.name, "link", "add", port, "master", "bridge", "up", "type", "veth", "peer", "eth0", "netns", namespace)
+		run(t, "ip", "-n", n.name, "link", "add", port, "master", "bridge", "up",
+			"type", "veth", "peer", "eth0", "netns", namespace)
 		run(t, "ip", "-n", namespace, "address", "add", n.hosts[host]+"/24", "dev", "eth0")
 		run(t, "ip", "-n", namespace, "link", "set", "eth0", "up")
 
@@ -65,7 +66,8 @@ func (n *network) hostsFile() string {
 // getFromOutside requests a path of a host's status page, as through a published port.
 func (n *network) getFromOutside(t *testing.T, host, path string) string {
 	t.Helper()
-	said, _ := try(t, "ip", "netns", "exec", n.name, "curl", "-sSi", "--noproxy", "*", "http://"+n.hosts[host]+":7480"+path)
+	url := "http://" + n.hosts[host] + ":7480" + path
+	said, _ := try(t, "ip", "netns", "exec", n.name, "curl", "-sSi", "--noproxy", "*", url)
 	return said
 }
 
@@ -73,7 +75,8 @@ func createNamespace(t *testing.T, name string) {
 	t.Helper()
 	run(t, "ip", "netns", "add", name)
 	t.Cleanup(func() {
-		if out, err := exec.CommandContext(context.WithoutCancel(t.Context()), "ip", "netns", "delete", name).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "ip", "netns", "delete", name)
+		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("deleting the namespace %s: %v\n%s", name, err, out)
 		}
 	})

@@ -56,14 +56,15 @@ func composeServices(t testing.TB, text string) map[string]service {
 	return file.Services
 }
 
-// inCompose returns the nodes of a compose file.
-func inCompose(t testing.TB, text string) []deployedNode {
+// composeNodes returns the nodes of a compose file.
+func composeNodes(t testing.TB, text string) []deployedNode {
 	t.Helper()
 	var nodes []deployedNode
 	for host, s := range composeServices(t, text) {
 		if _, ours := s.Environment["KAFKASYNC_NODE"]; !ours {
 			continue
 		}
+
 		p := deployedNode{host: host, env: map[string]string{}}
 		for name, value := range s.Environment {
 			p.env[name] = fmt.Sprint(value)
@@ -78,6 +79,7 @@ func inCompose(t testing.TB, text string) []deployedNode {
 				p.data = append(p.data, to)
 			}
 		}
+
 		nodes = append(nodes, p)
 	}
 	return nodes
@@ -123,6 +125,7 @@ func manifests(t testing.TB, text string) map[string]manifest {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		// Convert to JSON, as Kubernetes does. JSON also decodes without a tag on each field.
 		asJSON, err := json.Marshal(object)
 		if err != nil {
@@ -136,8 +139,8 @@ func manifests(t testing.TB, text string) map[string]manifest {
 	}
 }
 
-// inKubernetes returns the pods of a StatefulSet.
-func inKubernetes(t testing.TB, text string) []deployedNode {
+// kubernetesNodes returns the pods of a StatefulSet.
+func kubernetesNodes(t testing.TB, text string) []deployedNode {
 	t.Helper()
 	objects := manifests(t, text)
 	set := objects["StatefulSet"]
@@ -145,6 +148,7 @@ func inKubernetes(t testing.TB, text string) []deployedNode {
 		t.Fatalf("got %d containers, want one", len(set.Spec.Template.Spec.Containers))
 	}
 	c := set.Spec.Template.Spec.Containers[0]
+
 	var nodes []deployedNode
 	for i := range set.Spec.Replicas {
 		pod := fmt.Sprintf("%s-%d", set.Metadata.Name, i)
@@ -152,10 +156,12 @@ func inKubernetes(t testing.TB, text string) []deployedNode {
 			host: pod + "." + objects["Service"].Metadata.Name, file: objects["ConfigMap"].Data["kafkasync.yaml"],
 			env: map[string]string{}, ports: []string{},
 		}
+
 		for _, e := range c.Env {
 			p.env[e.Name] = "secret"
 		}
 		p.env["KAFKASYNC_NODE"] = pod
+
 		for _, port := range c.Ports {
 			p.ports = append(p.ports, fmt.Sprint(port.ContainerPort))
 		}
@@ -164,6 +170,7 @@ func inKubernetes(t testing.TB, text string) []deployedNode {
 				p.data = append(p.data, m.MountPath)
 			}
 		}
+
 		nodes = append(nodes, p)
 	}
 	return nodes
@@ -173,6 +180,7 @@ func inKubernetes(t testing.TB, text string) []deployedNode {
 func mismatches(nodes []deployedNode) []string {
 	var wrong []string
 	wrongf := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
+
 	ran := map[string]bool{}
 	var listed []config.Node
 	for _, p := range nodes {
@@ -189,6 +197,7 @@ func mismatches(nodes []deployedNode) []string {
 			wrongf("node %s: %v", id, err)
 			continue
 		}
+
 		listed = cfg.Cluster.Nodes
 		if host, _, _ := net.SplitHostPort(cfg.RaftAddress); host != p.host {
 			wrongf("node %s is reached at %s, its file says %s", id, p.host, host)
@@ -199,10 +208,12 @@ func mismatches(nodes []deployedNode) []string {
 		for _, address := range []string{cfg.RaftListen, cfg.HTTP.Listen} {
 			host, port, err := net.SplitHostPort(address)
 			if err != nil || host != "" || p.ports != nil && !slices.Contains(p.ports, port) {
-				wrongf("node %s listens at %s, want every address of its container, and a port of %q (%v)", id, address, p.ports, err)
+				wrongf("node %s listens at %s, want every address of its container, and a port of %q (%v)",
+					id, address, p.ports, err)
 			}
 		}
 	}
+
 	for _, n := range listed {
 		if !ran[n.ID] {
 			wrongf("node %s of the file does not run", n.ID)
@@ -216,8 +227,8 @@ func mismatches(nodes []deployedNode) []string {
 
 func TestDeployedNodes_MatchConfigFile(t *testing.T) {
 	for name, nodes := range map[string][]deployedNode{
-		"compose":    inCompose(t, read(t, "compose.yaml")),
-		"kubernetes": inKubernetes(t, read(t, "deploy/kubernetes/kafkasync.yaml")),
+		"compose":    composeNodes(t, read(t, "compose.yaml")),
+		"kubernetes": kubernetesNodes(t, read(t, "deploy/kubernetes/kafkasync.yaml")),
 	} {
 		for _, wrong := range mismatches(nodes) {
 			t.Errorf("%s: %s", name, wrong)
@@ -228,25 +239,55 @@ func TestDeployedNodes_MatchConfigFile(t *testing.T) {
 func TestManifestCheck_FindsNodesPortsAndSecretsThatDifferFromConfig(t *testing.T) {
 	compose, kubernetes := read(t, "compose.yaml"), read(t, "deploy/kubernetes/kafkasync.yaml")
 	tests := []struct{ name, compose, kubernetes, want string }{
-		{"a node that the file lacks", swap(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: d"), "", `lists only nodes "a", "b" and "c"`},
-		{"a node twice", swap(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: b"), "", "node c of the file does not run"},
-		{"another host", swap(t, compose, "  kafkasync-a:\n    <<", "  kafkasync-z:\n    <<"), "", "node a is reached at kafkasync-z"},
-		{"a secret that is not passed on", swap(t, compose, "  KAFKASYNC_TOKEN: ${", "  OTHER_TOKEN: ${"), "", "KAFKASYNC_TOKEN is not set"},
-		{"data that goes with the container", swap(t, compose, "kafkasync-b:/var/lib/kafkasync", "kafkasync-b:/data"), "", "which is no volume"},
-		{"a pod too many", "", swap(t, kubernetes, "replicas: 3", "replicas: 4"), "lists only nodes"},
-		{"a port that is not open", "", swap(t, kubernetes, "containerPort: 7400", "containerPort: 7401"), "listens at :7400"},
-		{"a secret that the pod lacks", "", swap(t, kubernetes, "- name: PGPASSWORD", "- name: PGPASS"), "PGPASSWORD is not set"},
-		{"a mistake in the file", "", swap(t, kubernetes, "brokers: [", "broker: ["), `unknown key "broker" in kafka`},
-		{"one address only", "", swap(t, kubernetes, `raft_listen: ":7400"`, `raft_listen: "127.0.0.1:7400"`), "listens at 127.0.0.1:7400"},
+		{
+			"a node that the file lacks", mustReplace(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: d"), "",
+			`lists only nodes "a", "b" and "c"`,
+		},
+		{
+			"a node twice", mustReplace(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: b"), "",
+			"node c of the file does not run",
+		},
+		{
+			"another host", mustReplace(t, compose, "  kafkasync-a:\n    <<", "  kafkasync-z:\n    <<"), "",
+			"node a is reached at kafkasync-z",
+		},
+		{
+			"a secret that is not passed on", mustReplace(t, compose, "  KAFKASYNC_TOKEN: ${", "  OTHER_TOKEN: ${"),
+			"", "KAFKASYNC_TOKEN is not set",
+		},
+		{
+			"data that goes with the container",
+			mustReplace(t, compose, "kafkasync-b:/var/lib/kafkasync", "kafkasync-b:/data"), "", "which is no volume",
+		},
+		{"a pod too many", "", mustReplace(t, kubernetes, "replicas: 3", "replicas: 4"), "lists only nodes"},
+		{
+			"a port that is not open", "", mustReplace(t, kubernetes, "containerPort: 7400", "containerPort: 7401"),
+			"listens at :7400",
+		},
+		{
+			"a secret that the pod lacks", "", mustReplace(t, kubernetes, "- name: PGPASSWORD", "- name: PGPASS"),
+			"PGPASSWORD is not set",
+		},
+		{
+			"a mistake in the file", "", mustReplace(t, kubernetes, "brokers: [", "broker: ["),
+			`unknown key "broker" in kafka`,
+		},
+		{
+			"one address only", "",
+			mustReplace(t, kubernetes, `raft_listen: ":7400"`, `raft_listen: "127.0.0.1:7400"`),
+			"listens at 127.0.0.1:7400",
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var wrong []string
 			if tt.compose != "" {
-				wrong = mismatches(inCompose(t, tt.compose))
+				wrong = mismatches(composeNodes(t, tt.compose))
 			} else {
-				wrong = mismatches(inKubernetes(t, tt.kubernetes))
+				wrong = mismatches(kubernetesNodes(t, tt.kubernetes))
 			}
+
 			if !strings.Contains(strings.Join(wrong, "\n"), tt.want) {
 				t.Errorf("got %q, want %q in it", wrong, tt.want)
 			}
@@ -258,19 +299,22 @@ func TestManifestCheck_FindsNodesPortsAndSecretsThatDifferFromConfig(t *testing.
 func TestKubernetes_PodsHaveDNSRecordsBeforeTheyAreReady(t *testing.T) {
 	objects := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))
 	set, service := objects["StatefulSet"].Spec, objects["Service"]
-	if set.ServiceName != service.Metadata.Name || service.Spec.ClusterIP != "None" || !service.Spec.PublishNotReadyAddresses {
-		t.Errorf("got serviceName %s and the service %+v, want it headless, and the addresses of pods that are not ready", set.ServiceName, service)
+	if set.ServiceName != service.Metadata.Name || service.Spec.ClusterIP != "None" ||
+		!service.Spec.PublishNotReadyAddresses {
+		t.Errorf("got serviceName %s and the service %+v, want it headless, "+
+			"and the addresses of pods that are not ready",
+			set.ServiceName, service)
 	}
 	if set.PodManagementPolicy != "Parallel" {
 		t.Errorf("got podManagementPolicy %q, want Parallel", set.PodManagementPolicy)
 	}
 }
 
-// swap replaces the first occurrence of old, which must exist.
-func swap(t testing.TB, text, old, with string) string {
+// mustReplace replaces the first occurrence of old, which must exist.
+func mustReplace(t testing.TB, text, old, with string) string {
 	t.Helper()
 	if !strings.Contains(text, old) {
-		t.Fatalf("there is no %q to be swapped", old)
+		t.Fatalf("got no %q in the text, want one to replace", old)
 	}
 	return strings.Replace(text, old, with, 1)
 }

@@ -23,18 +23,22 @@ func TestAlerts_PassPromtoolTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const alerts, tests = "deploy/prometheus/alerts.yaml", "deploy/prometheus/alerts_test.yaml"
-	if out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(root, tests)).CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(root, tests))
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
+
 	names := regexp.MustCompile(`(?m)^ +- alert: (\w+)$`).FindAllStringSubmatch(read(t, alerts), -1)
 	if len(names) < 5 {
 		t.Errorf("got %d alerts, want all", len(names))
 	}
+
 	expected := read(t, tests)
 	for _, name := range names {
 		if !strings.Contains(expected, `{labels: 'ALERTS{alertname="`+name[1]+`"`) {
-			t.Errorf("no test expects that %s fires", name[1])
+			t.Errorf("got no test in which %s fires, want one", name[1])
 		}
 	}
 }
@@ -53,7 +57,8 @@ func TestAlerts_LinkToTheirSectionsInManual(t *testing.T) {
 	const page = "docs/operations/alerts.md"
 
 	var file struct{ Groups []struct{ Rules []alertRule } }
-	if err := yaml.Unmarshal([]byte(read(t, "deploy/prometheus/alerts.yaml")), &file); err != nil || len(file.Groups) == 0 {
+	err := yaml.Unmarshal([]byte(read(t, "deploy/prometheus/alerts.yaml")), &file)
+	if err != nil || len(file.Groups) == 0 {
 		t.Fatalf("got %d groups and %v, want the alerts", len(file.Groups), err)
 	}
 

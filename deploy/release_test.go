@@ -16,7 +16,9 @@ func TestRelease_ManifestsUseImageOfNewestRelease(t *testing.T) {
 }
 
 func TestReleaseWorkflow_UsesSameImageAsDockerfileBuildStage(t *testing.T) {
-	if got, want := onlyMatch(t, `^    container: (.*)$`, read(t, workflow)), onlyMatch(t, `^FROM (.*) AS build$`, read(t, "Dockerfile")); got != want {
+	got := onlyMatch(t, `^    container: (.*)$`, read(t, workflow))
+	want := onlyMatch(t, `^FROM (.*) AS build$`, read(t, "Dockerfile"))
+	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -15,7 +15,8 @@ const searchCompose = "deploy/compose/search/"
 // searchConfig returns the config of the single node, as it loads in its container.
 func searchConfig(t *testing.T, node service) *config.Config {
 	t.Helper()
-	cfg, err := config.Parse("kafkasync.yaml", []byte(read(t, searchCompose+"kafkasync.yaml")), func(name string) (string, bool) {
+	text := read(t, searchCompose+"kafkasync.yaml")
+	cfg, err := config.Parse("kafkasync.yaml", []byte(text), func(name string) (string, bool) {
 		value, ok := node.Environment[name]
 		return fmt.Sprint(value), ok
 	})

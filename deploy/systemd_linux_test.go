@@ -20,7 +20,8 @@ func buildPackage(t *testing.T) string {
 	tier.Claim(t, "binary of a release")
 	program, dist := filepath.Join(t.TempDir(), "kafkasync"), t.TempDir()
 
-	run(t, "env", "GOFLAGS=-buildvcs=false", "go", "build", "-C", root, "-trimpath", "-ldflags", "-w -X main.release=v9.9.9", "-o", program, "./cmd/kafkasync")
+	run(t, "env", "GOFLAGS=-buildvcs=false", "go", "build", "-C", root, "-trimpath",
+		"-ldflags", "-w -X main.release=v9.9.9", "-o", program, "./cmd/kafkasync")
 	run(t, filepath.Join(root, "deploy/package/pack.sh"), program, runtime.GOARCH, dist, "deb")
 	return filepath.Join(dist, "kafkasync_9.9.9_linux_"+runtime.GOARCH+".deb")
 }
@@ -79,12 +80,12 @@ func (in *installation) install(t *testing.T) {
 	said := in.run(t, fmt.Sprintf("kafkasync init -c %s --database postgres://cdc@%s/shop --brokers %s --listen %s "+
 		"--store opensearch=%s --table books --query /root/books.sql --index %s",
 		installedFile, in.database.Addr(), devtest.Kafka(t).Brokers(), in.listen, devtest.OpenSearch(t).URL(), in.name))
-	expectIn(t, "init", said, "the index mapping")
+	assertContains(t, "init", said, "the index mapping")
 	in.run(t, "echo 'name: "+in.name+"' >>"+installedFile)
 
 	checked := in.run(t, "kafkasync check")
-	expectIn(t, "check", checked, "kafkasync.service has access to the files")
-	expectIn(t, "check", checked, "kafkasync.service has the environment variables")
+	assertContains(t, "check", checked, "kafkasync.service has access to the files")
+	assertContains(t, "check", checked, "kafkasync.service has the environment variables")
 
 	in.run(t, "systemctl enable --now kafkasync")
 	awaitDocument(t, in.name, "Jane Eyre")
@@ -92,11 +93,13 @@ func (in *installation) install(t *testing.T) {
 
 // The commands read the environment file themselves, and must get the values that the service gets.
 func (in *installation) compareEnvironmentFile(t *testing.T) {
-	const text = "T_A=a b \n T_B = 'b\\$#' # c\nexport T_C=c\nT_D=\"d\\\"\\$\\n\\\nd\"\n;T_E=e\nT_F=f\\\nf\\ \nT_G='g\ng'\"g\"g'\nT_H=$T_A\r\nT_I=\n"
+	const text = "T_A=a b \n T_B = 'b\\$#' # c\nexport T_C=c\nT_D=\"d\\\"\\$\\n\\\nd\"\n;T_E=e\n" +
+		"T_F=f\\\nf\\ \nT_G='g\ng'\"g\"g'\nT_H=$T_A\r\nT_I=\n"
 	write(t, in.file("etc/sample"), text, 0o600)
 
+	environment := in.run(t, "systemd-run --quiet --pipe -p EnvironmentFile=/etc/sample env -0")
 	got := map[string]string{}
-	for variable := range strings.SplitSeq(in.run(t, "systemd-run --quiet --pipe -p EnvironmentFile=/etc/sample env -0"), "\x00") {
+	for variable := range strings.SplitSeq(environment, "\x00") {
 		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "T_") {
 			got[name] = value
 		}
@@ -110,10 +113,11 @@ func (in *installation) compareEnvironmentFile(t *testing.T) {
 func (in *installation) checkFindsWhatServiceLacks(t *testing.T) {
 	in.run(t, "cp -a /etc/kafkasync /root/kept")
 	const (
-		restore     = "cp -a /root/kept/. /etc/kafkasync/\n"
-		useFile     = `printf %s '` + cdcPassword + `' >$F; sed -i "s|\${PGPASSWORD}|\${file:$F}|" ` + installedFile
-		useGroup    = "groupadd -r keys; chgrp keys $F; install -d /run/systemd/system/kafkasync.service.d\n"
-		joinGroup   = `printf '[Service]\nSupplementaryGroups=keys\n' >/run/systemd/system/kafkasync.service.d/keys.conf; systemctl daemon-reload`
+		restore   = "cp -a /root/kept/. /etc/kafkasync/\n"
+		useFile   = `printf %s '` + cdcPassword + `' >$F; sed -i "s|\${PGPASSWORD}|\${file:$F}|" ` + installedFile
+		useGroup  = "groupadd -r keys; chgrp keys $F; install -d /run/systemd/system/kafkasync.service.d\n"
+		joinGroup = `printf '[Service]\nSupplementaryGroups=keys\n' ` +
+			`>/run/systemd/system/kafkasync.service.d/keys.conf; systemctl daemon-reload`
 		exportLine  = "sed -i 's/^/export /' /etc/kafkasync/environment"
 		relativeRef = "cd /etc/kafkasync; sed -i 's|settings: /etc/kafkasync/|settings: |' kafkasync.yaml"
 	)
@@ -130,7 +134,7 @@ func (in *installation) checkFindsWhatServiceLacks(t *testing.T) {
 		{"F=/etc/password; " + useFile + "\n" + joinGroup, "kafkasync.service has access to the files"},
 	} {
 		said, _ := in.try(t, restore+tt.mistake+"\nkafkasync check")
-		expectIn(t, tt.mistake, said, tt.want)
+		assertContains(t, tt.mistake, said, tt.want)
 	}
 
 	// The last config file is the manual's way to a secret in a file.
@@ -143,7 +147,7 @@ func (in *installation) statusWithoutRoot(t *testing.T) {
 	const status = "cd /; setpriv --reuid nobody --regid nogroup --clear-groups kafkasync status"
 
 	said, _ := in.try(t, status)
-	expectIn(t, "status", said, "--address 127.0.0.1:7480")
+	assertContains(t, "status", said, "--address 127.0.0.1:7480")
 
 	in.await(t, status+" --address "+in.listen, "All is well")
 }
@@ -151,7 +155,7 @@ func (in *installation) statusWithoutRoot(t *testing.T) {
 func (in *installation) reload(t *testing.T) {
 	in.run(t, "sed -i 's/edit 0/edit 1/' "+installedFile+"; systemctl reload kafkasync")
 	awaitDocument(t, in.name, "edit 1")
-	expectIn(t, "reload", in.run(t, "kafkasync reload"), "The config file was accepted")
+	assertContains(t, "reload", in.run(t, "kafkasync reload"), "The config file was accepted")
 
 	// A new query takes effect only once every store process has it.
 	in.run(t, "systemctl enable --now kafkasync-stores")
@@ -189,7 +193,7 @@ func (in *installation) remove(t *testing.T) {
 
 	advice := onlyMatch(t, `(SELECT .*;)`, said)
 	for range 2 { // the statement drops nothing
-		expectIn(t, advice, psql(t, in.database, advice), "kafkasync_shop|f")
+		assertContains(t, advice, psql(t, in.database, advice), "kafkasync_shop|f")
 	}
 
 	in.run(t, "apt-get install -y /srv/kafkasync.deb; systemctl enable --now kafkasync")
@@ -200,7 +204,10 @@ func (in *installation) purge(t *testing.T) {
 	in.run(t, "apt-get purge -y kafkasync")
 
 	for path, stays := range map[string]bool{
-		installedFile: true, "/etc/kafkasync/environment": false, "/var/lib/private/kafkasync": false, "/var/lib/kafkasync": false,
+		installedFile:                true,
+		"/etc/kafkasync/environment": false,
+		"/var/lib/private/kafkasync": false,
+		"/var/lib/kafkasync":         false,
 	} {
 		if _, err := os.Lstat(in.file(path)); (err == nil) != stays {
 			t.Errorf("%s: got %v, want it there: %t", path, err, stays)
