@@ -10,8 +10,11 @@ import (
 
 func TestBatchCount_StaysBoundedWhileNothingIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, began := newBatchCount(), time.Now()
-		request := &kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{Partitions: make([]kmsg.ProduceRequestTopicPartition, 16)}}}
+		c := newBatchCount()
+		began := time.Now()
+		partitions := make([]kmsg.ProduceRequestTopicPartition, 16)
+		request := &kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{Partitions: partitions}}}
+
 		for _, tt := range []struct {
 			after time.Duration
 			limit int
@@ -27,10 +30,14 @@ func TestBatchCount_StaysBoundedWhileNothingIsDeleted(t *testing.T) {
 }
 
 func TestBroker_CountsBatchesUntilTheyExpire(t *testing.T) {
-	b, r, now := open(t, t.TempDir()), newRetention(time.Hour), time.Now()
+	b := open(t, t.TempDir())
+	r := newRetention(time.Hour)
+	now := time.Now()
+
 	for i, want := range []int{1, 2, 2, 2} {
 		produce(t, b)
-		if err := b.deleteExpired(t.Context(), r, now.Add(time.Duration(i)*30*time.Minute)); err != nil || b.batches.total != want {
+		err := b.deleteExpired(t.Context(), r, now.Add(time.Duration(i)*30*time.Minute))
+		if err != nil || b.batches.total != want {
 			t.Errorf("step %d: got %d batches and %v, want %d", i, b.batches.total, err, want)
 		}
 	}
@@ -47,11 +54,13 @@ func TestRetention_DeletesEarlyOnlyWhatAllGroupsHaveRead(t *testing.T) {
 		"a paused store":        {map[string]offsets{"a": {p: 3000}, "b": {p: 7}}, 7},
 		"a partition not begun": {map[string]offsets{"a": {p: 3000}, "b": {sibling: 7}}, 0},
 	} {
-		r, now := newRetention(time.Hour), time.Unix(0, 0)
+		r := newRetention(time.Hour)
+		now := time.Unix(0, 0)
 		for m := range int64(31) {
 			now = now.Add(time.Minute)
 			r.computeDeletionCutoffs(now, offsets{p: 100 * m}, tt.committed)
 		}
+
 		if got := r.readByAll(now)[p]; got != tt.want {
 			t.Errorf("%s: got offset %d, want %d", name, got, tt.want)
 		}

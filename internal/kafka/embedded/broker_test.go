@@ -21,6 +21,7 @@ func open(t *testing.T, dataDir string) *Broker {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Close)
+
 	if err := b.cluster.CreateTopic("products", 1, nil); err != nil { // fails if the topic has survived
 		t.Fatal(err)
 	}
@@ -29,7 +30,8 @@ func open(t *testing.T, dataDir string) *Broker {
 
 func produce(t *testing.T, b *Broker) {
 	t.Helper()
-	if err := b.client.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}).FirstErr(); err != nil {
+	err := b.client.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -41,19 +43,23 @@ func TestOpen_StartsEmptyWithNewID(t *testing.T) {
 	if err := os.CopyFS(killed, os.DirFS(dataDir)); err != nil { // what kill -9 leaves behind
 		t.Fatal(err)
 	}
+
 	if _, err := FindEndpoint(killed); err == nil || !strings.Contains(err.Error(), "no embedded broker is running") {
-		t.Errorf("Find after a kill: got %v, want that no broker runs", err)
+		t.Errorf("after a kill: got %v, want an error that no broker is running", err)
 	}
+
 	if second := open(t, killed); second.ID == first.ID {
-		t.Errorf("got the ID %s twice", first.ID)
+		t.Errorf("got the ID %s twice, want a new one", first.ID)
 	}
 }
 
 func TestOpen_SecondOpenOfSameDirLeavesFirstBrokerRunning(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
-	if _, err := Open(t.Context(), Config{DataDir: dataDir}); err == nil || !strings.Contains(err.Error(), "another process") {
-		t.Fatalf("got %v, want that another process uses the directory", err)
+
+	_, err := Open(t.Context(), Config{DataDir: dataDir})
+	if err == nil || !strings.Contains(err.Error(), "another process") {
+		t.Fatalf("got %v, want an error that names another process", err)
 	}
 	if got, err := FindEndpoint(dataDir); err != nil || got.Brokers[0] != b.Endpoint.Brokers[0] {
 		t.Errorf("got %v, %v, want %v", got, err, b.Endpoint)
@@ -64,13 +70,15 @@ func TestBroker_AcceptsOnlyClientsWithItsOwnCertificate(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	if address := b.Endpoint.Brokers[0]; !strings.HasPrefix(address, "127.0.0.1:") {
-		t.Fatalf("listens on %s, want loopback", address)
+		t.Fatalf("got the address %s, want loopback", address)
 	}
+
 	for _, path := range []string{filepath.Join(dataDir, brokerDir), b.Endpoint.Properties["ssl.key.location"]} {
 		if info, err := os.Stat(path); err != nil || info.Mode()&fs.ModePerm&0o077 != 0 {
 			t.Errorf("%s: got %v, %v, want it private", path, info, err)
 		}
 	}
+
 	foreign, err := setUpSelfSignedTLS(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -80,15 +88,17 @@ func TestBroker_AcceptsOnlyClientsWithItsOwnCertificate(t *testing.T) {
 		"no certificate":      {InsecureSkipVerify: true},
 		"another certificate": {InsecureSkipVerify: true, Certificates: foreign.Certificates},
 	} {
-		client, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoint.Brokers...), kgo.DialTLSConfig(dial), kgo.RequestRetries(0))
+		client, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoint.Brokers...),
+			kgo.DialTLSConfig(dial), kgo.RequestRetries(0))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := client.Ping(t.Context()); err == nil {
-			t.Errorf("%s: the broker has answered", name)
+			t.Errorf("%s: got a response, want a refusal", name)
 		}
 		client.Close()
 	}
+
 	produce(t, b)
 }
 
@@ -102,6 +112,7 @@ func TestRun_EndsOnDiskError(t *testing.T) {
 	if err := os.WriteFile(log, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	b.client.Produce(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}, nil)
 	if err := b.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("got %v, want the disk error", err)
@@ -112,6 +123,7 @@ func TestBroker_ReportsFatalErrorIfUnconsumedSegmentIsUnreadable(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)
+
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Generation = "store", -1
 	commit.Topics = []kmsg.OffsetCommitRequestTopic{{
@@ -121,21 +133,26 @@ func TestBroker_ReportsFatalErrorIfUnconsumedSegmentIsUnreadable(t *testing.T) {
 	if _, err := commit.RequestWith(t.Context(), b.client); err != nil {
 		t.Fatal(err)
 	}
-	r, now := newRetention(time.Hour), time.Now()
+
+	r := newRetention(time.Hour)
+	now := time.Now()
 	for minute := range 3 {
 		if err := b.Err(); err != nil {
-			t.Fatalf("got %v while the segment is intact", err)
+			t.Fatalf("got %v while the segment is intact, want nil", err)
 		}
+
 		if minute == 2 {
 			segments, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat"))
 			if err := os.Truncate(segments[0], 0); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := b.deleteExpired(t.Context(), r, now.Add(time.Duration(minute)*time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if b.Err() == nil {
 		t.Error("got no failure, want one for the truncated segment")
 	}
@@ -145,7 +162,9 @@ func TestDeleteExpired_FreesDiskSpace(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)
-	r, now := newRetention(time.Hour), time.Now()
+	r := newRetention(time.Hour)
+	now := time.Now()
+
 	for _, step := range []struct {
 		after    time.Duration
 		segments int
@@ -153,12 +172,14 @@ func TestDeleteExpired_FreesDiskSpace(t *testing.T) {
 		if err := b.deleteExpired(t.Context(), r, now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
-		if got, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat")); len(got) != step.segments {
+		got, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat"))
+		if len(got) != step.segments {
 			t.Errorf("after %s: got the segments %q, want %d", step.after, got, step.segments)
 		}
 	}
+
 	produce(t, b)
 	if info := b.cluster.PartitionInfo("products", 0); info.LogStartOffset != 1 || info.HighWatermark != 2 {
-		t.Errorf("got %+v, want offsets that go on", info)
+		t.Errorf("got %+v, want the start 1 and the high watermark 2", info)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 func TestRetention_ChoosesWhichMessagesExpire(t *testing.T) {
 	p := partition{"products", 0}
+
 	// The topic grows by 100 messages a minute. read returns a group's committed offset at a
 	// minute.
 	for name, tt := range map[string]struct {
@@ -22,7 +23,8 @@ func TestRetention_ChoosesWhichMessagesExpire(t *testing.T) {
 		"a stalled group loses its messages":    {func(m int64) int64 { return min(m, 100) }, 160, 10_000},
 		"a backlog grows to a day of messages":  {func(m int64) int64 { return m }, 25 * 60, 6000},
 	} {
-		r, start := newRetention(time.Hour), time.Unix(0, 0)
+		r := newRetention(time.Hour)
+		start := time.Unix(0, 0)
 		var got offsets
 		for m := range tt.minute + 1 {
 			committed := map[string]offsets{"other": {partition{"orders", 0}: m}}
@@ -31,11 +33,12 @@ func TestRetention_ChoosesWhichMessagesExpire(t *testing.T) {
 			}
 			got = r.computeDeletionCutoffs(start.Add(time.Duration(m)*time.Minute), offsets{p: 100 * m}, committed)
 		}
+
 		if got[p] != tt.want {
 			t.Errorf("%s: got offset %d, want %d", name, got[p], tt.want)
 		}
 		if len(r.ends) > backlogLimitPeriods*60+1 {
-			t.Errorf("%s: %d samples are kept", name, len(r.ends))
+			t.Errorf("%s: got %d samples, want at most %d", name, len(r.ends), backlogLimitPeriods*60+1)
 		}
 	}
 }
@@ -44,16 +47,21 @@ func TestRetention_ChoosesWhichMessagesExpire(t *testing.T) {
 // backfill, and never be complete.
 func TestRetention_KeepsUnreadMessagesWhileSlowGroupAdvances(t *testing.T) {
 	const rows, readPerMinute, changesPerMinute = 10_000_000, 3000, 100
-	p, r, start := partition{"products", 0}, newRetention(time.Hour), time.Unix(0, 0)
+	p := partition{"products", 0}
+	r := newRetention(time.Hour)
+	start := time.Unix(0, 0)
+
 	var expired, end int64
 	for m := range int64(72 * 60) {
 		end = min(rows, m*60*20_000) + m*changesPerMinute
 		read := min(end, m*readPerMinute)
-		expired = r.computeDeletionCutoffs(start.Add(time.Duration(m)*time.Minute), offsets{p: end}, map[string]offsets{"store": {p: read}})[p]
+		now := start.Add(time.Duration(m) * time.Minute)
+		expired = r.computeDeletionCutoffs(now, offsets{p: end}, map[string]offsets{"store": {p: read}})[p]
 		if expired > read {
-			t.Fatalf("after %d minutes: got the offset %d, but the group has read only %d messages", m, expired, read)
+			t.Fatalf("after %d minutes: got the offset %d, want at most the group's offset %d", m, expired, read)
 		}
 	}
+
 	if kept := end - expired; kept != 60*changesPerMinute {
 		t.Errorf("got %d messages after the group has caught up, want those of one hour", kept)
 	}

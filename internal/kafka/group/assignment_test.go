@@ -39,12 +39,16 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 		if err := m.Subscribe([]string{"t"}); err != nil {
 			t.Fatal(err)
 		}
+
 		feeds := map[int32]group.PartitionReader{}
 		var shown error
 		a := group.NewAssignment(m, group.AssignmentConfig[int32]{
-			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, numbers []int32, err error) {
+			Begin: func(
+				_ context.Context, found []*group.Partition, _ []group.Partition,
+			) (positions []rdkafka.Position, numbers []int32, err error) {
 				for _, f := range found {
-					positions, numbers = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
+					positions = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number})
+					numbers = append(numbers, f.Number)
 				}
 				return positions, numbers, nil
 			},
@@ -63,7 +67,8 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 			Every:   time.Second,
 		}, map[rdkafka.PartitionKey]rdkafka.Position{}, slog.New(slog.DiscardHandler))
 		defer a.Leave(t.Context())
-		turn := func(limit time.Duration) {
+
+		pollFor := func(limit time.Duration) {
 			for until := time.Now().Add(limit); time.Now().Before(until); {
 				if _, err := a.PollGroup(t.Context(), 100*time.Millisecond); err != nil {
 					t.Fatal(err)
@@ -73,14 +78,16 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 				}
 			}
 		}
-		turn(time.Minute)
+
+		pollFor(time.Minute)
 		g.ReclaimFromOtherProcess(rdkafka.KeyOf("t", 1))
-		turn(time.Minute)
+		pollFor(time.Minute)
 		if len(a.Partitions) > 0 || shown == nil {
-			t.Fatalf("got %v and the error %v, want none before Kafka answers, and why", a.Partitions, shown)
+			t.Fatalf("got %v and the error %v, want no partitions and an error", a.Partitions, shown)
 		}
+
 		m.silent = false
-		turn(time.Minute)
+		pollFor(time.Minute)
 		if got := slices.Sorted(maps.Values(a.Partitions)); !slices.Equal(got, []int32{0, 1}) || shown != nil {
 			t.Errorf("got %v and the error %v, want both partitions and none", got, shown)
 		}

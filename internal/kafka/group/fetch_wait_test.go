@@ -20,12 +20,27 @@ func TestFetchWaitTuner_CombinesModeAndReadVolume(t *testing.T) {
 		want   rdkafka.FetchSettings
 	}{
 		{"busy", FetchAdaptive, MinFetchBytes, false, backlog},
-		{"idle", FetchAdaptive, 0, false, rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: 1, Queue: 50}},
-		{"busy and collected", FetchCollected, MinFetchBytes, false, rdkafka.FetchSettings{Wait: collectWait, Backoff: short, MinBytes: collectBytes, Queue: 1}},
-		{"idle and collected", FetchCollected, 0, false, rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: collectBytes, Queue: 1}},
+		{
+			"idle", FetchAdaptive, 0, false,
+			rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: 1, Queue: 50},
+		},
+		{
+			"busy and collected", FetchCollected, MinFetchBytes, false,
+			rdkafka.FetchSettings{Wait: collectWait, Backoff: short, MinBytes: collectBytes, Queue: 1},
+		},
+		{
+			"idle and collected", FetchCollected, 0, false,
+			rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: collectBytes, Queue: 1},
+		},
 		{"idle but urgent", FetchUrgent, 0, false, backlog},
-		{"idle but prompt", FetchPrompt, 0, false, rdkafka.FetchSettings{Wait: short, Backoff: short, MinBytes: 1, Queue: 1}},
-		{"tiered storage", FetchCollected, 0, true, rdkafka.FetchSettings{Wait: tieredStorageFetchWait, Backoff: short, MinBytes: 1, Queue: 50}},
+		{
+			"idle but prompt", FetchPrompt, 0, false,
+			rdkafka.FetchSettings{Wait: short, Backoff: short, MinBytes: 1, Queue: 1},
+		},
+		{
+			"tiered storage", FetchCollected, 0, true,
+			rdkafka.FetchSettings{Wait: tieredStorageFetchWait, Backoff: short, MinBytes: 1, Queue: 50},
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

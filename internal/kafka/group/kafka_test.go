@@ -26,8 +26,10 @@ func TestJoin_ToleratesConflictingUserProperties(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			m, err := group.Join(admin, brokers, "g", 1, group.Settings{
-				User: map[string]string{name: value}, Fixed: map[string]string{"fetch.max.bytes": "4194304", "session.timeout.ms": "15000"},
+				User:  map[string]string{name: value},
+				Fixed: map[string]string{"fetch.max.bytes": "4194304", "session.timeout.ms": "15000"},
 			}, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
@@ -45,7 +47,9 @@ func TestExcludePartitionsOfOthers_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
-	other, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("products"))
+
+	other, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...),
+		kgo.ConsumerGroup("g"), kgo.ConsumeTopics("products"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,6 +57,7 @@ func TestExcludePartitionsOfOthers_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 	if _, err := cluster.WaitGroupStable(t.Context(), "g", 1); err != nil {
 		t.Fatal(err)
 	}
+
 	admin, err := rdkafka.NewAdmin("test", cluster.ListenAddrs(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -62,15 +67,20 @@ func TestExcludePartitionsOfOthers_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	hurry := devfake.DelayResponses(cluster, 20*time.Millisecond, kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
+
+	stopDelaying := devfake.DelayResponses(cluster, 20*time.Millisecond,
+		kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
 	positions := []rdkafka.Position{{Topic: "products"}, {Topic: "orders"}}
-	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
+	// The deadline passes in every phase.
+	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		_, _ = m.ExcludePartitionsOfOthers(ctx, positions)
 		cancel()
 	}
-	hurry()
-	if got, err := m.ExcludePartitionsOfOthers(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
+	stopDelaying()
+
+	got, err := m.ExcludePartitionsOfOthers(t.Context(), positions)
+	if err != nil || !slices.Equal(got, positions[1:]) {
 		t.Errorf("got %v, %v, want only the partition that the other member does not have", got, err)
 	}
 }

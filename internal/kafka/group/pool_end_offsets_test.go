@@ -22,7 +22,8 @@ func (s *slowEnds) fetch(ctx context.Context, topics []string) (found []Partitio
 	for _, topic := range topics {
 		found = append(found, Partition{Topic: topic, End: s.end.Load()})
 	}
-	if <-time.After(time.Second); slices.Contains(topics, "forbidden") {
+	<-time.After(time.Second)
+	if slices.Contains(topics, "forbidden") {
 		return nil, ck.NewError(ck.ErrTopicAuthorizationFailed, "", false)
 	}
 	return found, ctx.Err()
@@ -33,10 +34,12 @@ func TestEndOffsets_BatchesConcurrentCalls(t *testing.T) {
 		var e endOffsetsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
+
 		first, cancel := context.WithCancel(t.Context())
 		callers.Go(func() { _, _ = e.fetchEndOffsets(first, []string{"a"}, broker.fetch) })
 		synctest.Wait()
 		cancel() // must not fail the fetches of the other callers
+
 		broker.end.Store(7)
 		for _, topic := range []string{"a", "a", "b", "c"} {
 			callers.Go(func() {
@@ -46,7 +49,9 @@ func TestEndOffsets_BatchesConcurrentCalls(t *testing.T) {
 				}
 			})
 		}
-		if callers.Wait(); broker.fetches.Load() != 2 {
+
+		callers.Wait()
+		if broker.fetches.Load() != 2 {
 			t.Errorf("got %d fetches, want 2", broker.fetches.Load())
 		}
 	})
@@ -57,6 +62,7 @@ func TestEndOffsets_ErrorOfOneTopicFailsOnlyItsCaller(t *testing.T) {
 		var e endOffsetsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
+
 		for _, topic := range []string{"first", "allowed", "forbidden"} {
 			callers.Go(func() {
 				_, err := e.fetchEndOffsets(t.Context(), []string{topic}, broker.fetch)

@@ -45,6 +45,7 @@ func TestPool_ReplacesClientOnlyAfterTransientError(t *testing.T) {
 				var s sharedClientHolder[*closable]
 				first := useOnce(&s, nil)
 				<-time.After(c.age)
+
 				useOnce(&s, c.err)
 				if replaced := useOnce(&s, nil) != first; replaced != c.replaced || first.closed.Load() != c.replaced {
 					t.Errorf("got replaced %t and closed %t, want %t", replaced, first.closed.Load(), c.replaced)
@@ -58,19 +59,24 @@ func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sharedClientHolder[*closable]
 		first := useOnce(&s, nil)
+
 		_ = s.withClient(func(*closable) error {
 			<-time.After(2 * poolLinger)
-			if useOnce(&s, context.DeadlineExceeded); first.closed.Load() {
+			useOnce(&s, context.DeadlineExceeded)
+			if first.closed.Load() {
 				t.Error("got a closed client during a request, want it open")
 			}
 			return nil
 		}, nil)
+
 		second := useOnce(&s, nil)
 		if !first.closed.Load() || second.closed.Load() {
 			t.Error("got the replaced client open or the new client closed, want the opposite")
 		}
+
 		<-time.After(poolLinger)
-		if synctest.Wait(); !second.closed.Load() {
+		synctest.Wait()
+		if !second.closed.Load() {
 			t.Error("got an idle client open, want it closed")
 		}
 	})
@@ -79,9 +85,11 @@ func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 func TestRequestLimiter_StuckRequestsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, began := make(requestLimiter, maxRequests), time.Now()
+
 		for range maxRequests + 1 {
 			g.acquire(t.Context()) // never done
 		}
+
 		if got := time.Since(began); got != slowRequest {
 			t.Errorf("got a wait of %s, want %s", got, slowRequest)
 		}

@@ -19,10 +19,13 @@ func TestQueues_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) {
 	var e Queues
 	e.Add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.Add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
+
 	first := e.take(0, func(m *kafkasync.Message) bool { return string(m.Key) != "busy" })
 	second := e.take(0, anyMessage)
+
 	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
-		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
+		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch",
+			first, second)
 	}
 }
 
@@ -34,6 +37,7 @@ func TestQueues_HotRowsDoNotDisplaceEdit(t *testing.T) {
 	for i := range 10 * pace.Combined {
 		e.Add(new(singleRowMessage(i%3, int64(1+i))))
 	}
+
 	if queued := len(e.queues[0].byRank[rankRepeat]); queued != pace.Combined {
 		t.Errorf("got %d queued repeats, want %d", queued, pace.Combined)
 	}
@@ -50,8 +54,10 @@ func TestQueues_LookupResultsDoNotDisplaceEdit(t *testing.T) {
 		m.Pos = fmt.Sprint("lookup ", i/25)
 		e.Add(&m)
 	}
+
 	if got := e.take(0, anyMessage); len(got) != pace.Small || string(got[0].Key) != "0" {
-		t.Errorf("got %d messages, starting with %s; want the edit first, and then lookup results", len(got), got[0].Key)
+		t.Errorf("got %d messages, starting with %s; want the edit first, and then lookup results",
+			len(got), got[0].Key)
 	}
 }
 
@@ -64,6 +70,7 @@ func TestQueues_TakesNoFragmentOfBulkChange(t *testing.T) {
 			m.Pos = fmt.Sprint(i / 50)
 			e.Add(&m)
 		}
+
 		early := e.take(0, anyMessage)
 		wait.For(t.Context(), txnGap)
 		if got := e.take(0, anyMessage); len(early) > 0 || len(got) != 50 || got[0].Pos != "1" {

@@ -24,6 +24,7 @@ func emptyMetadata(cluster *kfake.Cluster) (once func()) {
 		if len(request.Topics) == 0 || !armed.CompareAndSwap(true, false) {
 			return nil, nil, false
 		}
+
 		answer := request.ResponseKind().(*kmsg.MetadataResponse)
 		for i := range 20_000 {
 			topic := kmsg.NewMetadataResponseTopic()
@@ -38,16 +39,20 @@ func emptyMetadata(cluster *kfake.Cluster) (once func()) {
 // A consumer loses its brokers in the same way, but less reliably, because its coordinator often
 // names one in time.
 func TestAddBrokers_RecoversFromEmptyBrokerList(t *testing.T) {
-	cluster := broker(t, 2)
-	forget := emptyMetadata(cluster)
-	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ","), "topic.metadata.refresh.interval.ms": "200"})
+	cluster := startBroker(t, 2)
+	dropBrokers := emptyMetadata(cluster)
+	p := open(t, map[string]string{
+		"bootstrap.servers":                  strings.Join(cluster.ListenAddrs(), ","),
+		"topic.metadata.refresh.interval.ms": "200",
+	})
 	send(t, p)
-	forget()
-	mustEnd(t, "losing the brokers", func() {
+
+	dropBrokers()
+	mustReturn(t, "losing the brokers", func() {
 		for !isDown(p.Poll().Event) {
 		}
 	})
-	mustEnd(t, "sending", func() { send(t, p) })
+	mustReturn(t, "sending", func() { send(t, p) })
 }
 
 func isDown(event any) bool {
@@ -59,8 +64,8 @@ func isDown(event any) bool {
 func send(t *testing.T, p *rdkafka.Producer) {
 	t.Helper()
 	var batch rdkafka.Batch
-	batch.Add(topic(t, p), 0, 1, []byte("k"), []byte("v"), nil)
+	batch.Add(productsTopic(t, p), 0, 1, []byte("k"), []byte("v"), nil)
 	for _, arrived, _ := produceAll(t, p, &batch); arrived < 1; {
-		arrived += acknowledged(t, p).Records
+		arrived += awaitAck(t, p).Records
 	}
 }

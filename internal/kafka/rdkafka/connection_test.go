@@ -16,7 +16,8 @@ func TestFault_SuggestsIAMPolicyChangeOnlyIfAccessIsDenied(t *testing.T) {
 		"[1]: Too many connects": "reconnect.backoff.ms",
 		"Cannot change principals during re-authentication from IAM.a: IAM.b": "role_session_name",
 	} {
-		fault := client.ExplainConnectionError(ck.NewError(ck.ErrAuthentication, "SASL authentication error: "+reason, false))
+		err := ck.NewError(ck.ErrAuthentication, "SASL authentication error: "+reason, false)
+		fault := client.ExplainConnectionError(err)
 		if !strings.Contains(fault.Fix, want) {
 			t.Errorf("%s: got the fix %q, want %q", reason, fault.Fix, want)
 		}

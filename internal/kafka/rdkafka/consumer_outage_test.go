@@ -65,19 +65,21 @@ func (c *muteConn) Close() error {
 	return c.Conn.Close()
 }
 
-// mustEnd fails the test if do has not returned after a minute.
-func mustEnd(t *testing.T, what string, do func()) {
+// mustReturn fails the test if do has not returned after a minute.
+func mustReturn(t *testing.T, what string, do func()) {
 	t.Helper()
-	began, done := time.Now(), make(chan struct{})
+	began := time.Now()
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		do()
 	}()
+
 	select {
 	case <-done:
 		t.Logf("%s took %s", what, time.Since(began).Round(time.Millisecond))
 	case <-time.After(time.Minute):
-		t.Fatalf("%s goes on", what)
+		t.Fatalf("%s: got no return within a minute, want one", what)
 	}
 }
 
@@ -95,9 +97,13 @@ func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(cluster.Close)
+
 			c, err := rdkafka.NewConsumer(map[string]string{
-				"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ","), "group.id": "g", "enable.auto.commit": "false",
-				"partition.assignment.strategy": "cooperative-sticky", "session.timeout.ms": "6000",
+				"bootstrap.servers":             strings.Join(cluster.ListenAddrs(), ","),
+				"group.id":                      "g",
+				"enable.auto.commit":            "false",
+				"partition.assignment.strategy": "cooperative-sticky",
+				"session.timeout.ms":            "6000",
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -105,6 +111,7 @@ func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 			if err := c.Subscribe([]string{"products"}); err != nil {
 				t.Fatal(err)
 			}
+
 			positions := await[rdkafka.Assigned](t, c).Places
 			for i := range positions {
 				positions[i].Offset = 0
@@ -116,17 +123,20 @@ func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 			if err := c.Commit(positions, true); err != nil {
 				t.Fatal(err)
 			}
+
 			if how == "gone" {
 				cluster.Close()
 			} else {
 				close(silenced)
 			}
-			mustEnd(t, "a commit that waits", func() {
+
+			mustReturn(t, "a commit that waits", func() {
 				if err := c.Commit(positions, true); err == nil {
-					t.Error("got no error from a commit that nobody heard of")
+					t.Error("got nil from a commit that reached no broker, want an error")
 				}
 			})
-			mustEnd(t, "closing", func() {
+
+			mustReturn(t, "closing", func() {
 				for _, p := range partitions {
 					p.Close()
 				}
@@ -142,10 +152,11 @@ func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 func TestCommittedOffsets_FetchStopsWhenContextEnds(t *testing.T) {
 	c := join(t, "127.0.0.1:1", nil) // no server listens there
 	ctx, cancel := context.WithCancel(t.Context())
-	mustEnd(t, "the question", func() {
+	mustReturn(t, "Committed", func() {
 		time.AfterFunc(50*time.Millisecond, cancel)
-		if _, err := c.Committed(ctx, []rdkafka.Position{{Topic: "products"}}, time.Minute); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, want that it was cancelled", err)
+		_, err := c.Committed(ctx, []rdkafka.Position{{Topic: "products"}}, time.Minute)
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want context.Canceled", err)
 		}
 	})
 }

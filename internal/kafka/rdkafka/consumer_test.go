@@ -19,16 +19,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// filled returns the address of a broker whose topic products has n records in each of two
-// partitions.
-func filled(t *testing.T, n int) string {
+// startFilledBroker returns the address of a broker whose topic products has n records in each of
+// two partitions.
+func startFilledBroker(t *testing.T, n int) string {
 	t.Helper()
-	cluster := broker(t, 2)
+	cluster := startBroker(t, 2)
 	brokers := strings.Join(cluster.ListenAddrs(), ",")
 	// A fetch brings at least one whole batch. Without a limit, their size depends on timing, up to
 	// 10,000 records.
 	p := open(t, map[string]string{"bootstrap.servers": brokers, "batch.num.messages": "500"})
-	products := topic(t, p)
+	products := productsTopic(t, p)
+
 	var batch rdkafka.Batch
 	for i := range n {
 		for partition := range int32(2) {
@@ -36,8 +37,9 @@ func filled(t *testing.T, n int) string {
 				[]kafkasync.Header{{Key: "op", Value: []byte("c")}, {Key: "none"}})
 		}
 	}
+
 	for _, arrived, _ := produceAll(t, p, &batch); arrived < int64(2*n); {
-		arrived += acknowledged(t, p).Records
+		arrived += awaitAck(t, p).Records
 	}
 	return brokers
 }
@@ -49,11 +51,13 @@ func join(t *testing.T, brokers string, more map[string]string) *rdkafka.Consume
 		"partition.assignment.strategy": "cooperative-sticky", "heartbeat.interval.ms": "100",
 	}
 	maps.Copy(properties, more)
+
 	c, err := rdkafka.NewConsumer(properties)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
+
 	if err := c.Subscribe([]string{"products"}); err != nil {
 		t.Fatal(err)
 	}
@@ -68,17 +72,18 @@ func await[E any](t *testing.T, c *rdkafka.Consumer) E {
 			return e
 		}
 	}
-	t.Fatalf("no %T happened", *new(E))
+	t.Fatalf("got no %T within 30s, want one", *new(E))
 	panic("unreachable")
 }
 
-// assigned waits for both partitions of the topic and assigns them from their beginning.
-func assigned(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
+// assignBoth waits for both partitions of the topic and assigns them from their beginning.
+func assignBoth(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
 	t.Helper()
 	positions := await[rdkafka.Assigned](t, c).Places
 	if len(positions) != 2 {
 		t.Fatalf("got %v assigned, want 2 partitions", positions)
 	}
+
 	for i := range positions {
 		positions[i].Offset = 0
 	}
@@ -94,8 +99,9 @@ func assigned(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
 	return partitions
 }
 
-// take waits for records of a partition. It polls meanwhile, as the owner of a consumer must.
-func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Records, maxRecords, size int) {
+// awaitRecords waits for records of a partition. It polls meanwhile, as the owner of a consumer
+// must.
+func awaitRecords(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Records, maxRecords, size int) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		if err := p.ReadFetchedRecords(r, maxRecords, size); err != nil {
@@ -106,21 +112,24 @@ func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Re
 		}
 		c.Poll(10 * time.Millisecond)
 	}
-	t.Fatal("no record arrived")
+	t.Fatal("got no record within 30s, want one")
 }
 
 func TestConsumer_ReadsPartitionsIndependently(t *testing.T) {
 	const n = 1000
-	c := join(t, filled(t, n), nil)
-	partitions := assigned(t, c)
+	c := join(t, startFilledBroker(t, n), nil)
+	partitions := assignBoth(t, c)
+
 	var r rdkafka.Records
 	for at := 0; at < n; { // the other partition is not read
-		take(t, c, partitions[0], &r, 100, 1<<20)
+		awaitRecords(t, c, partitions[0], &r, 100, 1<<20)
 		for i := range r.Len() {
 			key, value := fmt.Sprintf("k%d", at), fmt.Sprintf("v%d", at)
 			if r.Offset(i) != int64(at) || string(r.Key(i)) != key || string(r.Value(i)) != value {
-				t.Fatalf("got offset %d, key %q, value %q, want %d, %q, %q", r.Offset(i), r.Key(i), r.Value(i), at, key, value)
+				t.Fatalf("got offset %d, key %q, value %q, want %d, %q, %q",
+					r.Offset(i), r.Key(i), r.Value(i), at, key, value)
 			}
+
 			var headers []string
 			for name, value := range r.Headers(i) {
 				headers = append(headers, string(name)+"="+string(value))
@@ -128,41 +137,44 @@ func TestConsumer_ReadsPartitionsIndependently(t *testing.T) {
 			if want := []string{"op=c", "none="}; !slices.Equal(headers, want) {
 				t.Fatalf("got headers %q, want %q", headers, want)
 			}
+
 			if written, _ := r.Timestamp(i); time.Since(written) > time.Hour {
-				t.Fatalf("got the time %s, want one of now", written)
+				t.Fatalf("got the time %s, want a recent one", written)
 			}
 			at++
 		}
 	}
-	take(t, c, partitions[1], &r, 100, 1<<20)
+
+	awaitRecords(t, c, partitions[1], &r, 100, 1<<20)
 	if r.Offset(0) != 0 {
 		t.Errorf("got offset %d of the other partition, want 0", r.Offset(0))
 	}
 }
 
 func TestReadFetchedRecords_OnlyFirstRecordMayExceedByteLimit(t *testing.T) {
-	c := join(t, filled(t, 100), nil)
-	p := assigned(t, c)[0]
+	c := join(t, startFilledBroker(t, 100), nil)
+	p := assignBoth(t, c)[0]
 	var r rdkafka.Records
 	for at := int64(0); at < 100; at += int64(r.Len()) {
-		take(t, c, p, &r, 100, 50) // a record takes about 30 bytes
+		awaitRecords(t, c, p, &r, 100, 50) // a record takes about 30 bytes
 		if r.Len() != 1 || r.Offset(0) != at {
 			t.Fatalf("got %d records from offset %d on, want 1 from %d on", r.Len(), r.Offset(0), at)
 		}
 	}
+
 	var small rdkafka.Records
-	c2 := join(t, filled(t, 1), map[string]string{"group.id": "another"})
-	p = assigned(t, c2)[0]
-	take(t, c2, p, &small, 1, 1)
+	c2 := join(t, startFilledBroker(t, 1), map[string]string{"group.id": "another"})
+	p = assignBoth(t, c2)[0]
+	awaitRecords(t, c2, p, &small, 1, 1)
 	if small.Len() != 1 || string(small.Key(0)) != "k0" {
-		t.Errorf("got %d records, want the one that is larger than the room", small.Len())
+		t.Errorf("got %d records, want the one that is larger than the limit", small.Len())
 	}
 }
 
 func TestReadFetchedRecords_GrowsBufferOnDemand(t *testing.T) {
-	c := join(t, filled(t, 3), nil)
+	c := join(t, startFilledBroker(t, 3), nil)
 	var r rdkafka.Records
-	take(t, c, assigned(t, c)[0], &r, 1000, 1<<20)
+	awaitRecords(t, c, assignBoth(t, c)[0], &r, 1000, 1<<20)
 	if r.Size() > 1<<10 {
 		t.Errorf("got a buffer of %d bytes for %d small records, want at most 1 KiB", r.Size(), r.Len())
 	}
@@ -170,15 +182,17 @@ func TestReadFetchedRecords_GrowsBufferOnDemand(t *testing.T) {
 
 func TestConsumer_BoundsPrefetch(t *testing.T) {
 	const n = 20000
-	c := join(t, filled(t, n), map[string]string{
+	c := join(t, startFilledBroker(t, n), map[string]string{
 		"queued.min.messages": "100", "fetch.message.max.bytes": "10000", "statistics.interval.ms": "100",
 	})
-	assigned(t, c)
+	assignBoth(t, c)
+
 	fetched := func() string {
 		_, rest, _ := strings.Cut(string(await[rdkafka.Statistics](t, c)), `"rxmsgs":`)
 		rest, _, _ = strings.Cut(rest, ",")
 		return rest
 	}
+
 	before := ""
 	for now := fetched(); now == "0" || now != before; now = fetched() { // until it no longer changes
 		before = now
@@ -189,17 +203,19 @@ func TestConsumer_BoundsPrefetch(t *testing.T) {
 }
 
 func TestAssign_DiscardsErrorOfEarlierAssignment(t *testing.T) {
-	c := join(t, filled(t, 3), map[string]string{"statistics.interval.ms": "20"})
+	c := join(t, startFilledBroker(t, 3), map[string]string{"statistics.interval.ms": "20"})
 	await[rdkafka.Assigned](t, c)
 	beyondEnd := []rdkafka.Position{{Topic: "products", Offset: 100}}
 	partitions, err := c.Assign(beyondEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stopped := regexp.MustCompile(`"fetch_state":"none"[^}]*"hi_offset":3,`) // after a fetch
 	devtest.Until(t, 30*time.Second, "librdkafka has queued the error", func() bool {
 		return stopped.MatchString(string(await[rdkafka.Statistics](t, c)))
 	})
+
 	partitions[0].Close()
 	if err := c.Unassign(beyondEnd); err != nil {
 		t.Fatal(err)
@@ -208,28 +224,33 @@ func TestAssign_DiscardsErrorOfEarlierAssignment(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer partitions[0].Close()
+
 	var r rdkafka.Records
-	if take(t, c, partitions[0], &r, 100, 1<<20); r.Offset(0) != 0 {
+	awaitRecords(t, c, partitions[0], &r, 100, 1<<20)
+	if r.Offset(0) != 0 {
 		t.Errorf("got offset %d, want 0", r.Offset(0))
 	}
 }
 
 func TestCommit_RoundTripsMetadata(t *testing.T) {
-	brokers := filled(t, 1)
+	brokers := startFilledBroker(t, 1)
 	c := join(t, brokers, nil)
-	assigned(t, c)
+	assignBoth(t, c)
 	positions := []rdkafka.Position{{Topic: "products", Partition: 0, Offset: 1, Metadata: "how far"}}
 	if err := c.Commit(positions, true); err != nil {
-		t.Errorf("a commit that waits: %v", err)
+		t.Errorf("a commit that waits: got %v, want nil", err)
 	}
+
 	if err := c.Commit(positions, false); err != nil {
-		t.Errorf("a commit that does not wait: %v", err)
+		t.Errorf("a commit that does not wait: got %v, want nil", err)
 	}
 	if done := await[rdkafka.Committed](t, c); done.Err != nil {
-		t.Errorf("what came of it: %v", done.Err)
+		t.Errorf("the result of that commit: got %v, want nil", done.Err)
 	}
+
 	want := []rdkafka.Position{positions[0], {Topic: "products", Partition: 1, Offset: -1}}
-	if got, err := c.Committed(t.Context(), []rdkafka.Position{{Topic: "products"}, {Topic: "products", Partition: 1}}, 10*time.Second); err != nil || !slices.Equal(got, want) {
+	both := []rdkafka.Position{{Topic: "products"}, {Topic: "products", Partition: 1}}
+	if got, err := c.Committed(t.Context(), both, 10*time.Second); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, error %v, want %v", got, err, want)
 	}
 }
@@ -256,6 +277,7 @@ func (m *member) serve(t *testing.T) {
 		for i, p := range partitions {
 			m.has[e.Places[i].Partition] = p
 		}
+
 	case rdkafka.Revoked:
 		for _, p := range e.Places {
 			m.has[p.Partition].Close()
@@ -269,19 +291,21 @@ func (m *member) serve(t *testing.T) {
 }
 
 func TestConsumer_RebalancesToNewMember(t *testing.T) {
-	brokers := filled(t, 1)
+	brokers := startFilledBroker(t, 1)
 	first := member{Consumer: join(t, brokers, nil), has: map[int32]*rdkafka.Partition{}}
 	for len(first.has) < 2 {
 		first.serve(t)
 	}
+
 	second := member{Consumer: join(t, brokers, nil), has: map[int32]*rdkafka.Partition{}}
 	for len(first.has) != 1 || len(second.has) != 1 {
 		first.serve(t)
 		second.serve(t)
 	}
 	if first.lost {
-		t.Error("the partition was lost, want it given back")
+		t.Error("got the partition lost, want it revoked")
 	}
+
 	for _, m := range []member{first, second} {
 		for number, p := range m.has {
 			var r rdkafka.Records
@@ -301,13 +325,14 @@ func TestConsumer_RebalancesToNewMember(t *testing.T) {
 }
 
 func TestConsumer_InterruptEndsPoll(t *testing.T) {
-	c := join(t, filled(t, 1), nil)
+	c := join(t, startFilledBroker(t, 1), nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for deadline := time.Now().Add(time.Minute); c.Poll(time.Minute) != nil && time.Now().Before(deadline); {
 		}
 	}()
+
 	for {
 		select {
 		case <-done:
@@ -321,9 +346,15 @@ func TestConsumer_InterruptEndsPoll(t *testing.T) {
 // A broker takes the offsets of a request only if they fit into one batch, of about a megabyte.
 func TestCommit_SplitsManyPartitionsIntoSeveralRequests(t *testing.T) {
 	const partitions, fit = 250, 140
-	cluster := broker(t, partitions)
+	cluster := startBroker(t, partitions)
 	tooLarge := func(r kmsg.Request) bool { return len(r.(*kmsg.OffsetCommitRequest).Topics[0].Partitions) > fit }
-	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.InvalidCommitOffsetSize, Count: -1, When: tooLarge})
+	cluster.Fault(kfake.Fault{
+		Keys:  []kmsg.Key{kmsg.OffsetCommit},
+		Err:   kerr.InvalidCommitOffsetSize,
+		Count: -1,
+		When:  tooLarge,
+	})
+
 	c := join(t, cluster.ListenAddrs()[0], nil)
 	positions := await[rdkafka.Assigned](t, c).Places
 	feeds, err := c.Assign(positions)
@@ -333,6 +364,7 @@ func TestCommit_SplitsManyPartitionsIntoSeveralRequests(t *testing.T) {
 	for _, f := range feeds {
 		f.Close()
 	}
+
 	commit := func(offset int64, wait bool) error {
 		for i := range positions {
 			positions[i].Offset = offset
@@ -342,18 +374,25 @@ func TestCommit_SplitsManyPartitionsIntoSeveralRequests(t *testing.T) {
 		}
 		return await[rdkafka.Committed](t, c).Err
 	}
+
 	for offset, wait := range []bool{true, false} {
 		refusal := cluster.Fault(kfake.Fault{
-			Keys: []kmsg.Key{kmsg.OffsetCommit}, Topic: "products", Partitions: []int32{positions[partitions/2].Partition}, Err: kerr.OffsetMetadataTooLarge, Count: -1,
+			Keys:       []kmsg.Key{kmsg.OffsetCommit},
+			Topic:      "products",
+			Partitions: []int32{positions[partitions/2].Partition},
+			Err:        kerr.OffsetMetadataTooLarge,
+			Count:      -1,
 		})
 		if err := commit(9, wait); err == nil {
 			t.Errorf("wait %t: got nil, want the error of the part in the middle", wait)
 		}
+
 		refusal.Remove()
 		if err := commit(int64(offset), wait); err != nil {
 			t.Fatalf("wait %t: %v", wait, err)
 		}
-		if got, err := c.Committed(t.Context(), positions, time.Minute); err != nil || len(positions) != partitions || !slices.Equal(got, positions) {
+		got, err := c.Committed(t.Context(), positions, time.Minute)
+		if err != nil || len(positions) != partitions || !slices.Equal(got, positions) {
 			t.Errorf("wait %t: got %v and the error %v, want all at offset %d", wait, got, err, offset)
 		}
 	}

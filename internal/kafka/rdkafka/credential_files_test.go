@@ -17,9 +17,16 @@ func TestCredentialFiles_CountAsChangedOnlyIfTheirContentsDiffer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	write(cert, "old")
 	write(key, "old")
-	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert, "ssl.key.location": key, "ssl.ca.location": folder, "client.id": cert + "2"})
+	files := rdkafka.HashCredentialFiles(map[string]string{
+		"ssl.certificate.location": cert,
+		"ssl.key.location":         key,
+		"ssl.ca.location":          folder,
+		"client.id":                cert + "2",
+	})
+
 	steps := []struct {
 		name string
 		do   func()
@@ -32,8 +39,10 @@ func TestCredentialFiles_CountAsChangedOnlyIfTheirContentsDiffer(t *testing.T) {
 		{"the key is being replaced", func() { _ = os.Remove(key) }, false},
 		{"the key is there", func() { write(key, "new") }, true},
 	}
+
 	for _, s := range steps {
-		if s.do(); files.Changed() != s.want {
+		s.do()
+		if files.Changed() != s.want {
 			t.Errorf("%s: got changed %t, want %t", s.name, !s.want, s.want)
 		}
 	}

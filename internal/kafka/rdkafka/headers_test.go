@@ -21,6 +21,7 @@ func shapes() []func(n int) []kafkasync.Header {
 		}
 		return headers
 	}
+
 	return []func(n int) []kafkasync.Header{
 		func(n int) []kafkasync.Header { return of("op=u", "pos=0/1", fmt.Sprintf("seq=%d", n)) },
 		func(n int) []kafkasync.Header { return of("op=u", "pos=0/1", "seq="+strings.Repeat("9", n%50)) },
@@ -35,10 +36,11 @@ func shapes() []func(n int) []kafkasync.Header {
 	}
 }
 
-// alike reports whether headers differ from others only in the last one's value.
-func alike(headers, others []kafkasync.Header) bool {
+// differOnlyInLastValue reports whether headers differ from others only in the last one's value.
+func differOnlyInLastValue(headers, others []kafkasync.Header) bool {
 	last := len(headers) - 1
-	return last >= 0 && len(others) == len(headers) && headers[last].Key == others[last].Key && slices.Equal(textOf(headers[:last]), textOf(others[:last]))
+	return last >= 0 && len(others) == len(headers) && headers[last].Key == others[last].Key &&
+		slices.Equal(textOf(headers[:last]), textOf(others[:last]))
 }
 
 func textOf(headers []kafkasync.Header) []string {
@@ -50,10 +52,10 @@ func textOf(headers []kafkasync.Header) []string {
 }
 
 func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
-	cluster := broker(t, 2)
+	cluster := startBroker(t, 2)
 	brokers := strings.Join(cluster.ListenAddrs(), ",")
 	p := open(t, map[string]string{"bootstrap.servers": brokers, "enable.idempotence": "true"})
-	products := topic(t, p)
+	products := productsTopic(t, p)
 
 	var want [][]string
 	send := func(shapes ...func(int) []kafkasync.Header) {
@@ -61,7 +63,7 @@ func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 		var before []kafkasync.Header
 		for _, shape := range shapes {
 			headers, value := shape(len(want)), fmt.Append(nil, len(want))
-			if alike(headers, before) {
+			if differOnlyInLastValue(headers, before) {
 				batch.AddReusingPreviousHeaders(products, 0, 1, nil, value, headers[len(headers)-1].Value)
 			} else {
 				batch.Add(products, 0, 1, nil, value, headers)
@@ -69,10 +71,12 @@ func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 			before = headers
 			want = append(want, textOf(headers))
 		}
+
 		for _, arrived, _ := produceAll(t, p, &batch); arrived < int64(len(shapes)); {
-			arrived += acknowledged(t, p).Records
+			arrived += awaitAck(t, p).Records
 		}
 	}
+
 	all := shapes()
 	for i := range all {
 		many := slices.Repeat(all[i:i+1], 100)
@@ -81,6 +85,7 @@ func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 		send(slices.Concat(many, slices.Repeat(all[(i+1)%len(all):][:1], 100))...)
 		send(all[(i+1)%len(all)]) // the reports of the previous hundred records came when this was the current form
 	}
+
 	for range 3 {
 		send(all...)
 		for _, shape := range all {
@@ -90,10 +95,10 @@ func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 	}
 
 	c := join(t, brokers, nil)
-	partition := assigned(t, c)[0]
+	partition := assignBoth(t, c)[0]
 	var r rdkafka.Records
 	for at := 0; at < len(want); {
-		take(t, c, partition, &r, 100, 1<<20)
+		awaitRecords(t, c, partition, &r, 100, 1<<20)
 		for i := range r.Len() {
 			var got []string
 			for name, value := range r.Headers(i) {

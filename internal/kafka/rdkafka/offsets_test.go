@@ -20,10 +20,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// counted returns an admin client, and a function that returns how often the client has tried to
-// connect. It reads that from fresh statistics of librdkafka, because a broker that is down cannot
-// count connections.
-func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
+// newCountingAdmin returns an admin client, and a function that returns how often the client has
+// tried to connect. It reads that from fresh statistics of librdkafka, because a broker that is
+// down cannot count connections.
+func newCountingAdmin(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 	t.Helper()
 	config := rdkafka.AdminConfig("test", brokers, nil)
 	(*config)["statistics.interval.ms"] = 50
@@ -35,6 +35,7 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	inspections := make(chan string)
 	go func() {
 		defer close(inspections)
@@ -52,6 +53,7 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 		producer.Close()
 		<-inspections
 	})
+
 	return admin, func() (sum int) {
 		t.Helper()
 		var inspect struct {
@@ -76,9 +78,10 @@ func TestAdminConfig_DisablesStatistics(t *testing.T) {
 }
 
 func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
-	cluster := broker(t, 2)
-	admin, connects := counted(t, cluster.ListenAddrs())
+	cluster := startBroker(t, 2)
+	admin, connects := newCountingAdmin(t, cluster.ListenAddrs())
 	o := &rdkafka.Offsets{Admin: admin}
+
 	questions := []struct {
 		name string
 		ask  func(context.Context) error
@@ -92,11 +95,13 @@ func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 			return err
 		}},
 	}
+
 	for _, q := range questions {
 		if err := q.ask(t.Context()); err != nil {
 			t.Fatalf("asking %s: %v", q.name, err)
 		}
 	}
+
 	cluster.Close()
 	for _, q := range questions {
 		before := connects()
@@ -107,7 +112,7 @@ func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 			defer cancel()
 
 			if err := q.ask(ctx); err == nil {
-				t.Errorf("asking %s: got no error, and the broker is away", q.name)
+				t.Errorf("asking %s: got nil while the broker is down, want an error", q.name)
 			}
 			return connects() > before
 		})
@@ -131,25 +136,29 @@ func (l lateContext) Deadline() (time.Time, bool) { return l.deadline, true }
 
 // librdkafka returns the missing offsets as a success, with the value -1001.
 func TestOffsets_MissingResponseIsAnError(t *testing.T) {
-	cluster := broker(t, 2)
-	admin, _ := counted(t, cluster.ListenAddrs())
+	cluster := startBroker(t, 2)
+	admin, _ := newCountingAdmin(t, cluster.ListenAddrs())
 	o := &rdkafka.Offsets{Admin: admin}
 	partitions := []rdkafka.PartitionOffsets{{Topic: "products", Number: 1}, {Topic: "products", Number: 0}}
-	if ends, err := o.List(t.Context(), partitions, ck.LatestOffsetSpec); err != nil || !slices.Equal(ends, []int64{0, 0}) {
+	ends, err := o.List(t.Context(), partitions, ck.LatestOffsetSpec)
+	if err != nil || !slices.Equal(ends, []int64{0, 0}) {
 		t.Fatalf("got the ends %d, %v, want 0 and 0", ends, err)
 	}
+
 	cluster.Close()
 	var failed ck.Error
-	ends, err := o.List(lateContext{t.Context(), time.Now().Add(200 * time.Millisecond)}, partitions, ck.LatestOffsetSpec)
-	if !errors.As(err, &failed) || failed.Code() != ck.ErrTimedOut || !strings.Contains(err.Error(), "have not responded") {
-		t.Errorf("got the ends %d, %v, want that it timed out", ends, err)
+	ctx := lateContext{t.Context(), time.Now().Add(200 * time.Millisecond)}
+	ends, err = o.List(ctx, partitions, ck.LatestOffsetSpec)
+	if !errors.As(err, &failed) || failed.Code() != ck.ErrTimedOut ||
+		!strings.Contains(err.Error(), "have not responded") {
+		t.Errorf("got the ends %d, %v, want a timeout", ends, err)
 	}
 }
 
 // The leader of a new topic's partition may hear of it later than the other brokers.
 func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
-	cluster := broker(t, 1)
-	admin, _ := counted(t, cluster.ListenAddrs())
+	cluster := startBroker(t, 1)
+	admin, _ := newCountingAdmin(t, cluster.ListenAddrs())
 	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) { // once
 		partition := kmsg.NewListOffsetsResponseTopicPartition()
 		partition.ErrorCode = kerr.NotLeaderForPartition.Code
@@ -159,6 +168,7 @@ func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
 		response.Topics = []kmsg.ListOffsetsResponseTopic{topic}
 		return response, nil, true
 	})
+
 	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}}
 	if err := (&rdkafka.Offsets{Admin: admin}).FetchStartAndEndOffsets(t.Context(), partitions); err != nil {
 		t.Errorf("got %v, want the offsets", err)
@@ -172,7 +182,9 @@ type listHook struct {
 	after func()
 }
 
-func (h listHook) ListOffsets(ctx context.Context, asked map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error) {
+func (h listHook) ListOffsets(
+	ctx context.Context, asked map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
+) (ck.ListOffsetsResult, error) {
 	defer h.after()
 	return h.TopicAdmin.ListOffsets(ctx, asked, options...)
 }
@@ -180,22 +192,26 @@ func (h listHook) ListOffsets(ctx context.Context, asked map[ck.TopicPartition]c
 func TestOffsetAtTime_SkipsNoRecordWrittenDuringCall(t *testing.T) {
 	for _, older := range []int64{0, 2} {
 		t.Run(fmt.Sprint(older, " older records"), func(t *testing.T) {
-			brokers := broker(t, 1).ListenAddrs()
+			brokers := startBroker(t, 1).ListenAddrs()
 			producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...))
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer producer.Close()
+
 			write := func(at time.Time) {
-				if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Timestamp: at}).FirstErr(); err != nil {
+				err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Timestamp: at}).FirstErr()
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			since := time.Now()
 			for range older {
 				write(since.Add(-time.Minute))
 			}
-			admin, _ := counted(t, brokers)
+
+			admin, _ := newCountingAdmin(t, brokers)
 			o := &rdkafka.Offsets{Admin: listHook{admin, func() { write(since) }}}
 			if got, err := o.OffsetAtTime(t.Context(), "products", 0, since); got != older || err != nil {
 				t.Errorf("got offset %d, error %v, want %d", got, err, older)
@@ -205,24 +221,27 @@ func TestOffsetAtTime_SkipsNoRecordWrittenDuringCall(t *testing.T) {
 }
 
 func TestOffsets_LeaderlessErrorIsTransient(t *testing.T) {
-	cluster := broker(t, 2)
-	admin, _ := counted(t, cluster.ListenAddrs())
+	cluster := startBroker(t, 2)
+	admin, _ := newCountingAdmin(t, cluster.ListenAddrs())
 	devfake.MakePartitionsLeaderless(t, cluster, "products", 0, 1)
-	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), []rdkafka.PartitionOffsets{{Topic: "products"}, {Topic: "products", Number: 1}}, ck.LatestOffsetSpec)
+
+	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}, {Topic: "products", Number: 1}}
+	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), partitions, ck.LatestOffsetSpec)
 	if err == nil || !rdkafka.IsTransient(err) {
-		t.Errorf("got %v, want an error that passes", err)
+		t.Errorf("got %v, want a transient error", err)
 	}
 }
 
 func TestOffsets_CanReturnLeaderlessPartitions(t *testing.T) {
 	for _, lost := range [][]int32{{1}, {0, 1}} {
-		cluster := broker(t, 2)
-		admin, _ := counted(t, cluster.ListenAddrs())
+		cluster := startBroker(t, 2)
+		admin, _ := newCountingAdmin(t, cluster.ListenAddrs())
 		o := &rdkafka.Offsets{Admin: admin, Consumer: join(t, cluster.ListenAddrs()[0], nil)}
 		devfake.MakePartitionsLeaderless(t, cluster, "products", lost...)
 		if found, err := o.FetchOffsets(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
-			t.Errorf("partitions %d without a leader: got %+v, error %v, want an error that passes", lost, found, err)
+			t.Errorf("partitions %d without a leader: got %+v, error %v, want a transient error", lost, found, err)
 		}
+
 		o.KeepLeaderless = true
 		found, err := o.FetchOffsets(t.Context(), []string{"products"})
 		if err != nil || len(found) != 2 {
@@ -230,7 +249,8 @@ func TestOffsets_CanReturnLeaderlessPartitions(t *testing.T) {
 		}
 		for _, p := range found {
 			if p.Leaderless != slices.Contains(lost, p.Number) || p.Committed != -1 {
-				t.Errorf("partitions %d without a leader: got %+v", lost, p)
+				t.Errorf("partitions %d without a leader: got %+v, want only those leaderless, and no commit",
+					lost, p)
 			}
 		}
 	}

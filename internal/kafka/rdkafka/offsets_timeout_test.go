@@ -18,7 +18,9 @@ type optionRecorder struct {
 	options []ck.ListOffsetsAdminOption
 }
 
-func (r *optionRecorder) ListOffsets(ctx context.Context, _ map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error) {
+func (r *optionRecorder) ListOffsets(
+	ctx context.Context, _ map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
+) (ck.ListOffsetsResult, error) {
 	r.options = options
 	return ck.ListOffsetsResult{}, ctx.Err()
 }
@@ -27,8 +29,12 @@ func TestListOffsets_EnforcesMinimumRequestTimeout(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	admin := &optionRecorder{}
-	_, err := (&rdkafka.Offsets{Admin: admin}).List(ctx, []rdkafka.PartitionOffsets{{Topic: "products"}}, ck.LatestOffsetSpec)
-	if want := ck.ListOffsetsAdminOption(ck.SetAdminRequestTimeout(5 * time.Second)); err == nil || !slices.Contains(admin.options, want) {
+
+	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}}
+	_, err := (&rdkafka.Offsets{Admin: admin}).List(ctx, partitions, ck.LatestOffsetSpec)
+
+	want := ck.ListOffsetsAdminOption(ck.SetAdminRequestTimeout(5 * time.Second))
+	if err == nil || !slices.Contains(admin.options, want) {
 		t.Errorf("got %v and the options %v, want the context's error and a request timeout of 5 s", err, admin.options)
 	}
 }

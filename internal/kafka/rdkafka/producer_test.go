@@ -17,15 +17,21 @@ func TestProducer_CloseDiscardsUnsentData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	p, err := rdkafka.NewProducer(map[string]string{"bootstrap.servers": listener.Addr().String(), "enable.sparse.connections": "false"})
+
+	p, err := rdkafka.NewProducer(map[string]string{
+		"bootstrap.servers":         listener.Addr().String(),
+		"enable.sparse.connections": "false",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	broker, err := listener.Accept()
-	if p.Close(); err != nil {
+	p.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer broker.Close()
+
 	if _, err := io.Copy(io.Discard, broker); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("got %v, want a reset", err)
 	}

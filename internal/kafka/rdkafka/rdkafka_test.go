@@ -26,7 +26,7 @@ func open(t *testing.T, properties map[string]string) *rdkafka.Producer {
 	return p
 }
 
-func topic(t *testing.T, p *rdkafka.Producer) *rdkafka.Topic {
+func productsTopic(t *testing.T, p *rdkafka.Producer) *rdkafka.Topic {
 	t.Helper()
 	products, err := p.Topic("products")
 	if err != nil {
@@ -41,32 +41,41 @@ func TestCDeclarations_MatchLibrdkafka(t *testing.T) {
 	real := filepath.Join(bundled, "kafka", "librdkafka_vendor", "rdkafka.h")
 	cc := strings.Fields(output(t, "go", "env", "CC"))
 	compile := func(dir string) ([]byte, error) {
-		args := append(cc[1:], "-fsyntax-only", "-Wall", "-Werror", "-include", real, filepath.Join(dir, "bulk.c"), filepath.Join(dir, "topic.c"), filepath.Join(dir, "headers.c"), filepath.Join(dir, "consume.c"))
+		args := append(cc[1:], "-fsyntax-only", "-Wall", "-Werror", "-include", real)
+		for _, file := range []string{"bulk.c", "topic.c", "headers.c", "consume.c"} {
+			args = append(args, filepath.Join(dir, file))
+		}
 		return exec.CommandContext(t.Context(), cc[0], args...).CombinedOutput()
 	}
+
 	if out, err := compile("."); err != nil {
 		t.Errorf("with %s in front: %v\n%s", real, err, out)
 	}
-	tests := map[string]string{ // the planted mistake: the old text and the new one
-		"an argument":      "int purge_flags\x00long purge_flags",
-		"a result":         "void rd_kafka_event_destroy\x00int rd_kafka_event_destroy",
-		"a number":         "RD_KAFKA_VTYPE_HEADERS == 10\x00RD_KAFKA_VTYPE_HEADERS == 9",
-		"a field's offset": "_private, 64\x00_private, 56",
+
+	tests := map[string]struct{ correct, wrong string }{
+		"an argument":      {"int purge_flags", "long purge_flags"},
+		"a result":         {"void rd_kafka_event_destroy", "int rd_kafka_event_destroy"},
+		"a number":         {"RD_KAFKA_VTYPE_HEADERS == 10", "RD_KAFKA_VTYPE_HEADERS == 9"},
+		"a field's offset": {"_private, 64", "_private, 56"},
 	}
+
 	for name, plant := range tests {
 		t.Run("a mistake is seen in "+name, func(t *testing.T) {
 			dir := t.TempDir()
-			was, is, _ := strings.Cut(plant, "\x00")
-			for _, file := range []string{"bulk.c", "bulk.h", "topic.c", "topic.h", "headers.c", "headers.h", "consume.c", "consume.h", "librdkafka.h"} {
+			for _, file := range []string{
+				"bulk.c", "bulk.h", "topic.c", "topic.h", "headers.c", "headers.h", "consume.c", "consume.h",
+				"librdkafka.h",
+			} {
 				text, err := os.ReadFile(file)
 				if err != nil {
 					t.Fatal(err)
 				}
-				planted := strings.Replace(string(text), was, is, 1)
+				planted := strings.Replace(string(text), plant.correct, plant.wrong, 1)
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(planted), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if out, err := compile(dir); err == nil {
 				t.Errorf("got no error, want one\n%s", out)
 			}
@@ -83,8 +92,8 @@ func output(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// broker starts a fake broker with the topic products. The test may close it before it ends.
-func broker(t *testing.T, partitions int32) *kfake.Cluster {
+// startBroker starts a fake broker with the topic products. The test may close it before it ends.
+func startBroker(t *testing.T, partitions int32) *kfake.Cluster {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(partitions, "products"))
 	if err != nil {
@@ -95,27 +104,32 @@ func broker(t *testing.T, partitions int32) *kfake.Cluster {
 }
 
 func TestDeliveryReport_CountsAcknowledgedBytes(t *testing.T) {
-	cluster := broker(t, 3)
+	cluster := startBroker(t, 3)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ",")})
-	products := topic(t, p)
+	products := productsTopic(t, p)
 	if count, err := p.FetchPartitionCount(products, 10*time.Second); count != 3 || err != nil {
 		t.Fatalf("got %d partitions, error %v, want 3", count, err)
 	}
+
 	const records = 1000
 	var batch rdkafka.Batch
 	var want int64
 	for i := range int64(records) {
-		batch.Add(products, rdkafka.PartitionByKey, i<<22, []byte{byte(i)}, nil, []kafkasync.Header{{Key: "op", Value: []byte("c")}})
+		batch.Add(products, rdkafka.PartitionByKey, i<<22, []byte{byte(i)}, nil,
+			[]kafkasync.Header{{Key: "op", Value: []byte("c")}})
 		want += i << 22
 	}
+
 	stops, got, costs := produceAll(t, p, &batch)
 	if stops == 0 {
 		t.Error("got no stop behind the first record of a partition, want some")
 	}
+
 	batch.Reset() // librdkafka has copied the records
 	for got < records {
-		r := acknowledged(t, p)
-		got, costs = got+r.Records, costs+r.Bytes
+		r := awaitAck(t, p)
+		got += r.Records
+		costs += r.Bytes
 	}
 	if got != records || costs != want {
 		t.Errorf("got %d records of cost %d back, want %d of %d", got, costs, records, want)
@@ -135,12 +149,13 @@ func produceAll(t *testing.T, p *rdkafka.Producer, batch *rdkafka.Batch) (stops 
 		if !errors.Is(err, rdkafka.ErrFirstRecordPending) {
 			t.Fatalf("got %d records taken, error %v, want all %d", taken, err, batch.Len())
 		}
-		r := acknowledged(t, p)
-		records, costs = records+r.Records, costs+r.Bytes
+		r := awaitAck(t, p)
+		records += r.Records
+		costs += r.Bytes
 	}
 }
 
-func acknowledged(t *testing.T, p *rdkafka.Producer) rdkafka.Report {
+func awaitAck(t *testing.T, p *rdkafka.Producer) rdkafka.Report {
 	t.Helper()
 	r := p.Poll()
 	if r.Refused != nil {
@@ -150,8 +165,9 @@ func acknowledged(t *testing.T, p *rdkafka.Producer) rdkafka.Report {
 }
 
 func TestProduce_StopsAtRejectedRecord(t *testing.T) {
-	p := open(t, map[string]string{"queue.buffering.max.messages": "10", "message.max.bytes": "10000"}) // there is no broker, so the queue fills up
-	products := topic(t, p)
+	// There is no broker, so the queue fills up.
+	p := open(t, map[string]string{"queue.buffering.max.messages": "10", "message.max.bytes": "10000"})
+	products := productsTopic(t, p)
 	var batch rdkafka.Batch
 	add := func(n, size int) {
 		for range n {
@@ -159,6 +175,7 @@ func TestProduce_StopsAtRejectedRecord(t *testing.T) {
 			batch.Add(products, int32(batch.Len()), 7, []byte("key"), make([]byte, size), nil)
 		}
 	}
+
 	produce := func(from, want int, code ck.ErrorCode) {
 		t.Helper()
 		n, err := p.Produce(&batch, from)
@@ -167,17 +184,20 @@ func TestProduce_StopsAtRejectedRecord(t *testing.T) {
 			t.Errorf("from record %d: got %d taken and %v, want %d and %v", from, n, err, want, code)
 		}
 	}
+
 	add(4, 100)
 	add(1, 20_000)
 	add(10, 100)
+
 	produce(0, 4, ck.ErrMsgSizeTooLarge)
 	produce(5, 6, ck.ErrQueueFull)
 	produce(11, 0, ck.ErrQueueFull)
 	if got := batch.MemoryBytesFrom(11); got != 4*7 {
 		t.Errorf("cost of what was not taken: got %d, want %d", got, 4*7)
 	}
+
 	if n, err := p.Produce(&batch, batch.Len()); n != 0 || err != nil {
-		t.Errorf("of nothing: got %d taken and %v, want 0 and nil", n, err)
+		t.Errorf("with no records left: got %d taken and %v, want 0 and nil", n, err)
 	}
 }
 
@@ -185,6 +205,7 @@ func TestProducer_InterruptEndsCurrentOrNextPoll(t *testing.T) {
 	p := open(t, nil)
 	p.Interrupt()
 	p.Poll()
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -194,7 +215,7 @@ func TestProducer_InterruptEndsCurrentOrNextPoll(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(time.Minute):
-		t.Fatal("the poll goes on")
+		t.Fatal("got a Poll that still blocks after a minute, want it interrupted")
 	}
 }
 
@@ -205,6 +226,7 @@ func TestNewClient_ReportsWhichPropertyIsInvalid(t *testing.T) {
 			t.Errorf("%s=%s: got %v, want an error that names it", name, value, err)
 		}
 	}
+
 	// librdkafka checks properties that exclude each other only when the client starts.
 	_, err := rdkafka.NewProducer(map[string]string{"enable.idempotence": "true", "acks": "1"})
 	if err == nil || !strings.Contains(err.Error(), "acks") {

@@ -45,10 +45,13 @@ func TestRenewTokens_RenewsAtHalfLifeAndRetries(t *testing.T) {
 			}
 			return "token", time.Now().Add(10 * time.Minute), nil
 		})
+
 		<-time.After(12 * time.Minute)
 		stop()
 		<-time.After(time.Hour)
-		if len(l.tokens) != 3 || !slices.Equal(l.tokens[:2], []time.Duration{0, 5 * time.Minute}) || l.tokens[2] > 11*time.Minute+10*time.Second {
+
+		if len(l.tokens) != 3 || !slices.Equal(l.tokens[:2], []time.Duration{0, 5 * time.Minute}) ||
+			l.tokens[2] > 11*time.Minute+10*time.Second {
 			t.Errorf("got tokens at %v, want them at 0, at 5m, and within 10s after 11m", l.tokens)
 		}
 		if n := len(l.failures); n < 6 || n > 15 {
@@ -60,17 +63,20 @@ func TestRenewTokens_RenewsAtHalfLifeAndRetries(t *testing.T) {
 // A closed client is freed memory.
 func TestRenewTokens_IgnoresTokenAfterStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, late := &tokenLog{}, make(chan struct{})
+		l := &tokenLog{}
+		late := make(chan struct{})
 		stop := rdkafka.RenewTokens(l, func(context.Context) (string, time.Time, error) {
 			<-late
 			return "token", time.Now().Add(time.Hour), nil
 		})
 		synctest.Wait()
+
 		stop()
 		close(late)
 		synctest.Wait()
+
 		if len(l.tokens)+len(l.failures) > 0 {
-			t.Errorf("the client was used after stop: %v, %v", l.tokens, l.failures)
+			t.Errorf("after stop: got tokens at %v and failures at %v, want none", l.tokens, l.failures)
 		}
 	})
 }

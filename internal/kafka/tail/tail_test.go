@@ -39,8 +39,8 @@ func publish(t *testing.T, opts tail.Options, msgs []kafkasync.Message) {
 	}
 }
 
-// seqs calls Run and returns how often it read each message, by seq.
-func seqs(t *testing.T, opts tail.Options) map[int64]int {
+// readSeqs calls Run and returns how often it read each message, by seq.
+func readSeqs(t *testing.T, opts tail.Options) map[int64]int {
 	t.Helper()
 	seen := make(map[int64]int)
 	err := tail.Run(t.Context(), opts, func(m kafkasync.Message) error {
@@ -58,6 +58,7 @@ func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
 	opts := options(t)
 	want := sinktest.Messages(opts.Topic, 1, 50)
 	publish(t, opts, want)
+
 	opts.FromBeginning, opts.Limit = true, len(want)
 	shown := make(map[int64]string)
 	err := tail.Run(t.Context(), opts, func(m kafkasync.Message) error {
@@ -68,6 +69,7 @@ func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range want {
 		if shown[m.Seq] != sinktest.FormatMessage(m) {
 			t.Errorf("got  %s\nwant %s", shown[m.Seq], sinktest.FormatMessage(m))
@@ -83,8 +85,10 @@ func TestRun_StartOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
 		msgs[i].Key = msgs[0].Key // one partition has all messages, and the others have none
 	}
 	publish(t, opts, msgs)
-	opts.Start, opts.Limit = func(_ int32, _ int, end int64) int64 { return end - 2 }, 2
-	if got, want := seqs(t, opts), map[int64]int{msgs[48].Seq: 1, msgs[49].Seq: 1}; !maps.Equal(got, want) {
+
+	opts.Start = func(_ int32, _ int, end int64) int64 { return end - 2 }
+	opts.Limit = 2
+	if got, want := readSeqs(t, opts), map[int64]int{msgs[48].Seq: 1, msgs[49].Seq: 1}; !maps.Equal(got, want) {
 		t.Errorf("got the messages %v, want %v", got, want)
 	}
 }
@@ -93,14 +97,17 @@ func TestRun_FromEndReturnsOnlyNewMessages(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	opts := options(t)
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 50))
+
 	opts.Limit = 10
-	done, shown := make(chan error, 1), make(chan int64, 1000)
+	done := make(chan error, 1)
+	shown := make(chan int64, 1000)
 	go func() {
 		done <- tail.Run(t.Context(), opts, func(m kafkasync.Message) error {
 			shown <- m.Seq
 			return nil
 		})
 	}()
+
 	// The test cannot know when Run has its starting offsets, so it publishes until Run has read
 	// ten messages.
 	for first := int64(51); ; first++ {
@@ -127,12 +134,14 @@ func TestRun_GroupResumesAtCommittedOffset(t *testing.T) {
 	opts := options(t)
 	opts.FromBeginning, opts.Group = true, opts.Topic+"-group"
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 30))
+
 	opts.Limit = 20
-	seen := seqs(t, opts)
+	seen := readSeqs(t, opts)
 	opts.Limit = 10
-	for seq, n := range seqs(t, opts) {
+	for seq, n := range readSeqs(t, opts) {
 		seen[seq] += n
 	}
+
 	for seq := int64(1); seq <= 30; seq++ {
 		if seen[seq] != 1 {
 			t.Errorf("seq %d: got it %d times, want once over both runs", seq, seen[seq])
@@ -147,10 +156,11 @@ func TestRun_EndsOnCancelOrCallbackError(t *testing.T) {
 	opts.FromBeginning = true
 
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := tail.Run(ctx, opts, func(kafkasync.Message) error {
+	err := tail.Run(ctx, opts, func(kafkasync.Message) error {
 		cancel()
 		return nil
-	}); !errors.Is(err, context.Canceled) {
+	})
+	if !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled: got %v, want the context's error", err)
 	}
 
@@ -166,27 +176,33 @@ func TestRun_WaitsForLeaderOfNewTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
+
 	var asked atomic.Int32
 	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		if asked.Add(1) > 2 {
 			return nil, nil, false
 		}
+
 		const notLeader = 6
 		response := r.ResponseKind().(*kmsg.ListOffsetsResponse)
-		topic, partition := kmsg.NewListOffsetsResponseTopic(), kmsg.NewListOffsetsResponseTopicPartition()
-		topic.Topic, partition.ErrorCode = "new", notLeader
+		partition := kmsg.NewListOffsetsResponseTopicPartition()
+		partition.ErrorCode = notLeader
+		topic := kmsg.NewListOffsetsResponseTopic()
+		topic.Topic = "new"
 		topic.Partitions = append(topic.Partitions, partition)
 		response.Topics = append(response.Topics, topic)
 		return response, nil, true
 	})
+
 	opts := tail.Options{Brokers: cluster.ListenAddrs(), Topic: "new", FromBeginning: true, Limit: 1}
 	publish(t, opts, sinktest.Messages("new", 1, 1))
-	if seen := seqs(t, opts); seen[1] != 1 {
+	if seen := readSeqs(t, opts); seen[1] != 1 {
 		t.Errorf("got %v, want the only message", seen)
 	}
+
 	if got := asked.Load(); got < 3 {
-		t.Errorf("got asked %d times, want again after an answer without a leader", got)
+		t.Errorf("got %d requests, want a retry after each response without a leader", got)
 	}
 }
 

@@ -117,7 +117,6 @@ func TestSet_ComputesUnionDifferenceAndIntersection(t *testing.T) {
 		},
 	}
 
-
 	for _, tt := range tests {
 		s, other := mustParseSet(t, tt.s), mustParseSet(t, tt.other)
 		if got := s.Minus(other).String(); got != tt.minus {
