@@ -29,7 +29,8 @@ func (shortDeadlineContext) Deadline() (time.Time, bool) {
 // machine an attempt may time out before the broker rejects it.
 func untilRefused(try func() error) error {
 	for until := time.Now().Add(time.Minute); ; {
-		if err := try(); err == nil || strings.Contains(err.Error(), "rejects the credentials") || time.Now().After(until) {
+		if err := try(); err == nil || strings.Contains(err.Error(), "rejects the credentials") ||
+			time.Now().After(until) {
 			return err
 		}
 	}
@@ -39,15 +40,21 @@ func untilRefused(try func() error) error {
 // fails.
 func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 	unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "shop", "another"))
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(),
+		kfake.Superuser("PLAIN", "shop", "another"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
 
-	c, err := New(Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{
-		"security.protocol": "sasl_plaintext", "sasl.mechanism": "PLAIN", "sasl.username": "shop", "sasl.password": "hunter2",
-	}})
+	cfg := Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer"}
+	cfg.Kafka = map[string]string{
+		"security.protocol": "sasl_plaintext",
+		"sasl.mechanism":    "PLAIN",
+		"sasl.username":     "shop",
+		"sasl.password":     "hunter2",
+	}
+	c, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,12 +62,14 @@ func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 	found := untilRefused(func() error {
 		return c.cfg.explainKafkaError((&kafkaBroker{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
 	})
-	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct the sasl.* properties") || !isTransient(found) {
+	if !strings.Contains(found.Error(), "rejects the credentials") ||
+		!strings.Contains(found.Error(), "correct the sasl.* properties") || !isTransient(found) {
 		t.Errorf("got %v, want a transient authentication error", found)
 	}
 
 	found = untilRefused(func() error {
-		_, err := (&kafkaBroker{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
+		// What Run does first with Config.DeadLetters.
+		_, err := (&kafkaBroker{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters")
 		return c.cfg.explainKafkaError(err)
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {
@@ -92,8 +101,12 @@ func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 	})
 
 	cfg := Config{
-		Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", DeadLetters: "dead", Logger: slog.New(slog.DiscardHandler),
-		Token: func(context.Context) (string, time.Time, error) { return "sesame", expires, nil },
+		Brokers:     cluster.ListenAddrs(),
+		Topics:      []string{"products"},
+		Name:        "indexer",
+		DeadLetters: "dead",
+		Logger:      slog.New(slog.DiscardHandler),
+		Token:       func(context.Context) (string, time.Time, error) { return "sesame", expires, nil },
 	}
 	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "security.protocol must be SASL_SSL") {
 		t.Errorf("without SASL: got %v, want an error that asks for SASL_SSL", err)

@@ -201,7 +201,8 @@ func testLagAndReset(t *testing.T, pool *group.Pool) {
 		t.Errorf("afterwards: got %d behind, begun %t, want 0, true", behind, begun)
 	}
 
-	if _, err := consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of the consumer's processes") {
+	if _, err := consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Earliest()); err == nil ||
+		!strings.Contains(err.Error(), "stop all of the consumer's processes") {
 		t.Errorf("while the consumer runs: got %v, want an error that says to stop it", err)
 	}
 	_ = c.end(t)
@@ -219,11 +220,13 @@ func testLagAndReset(t *testing.T, pool *group.Pool) {
 	<-time.After(2 * time.Millisecond) // the records' timestamps are in milliseconds
 	now := time.Now()
 	s.publish(t, 0, 50, 3)
-	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.At(now)); err != nil || after[0].Done != 10 {
+	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.At(now)); err != nil ||
+		after[0].Done != 10 {
 		t.Errorf("at a time: got %+v (%v), want offset 10", after, err)
 	}
 
-	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Latest()); err != nil || after[0].Done != 13 || after[0].Behind() != 0 {
+	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Latest()); err != nil ||
+		after[0].Done != 13 || after[0].Behind() != 0 {
 		t.Errorf("latest: got %+v (%v), want offset 13", after, err)
 	}
 

@@ -19,15 +19,27 @@ func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 	}{
 		{"nothing", consumer.Config{}, []string{"Name is empty", "Topics is []"}},
 		{"no brokers", consumer.Config{Name: "a", Topics: []string{"b"}}, []string{`addresses such as "kafka1:9092"`}},
-		{"a pattern", consumer.Config{Name: "a", Topics: []string{"^b.*"}}, []string{`regular expression "^b.*", but only literal topic names`}},
-		{"sizes", consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5}, []string{"BatchSize is -1", "Memory is 5 bytes, but must be at least 1048576"}},
-		{"times", consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1}, []string{"RetryMin is 2ns and RetryMax is 1ns", "Drain is -1ns"}},
+		{
+			"a pattern", consumer.Config{Name: "a", Topics: []string{"^b.*"}},
+			[]string{`regular expression "^b.*", but only literal topic names`},
+		},
+		{
+			"sizes", consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5},
+			[]string{"BatchSize is -1", "Memory is 5 bytes, but must be at least 1048576"},
+		},
+		{
+			"times", consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1},
+			[]string{"RetryMin is 2ns and RetryMax is 1ns", "Drain is -1ns"},
+		},
 		{
 			"properties that are ours",
 			consumer.Config{Name: "a", Topics: []string{"b"}, Kafka: map[string]string{
 				"group.id": "x", "enable.auto.commit": "true", "client.id": "fine",
 			}},
-			[]string{"Config.Kafka must not set group.id: set Config.Name instead", "Config.Kafka must not set enable.auto.commit, because the consumer's delivery guarantees"},
+			[]string{
+				"Config.Kafka must not set group.id: set Config.Name instead",
+				"Config.Kafka must not set enable.auto.commit, because the consumer's delivery guarantees",
+			},
 		},
 	}
 
@@ -48,13 +60,17 @@ func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 
 func TestRun_FailsOnUnknownKafkaProperty(t *testing.T) {
 	c, err := consumer.New(consumer.Config{
-		Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"no.such.thing": "1"},
+		Brokers: []string{"127.0.0.1:1"},
+		Topics:  []string{"b"},
+		Name:    "a",
+		Kafka:   map[string]string{"no.such.thing": "1"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	if err := c.Run(t.Context(), &recorder{}); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no.such.thing") {
+	if err := c.Run(t.Context(), &recorder{}); kafkasync.ClassOf(err) != kafkasync.Stop ||
+		!strings.Contains(err.Error(), "no.such.thing") {
 		t.Errorf("got %v, want an error that names the property", err)
 	}
 }
@@ -75,7 +91,8 @@ func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 	for _, d := range deps {
 		for _, bad := range []string{
 			"hashicorp", "bbolt", "jackc", "go-mysql", "database/sql", "prometheus", "spf13", "franz-go", "goccy",
-			"kafkasync/kafkasync/raftstate", "kafkasync/kafkasync/source", "kafkasync/kafkasync/internal/control/node", "kafkasync/kafkasync/internal/dev/devstack",
+			"kafkasync/kafkasync/raftstate", "kafkasync/kafkasync/source",
+			"kafkasync/kafkasync/internal/control/node", "kafkasync/kafkasync/internal/dev/devstack",
 		} {
 			if strings.Contains(d, bad) {
 				t.Errorf("got the dependency %s, want consumer to build without it", d)
@@ -86,7 +103,12 @@ func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 
 func TestRun_StartsWhileKafkaIsDown(t *testing.T) {
 	tier.Set(t, tier.Kafka)
-	cfg := consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"socket.timeout.ms": "1000"}}
+	cfg := consumer.Config{
+		Brokers: []string{"127.0.0.1:1"},
+		Topics:  []string{"b"},
+		Name:    "a",
+		Kafka:   map[string]string{"socket.timeout.ms": "1000"},
+	}
 	c := run(t, cfg, &recorder{})
 	eventually(t, "the status shows the outage", func() bool {
 		err := c.Status().Err

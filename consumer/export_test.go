@@ -15,6 +15,8 @@ var Reached = positionReached
 func (c *Consumer) SetPollInterval(d time.Duration) { c.pollInterval = d }
 
 // CheckCommits asks a primary once about the transactions of messages.
-func CheckCommits(ctx context.Context, messages []kafkasync.Message, primary func(context.Context, string) (bool, error)) (visibility.State, error) {
+func CheckCommits(
+	ctx context.Context, messages []kafkasync.Message, primary func(context.Context, string) (bool, error),
+) (visibility.State, error) {
 	return commitsOf(messages).check(ctx, primary)
 }

@@ -49,10 +49,11 @@ func row(id string) func(*kafkasync.Message) bool {
 	return func(m *kafkasync.Message) bool { return string(m.Key) == id }
 }
 
-// letters returns the records of a dead-letter topic.
-func (s *kafkaFixture) letters(t testing.TB, topic string, n int) []*kgo.Record {
+// readDeadLetters returns the records of a dead-letter topic.
+func (s *kafkaFixture) readDeadLetters(t testing.TB, topic string, n int) []*kgo.Record {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,11 +88,20 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 	s.create(t, dead, 1)
 
 	bad := s.change(500)
-	bad.Delay, bad.Extra = 5*time.Minute, []kafkasync.Header{{Key: "trace", Value: []byte("x")}, {Key: "dead-error", Value: []byte("of an earlier life")}}
+	bad.Delay = 5 * time.Minute
+	bad.Extra = []kafkasync.Header{
+		{Key: "trace", Value: []byte("x")},
+		{Key: "dead-error", Value: []byte("of an earlier life")},
+	}
 	s.publish(t, 0, 0, 500)
 	s.put(t, 0, bad)
 	s.publish(t, 0, 501, 499)
-	s.raw(t, &kgo.Record{Topic: s.topic, Key: []byte("k"), Value: []byte("by hand"), Headers: []kgo.RecordHeader{{Key: "seq", Value: []byte("none")}}})
+	s.produce(t, &kgo.Record{
+		Topic:   s.topic,
+		Key:     []byte("k"),
+		Value:   []byte("by hand"),
+		Headers: []kgo.RecordHeader{{Key: "seq", Value: []byte("none")}},
+	})
 	s.publish(t, 0, 1001, 1)
 
 	cfg := s.config()
@@ -107,7 +117,7 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 		t.Errorf("got %d attempts, beside %d other messages, want 4 and 0", h.tries.Load(), h.maxBatch.Load()-1)
 	}
 
-	letters := s.letters(t, dead, 2)
+	letters := s.readDeadLetters(t, dead, 2)
 	slices.SortFunc(letters, func(a, b *kgo.Record) int { return len(a.Value) - len(b.Value) })
 	first, second := headersOf(letters[1]), headersOf(letters[0])
 	if string(letters[0].Value) != "by hand" || string(letters[0].Key) != "k" {
@@ -120,7 +130,13 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 	}
 
 	for name, want := range map[string]string{
-		"op": "u", "table": "public.products", "delay": "300000", "trace": "x", "seq": fmt.Sprint(bad.Seq), "dead-consumer": s.topic, "dead-topic": s.topic,
+		"op":             "u",
+		"table":          "public.products",
+		"delay":          "300000",
+		"trace":          "x",
+		"seq":            fmt.Sprint(bad.Seq),
+		"dead-consumer":  s.topic,
+		"dead-topic":     s.topic,
 		"dead-partition": "0", "dead-offset": "500", "dead-attempts": "4", "dead-error": errRefused.Error(),
 	} {
 		if first[name] != want {
@@ -128,7 +144,8 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 		}
 	}
 
-	if second["seq"] != "none" || second["dead-offset"] != "1000" || !strings.Contains(second["dead-error"], "not a kafkasync message") {
+	if second["seq"] != "none" || second["dead-offset"] != "1000" ||
+		!strings.Contains(second["dead-error"], "not a kafkasync message") {
 		t.Errorf("got %v, want the record's headers and the decoding error", second)
 	}
 
@@ -144,13 +161,17 @@ func TestFailedMessage_IsRetriedForeverWithoutDeadLetterTopic(t *testing.T) {
 	cfg := s.config()
 	cfg.Retries, cfg.RetryMax = 1, 10*time.Millisecond
 	var heal atomic.Bool
-	h := &reject{refused: func(m *kafkasync.Message) bool { return string(m.Key) == "4" && m.Partition == 0 && !heal.Load() }}
+	h := &reject{
+		refused: func(m *kafkasync.Message) bool { return string(m.Key) == "4" && m.Partition == 0 && !heal.Load() },
+	}
 
 	c := run(t, cfg, h)
 	eventually(t, "the message is retried", func() bool { return h.tries.Load() > 20 })
 
 	s.publish(t, 1, 0, 10)
-	eventually(t, "all before the failed message is committed", func() bool { return slices.Equal(s.committed(t, 2), []int64{4, 10}) })
+	eventually(t, "all before the failed message is committed", func() bool {
+		return slices.Equal(s.committed(t, 2), []int64{4, 10})
+	})
 	eventually(t, "the status shows the failure", func() bool {
 		p := c.Status().Partitions
 		return len(p) == 2 && errors.Is(p[0].Failing, errRefused) && p[0].Done == 4
@@ -170,7 +191,7 @@ func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 2)
-	s.raw(t, &kgo.Record{Topic: s.topic, Value: []byte(`{"id":7}`)})
+	s.produce(t, &kgo.Record{Topic: s.topic, Value: []byte(`{"id":7}`)})
 	s.publish(t, 0, 2, 2)
 
 	var r recorder
@@ -188,7 +209,8 @@ func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"
 
-	if err := run(t, cfg, &recorder{}).wait(t); err == nil || !strings.Contains(err.Error(), "--create --topic "+cfg.DeadLetters) {
+	if err := run(t, cfg, &recorder{}).wait(t); err == nil ||
+		!strings.Contains(err.Error(), "--create --topic "+cfg.DeadLetters) {
 		t.Errorf("got %v, want an error that says how to create it", err)
 	}
 }

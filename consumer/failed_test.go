@@ -10,7 +10,7 @@ import (
 
 func TestFailedMessages_ExtractsPerMessageErrors(t *testing.T) {
 	msgs := []kafkasync.Message{{Topic: "a", Offset: 3}, {Topic: "a", Offset: 4}, {Topic: "a", Offset: 5}}
-	other := errors.New("the index is away")
+	other := errors.New("the index is down")
 	tests := []struct {
 		name string
 		err  error
@@ -18,12 +18,23 @@ func TestFailedMessages_ExtractsPerMessageErrors(t *testing.T) {
 	}{
 		{"one", Failed(msgs[1], other), []int64{4}},
 		{"wrapped", fmt.Errorf("indexing: %w", Failed(msgs[1], other)), []int64{4}},
-		{"several", errors.Join(Failed(msgs[2], other), fmt.Errorf("x: %w", errors.Join(Failed(msgs[0], nil)))), []int64{3, 5}},
+		{
+			"several",
+			errors.Join(Failed(msgs[2], other), fmt.Errorf("x: %w", errors.Join(Failed(msgs[0], nil)))),
+			[]int64{3, 5},
+		},
 		{"several in one text", fmt.Errorf("%w and %w", Failed(msgs[0], other), Failed(msgs[1], other)), []int64{3, 4}},
 		{"another error", other, []int64{3, 4, 5}},
 		{"another error beside them", errors.Join(Failed(msgs[0], other), other), []int64{3, 4, 5}},
-		{"a message of another batch", errors.Join(Failed(msgs[0], other), Failed(kafkasync.Message{Topic: "a", Offset: 9}, other)), []int64{3, 4, 5}},
-		{"the same offset of another partition", Failed(kafkasync.Message{Topic: "a", Partition: 1, Offset: 4}, other), []int64{3, 4, 5}},
+		{
+			"a message of another batch",
+			errors.Join(Failed(msgs[0], other), Failed(kafkasync.Message{Topic: "a", Offset: 9}, other)),
+			[]int64{3, 4, 5},
+		},
+		{
+			"the same offset of another partition",
+			Failed(kafkasync.Message{Topic: "a", Partition: 1, Offset: 4}, other), []int64{3, 4, 5},
+		},
 	}
 
 	for _, tt := range tests {

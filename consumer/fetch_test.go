@@ -96,7 +96,8 @@ func TestFetch_WaitsLongerForTieredStorage(t *testing.T) {
 		partition := kmsg.NewFetchResponseTopicPartition()
 		partition.HighWatermark, partition.LastStableOffset, partition.RecordBatches = 3, 3, []byte{}
 		topic := kmsg.NewFetchResponseTopic()
-		topic.Topic, topic.TopicID, topic.Partitions = fetch.Topics[0].Topic, fetch.Topics[0].TopicID, []kmsg.FetchResponseTopicPartition{partition}
+		topic.Topic, topic.TopicID = fetch.Topics[0].Topic, fetch.Topics[0].TopicID
+		topic.Partitions = []kmsg.FetchResponseTopicPartition{partition}
 		nothing := fetch.ResponseKind().(*kmsg.FetchResponse)
 		nothing.Topics = []kmsg.FetchResponseTopic{topic}
 		return nothing, nil, true
@@ -115,7 +116,8 @@ func TestRun_LogsMissingTopic(t *testing.T) {
 
 	c := run(t, cfg, &recorder{})
 	eventually(t, "the log names the topic", func() bool {
-		return strings.Contains(c.log.String(), "level=WARN") && strings.Contains(c.log.String(), "absent) does not exist")
+		return strings.Contains(c.log.String(), "level=WARN") &&
+			strings.Contains(c.log.String(), "absent) does not exist")
 	})
 }
 

@@ -58,7 +58,8 @@ func newKfakeFixture(t testing.TB, partitions int) (*kafkaFixture, *kfake.Cluste
 func (s *kafkaFixture) connect(t testing.TB) {
 	t.Helper()
 	var err error
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
+	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,9 @@ func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions in
 	eventually(t, "the partitions exist", func() bool {
 		found := s.lookUp(t, topic)
 		return found.ErrorCode == 0 && len(found.Partitions) == partitions &&
-			!slices.ContainsFunc(found.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode != 0 })
+			!slices.ContainsFunc(found.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+				return p.ErrorCode != 0
+			})
 	})
 }
 
@@ -123,7 +126,11 @@ func (s *kafkaFixture) change(id int) kafkasync.Message {
 	s.seq++
 	return kafkasync.Message{
 		Topic: s.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id), Op: kafkasync.Updated,
-		Pipeline: "shop", Table: "public.products", Seq: s.seq, Committed: time.Now().Truncate(time.Millisecond).UTC(), Pos: "0/16B3748",
+		Pipeline:  "shop",
+		Table:     "public.products",
+		Seq:       s.seq,
+		Committed: time.Now().Truncate(time.Millisecond).UTC(),
+		Pos:       "0/16B3748",
 	}
 }
 
@@ -150,11 +157,11 @@ func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Messa
 		records = append(records, r)
 	}
 
-	s.raw(t, records...)
+	s.produce(t, records...)
 }
 
 // produce writes records as they are, without kafkasync's headers.
-func (s *kafkaFixture) raw(t testing.TB, records ...*kgo.Record) {
+func (s *kafkaFixture) produce(t testing.TB, records ...*kgo.Record) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -167,13 +174,17 @@ func (s *kafkaFixture) raw(t testing.TB, records ...*kgo.Record) {
 // machine.
 func (s *kafkaFixture) config() consumer.Config {
 	return consumer.Config{
-		Brokers: []string{s.brokers}, Topics: []string{s.topic}, Name: s.topic, RetryMin: 10 * time.Millisecond, RetryMax: 100 * time.Millisecond,
-		Kafka: map[string]string{"session.timeout.ms": "30000", "heartbeat.interval.ms": "200"},
+		Brokers:  []string{s.brokers},
+		Topics:   []string{s.topic},
+		Name:     s.topic,
+		RetryMin: 10 * time.Millisecond,
+		RetryMax: 100 * time.Millisecond,
+		Kafka:    map[string]string{"session.timeout.ms": "30000", "heartbeat.interval.ms": "200"},
 	}
 }
 
-// brief is config with the shortest session timeout that the brokers allow.
-func (s *kafkaFixture) brief() consumer.Config {
+// shortSessionConfig is config with the shortest session timeout that the brokers allow.
+func (s *kafkaFixture) shortSessionConfig() consumer.Config {
 	cfg := s.config()
 	cfg.Kafka["session.timeout.ms"] = "6000"
 	return cfg
@@ -255,9 +266,11 @@ func (s *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) [
 	asked.Topic = topic
 
 	for p := range int32(partitions) {
-		one.Partitions, asked.Partitions = append(one.Partitions, p), append(asked.Partitions, p)
+		one.Partitions = append(one.Partitions, p)
+		asked.Partitions = append(asked.Partitions, p)
 	}
-	req.Topics, group.Topics = append(req.Topics, one), append(group.Topics, asked)
+	req.Topics = append(req.Topics, one)
+	group.Topics = append(group.Topics, asked)
 	req.Groups = append(req.Groups, group)
 
 	resp := request[*kmsg.OffsetFetchResponse](t, s, req)
@@ -308,7 +321,8 @@ type recorder struct {
 func (r *recorder) Handle(_ context.Context, batch []kafkasync.Message) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.messages, r.batches = append(r.messages, batch...), r.batches+1
+	r.messages = append(r.messages, batch...)
+	r.batches++
 	return nil
 }
 

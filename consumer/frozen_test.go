@@ -73,7 +73,9 @@ func (g *guarded) upsert(rows map[int64]stored) {
 }
 
 // guardedSync returns the Sync with which a process follows the primary and writes to the store.
-func guardedSync(load func([]int64) (map[int64]string, error), upsert func(map[int64]stored) error) consumer.Sync[int64, string] {
+func guardedSync(
+	load func([]int64) (map[int64]string, error), upsert func(map[int64]stored) error,
+) consumer.Sync[int64, string] {
 	return consumer.Sync[int64, string]{
 		Table: "public.products",
 		Load:  func(_ context.Context, ids []int64) (map[int64]string, error) { return load(ids) },
@@ -157,19 +159,20 @@ func runProcess(text string) error {
 
 	var frozen atomic.Bool
 	h := guardedSync(func(ids []int64) (found map[int64]string, err error) {
-		err = ask(s.Store+"/load", ids, &found)
+		err = callStore(s.Store+"/load", ids, &found)
 		return found, err
 	}, func(rows map[int64]stored) error {
 		if !frozen.Swap(true) {
 			// Signal delivery is asynchronous, and the process must not continue before it.
-			if err := errors.Join(syscall.Kill(os.Getpid(), syscall.SIGSTOP), ask(s.Store+"/woken", nil, nil)); err != nil {
+			err := errors.Join(syscall.Kill(os.Getpid(), syscall.SIGSTOP), callStore(s.Store+"/woken", nil, nil))
+			if err != nil {
 				return err
 			}
 		}
-		return ask(s.Store+"/upsert", rows, nil)
+		return callStore(s.Store+"/upsert", rows, nil)
 	})
 
-	return runHandler(on.brief(), h)
+	return runHandler(on.shortSessionConfig(), h)
 }
 
 func runHandler(cfg consumer.Config, h consumer.Handler) error {
@@ -180,7 +183,7 @@ func runHandler(cfg consumer.Config, h consumer.Handler) error {
 	return c.Run(context.Background(), h)
 }
 
-func ask(url string, question, answer any) error {
+func callStore(url string, question, answer any) error {
 	body, err := json.Marshal(question)
 	if err != nil {
 		return err
@@ -216,7 +219,10 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 	}{
 		{"a newer change", func(s *kafkaFixture, _ kafkasync.Message) kafkasync.Message { return s.change(1) }},
 		// The row was loaded before the change in its message was visible.
-		{"the delay message", func(_ *kafkaFixture, first kafkasync.Message) kafkasync.Message { return delayMessage(first) }},
+		{
+			"the delay message",
+			func(_ *kafkaFixture, first kafkasync.Message) kafkasync.Message { return delayMessage(first) },
+		},
 	}
 
 	for _, tt := range tests {
@@ -225,8 +231,8 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 			g := &guarded{primary: map[int64]string{1: "old"}, rows: map[int64]stored{}, woken: make(chan struct{})}
 			first := s.change(1)
 			s.put(t, 0, first)
-			p := s.process(t, spec{Store: g.serve(t), Brokers: s.brokers, Topic: s.topic})
-			eventually(t, "the process is frozen with the row", func() bool { return stopped(p.Process.Pid) })
+			p := s.startProcess(t, spec{Store: g.serve(t), Brokers: s.brokers, Topic: s.topic})
+			eventually(t, "the process is frozen with the row", func() bool { return isStopped(p.Process.Pid) })
 
 			g.set(1, "new")
 			next := tt.next(s, first)
@@ -264,8 +270,8 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 	}
 }
 
-// process starts a process that runs runProcess. It ends with the test.
-func (s *kafkaFixture) process(t testing.TB, what spec) *exec.Cmd {
+// startProcess starts a process that runs runProcess. It ends with the test.
+func (s *kafkaFixture) startProcess(t testing.TB, what spec) *exec.Cmd {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
@@ -296,8 +302,8 @@ func (s *kafkaFixture) process(t testing.TB, what spec) *exec.Cmd {
 	return cmd
 }
 
-// stopped reports whether a process has been stopped by a signal.
-func stopped(pid int) bool {
+// isStopped reports whether a process has been stopped by a signal.
+func isStopped(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false

@@ -23,7 +23,9 @@ func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 	s.publish(t, 0, 0, 2500)
 	s.publish(t, 1, 0, 10)
 	want := s.change(1)
-	want.Op, want.Delay, want.Extra = kafkasync.Created, 5*time.Minute, []kafkasync.Header{{Key: "trace", Value: []byte("x")}}
+	want.Op = kafkasync.Created
+	want.Delay = 5 * time.Minute
+	want.Extra = []kafkasync.Header{{Key: "trace", Value: []byte("x")}}
 	s.put(t, 1, want)
 
 	var r recorder
@@ -40,7 +42,8 @@ func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 	want.Partition, want.Offset = 1, 10
 	all := r.all()
 	at := slices.IndexFunc(all, func(m kafkasync.Message) bool { return m.Partition == 1 && m.Offset == 10 })
-	if at < 0 || all[at].Seq != want.Seq || all[at].Op != want.Op || all[at].Delay != want.Delay || all[at].Committed != want.Committed ||
+	if at < 0 || all[at].Seq != want.Seq || all[at].Op != want.Op || all[at].Delay != want.Delay ||
+		all[at].Committed != want.Committed ||
 		string(all[at].Key) != "1" || len(all[at].Extra) != 1 || all[at].Pos != want.Pos {
 		t.Errorf("got %+v, want %+v", all, want)
 	}
@@ -85,10 +88,13 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 	eventually(t, "the batch is retried", func() bool { return tries.Load() >= 3 })
 
 	s.publish(t, 1, 0, 100)
-	eventually(t, "the other partition goes on", func() bool { return len(r.offsets(1)) == 100 && s.committed(t, 2)[1] == 100 })
+	eventually(t, "the other partition goes on", func() bool {
+		return len(r.offsets(1)) == 100 && s.committed(t, 2)[1] == 100
+	})
 	eventually(t, "the status shows the failure", func() bool {
 		p := c.Status().Partitions
-		return len(p) == 2 && errors.Is(p[0].Failing, broken) && p[0].Attempts >= 3 && p[1].Failing == nil && p[1].Done == 100
+		return len(p) == 2 && errors.Is(p[0].Failing, broken) && p[0].Attempts >= 3 && p[1].Failing == nil &&
+			p[1].Done == 100
 	})
 
 	if got := s.committed(t, 2)[0]; got > 0 {
@@ -124,7 +130,8 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 			select {
 			case <-time.After(session + 3*time.Second):
 			case <-ctx.Done():
-				t.Errorf("got a canceled handler after %s (%v), want it to keep its partition", time.Since(began), context.Cause(ctx))
+				t.Errorf("got a canceled handler after %s (%v), want it to keep its partition",
+					time.Since(began), context.Cause(ctx))
 			}
 		}
 		return r.Handle(ctx, batch)
@@ -164,7 +171,9 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	joined := run(t, s.config(), &second)
 	// When the second consumer joins, the group moves a partition to it. The group's state does not
 	// show that: a cooperative group is Stable again before the partition is revoked.
-	eventually(t, "the first member has its revocation", func() bool { return strings.Contains(owner.log.String(), "a rebalance is slow") })
+	eventually(t, "the first member has its revocation", func() bool {
+		return strings.Contains(owner.log.String(), "a rebalance is slow")
+	})
 	if len(second.all()) > 0 {
 		t.Errorf("got %v, want nothing before the first member has finished", second.all())
 	}
@@ -192,8 +201,8 @@ func (s *kafkaFixture) describe(t testing.TB) kmsg.DescribeGroupsResponseGroup {
 
 func (s *kafkaFixture) groupState(t testing.TB) string { return s.describe(t).State }
 
-// expel removes all members from the group, as if their sessions had ended.
-func (s *kafkaFixture) expel(t testing.TB) {
+// expelMembers removes all members from the group, as if their sessions had ended.
+func (s *kafkaFixture) expelMembers(t testing.TB) {
 	t.Helper()
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = s.topic
@@ -224,7 +233,7 @@ func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
 	}))
 	ctx := <-inside
 
-	s.expel(t)
+	s.expelMembers(t)
 	eventually(t, "the handler is canceled", func() bool { return errors.Is(context.Cause(ctx), consumer.ErrRevoked) })
 	eventually(t, "the new owner commits the batch", func() bool { return s.committed(t, 1)[0] == 3 })
 	if written.Load() != 1 {

@@ -31,7 +31,9 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 
 	// The group assigns one of the two partitions to another process, possibly the waiting one.
 	other := run(t, s.config(), &r)
-	eventually(t, "the other process has a partition", func() bool { return len(held(other)) == 1 || other.Status().Err != nil })
+	eventually(t, "the other process has a partition", func() bool {
+		return len(assignedPartitions(other)) == 1 || other.Status().Err != nil
+	})
 
 	lead()
 	eventually(t, "the other one is read as well", func() bool { return slices.Equal(r.offsets(0), upTo(3)) })
@@ -44,7 +46,8 @@ func checkLeaderless(t *testing.T, s *kafkaFixture) {
 	t.Helper()
 	eventually(t, "the partition with a leader is done", func() bool {
 		all, err := consumer.Lag(t.Context(), s.config())
-		if len(all) != 2 || all[0].End != -1 || all[0].Behind() != 0 || all[1].End != 3 || err == nil || !strings.Contains(err.Error(), "Kafka has no leader for partition 0 of "+s.topic) {
+		if len(all) != 2 || all[0].End != -1 || all[0].Behind() != 0 || all[1].End != 3 || err == nil ||
+			!strings.Contains(err.Error(), "Kafka has no leader for partition 0 of "+s.topic) {
 			t.Fatalf("got %+v and %v, want both partitions, and an error about the one without a leader", all, err)
 		}
 		return all[1].Done == 3
@@ -58,7 +61,8 @@ func checkLeaderless(t *testing.T, s *kafkaFixture) {
 
 	cfg := s.config()
 	cfg.Name += "-ended"
-	if _, err := consumer.Reset(t.Context(), cfg, consumer.Latest()); err == nil || !strings.Contains(err.Error(), "Kafka has no leader for partition 0") {
+	if _, err := consumer.Reset(t.Context(), cfg, consumer.Latest()); err == nil ||
+		!strings.Contains(err.Error(), "Kafka has no leader for partition 0") {
 		t.Errorf("Reset() = %v, want an error that names the partition without a leader", err)
 	}
 }

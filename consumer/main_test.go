@@ -10,7 +10,8 @@ import (
 
 func TestMain(m *testing.M) {
 	if text := os.Getenv(processVariable); text != "" {
-		fmt.Fprintln(os.Stderr, runProcess(text)) // the test kills the process, so runProcess returns only after an error
+		// The test kills the process, so runProcess returns only after an error.
+		fmt.Fprintln(os.Stderr, runProcess(text))
 		os.Exit(1)
 	}
 	devtest.Main(m)

@@ -42,7 +42,7 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 		return nil, nil, false
 	})
 
-	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
+	p := s.startProcess(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
 	memory := devtest.WatchMemory(t, p.Process.Pid)
 	eventually(t, "every partition has a handler that waits", func() bool {
 		said, _ := p.Stdout.(*syncBuffer)
@@ -61,7 +61,9 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 	peak := memory.PeakMB()
 	t.Logf("%d MB at the most, after fetches up to offset %d of %d", peak, furthest, records)
 	if peak > maxMB || furthest > records/2 {
-		t.Errorf("got %d MB and fetches up to offset %d, want at most %d MB with Memory at 8 MB, and most of the topic unread", peak, furthest, maxMB)
+		t.Errorf("got %d MB and fetches up to offset %d, want at most %d MB with Memory at 8 MB, "+
+			"and most of the topic unread",
+			peak, furthest, maxMB)
 	}
 }
 
@@ -72,7 +74,8 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 	t.Helper()
 	var err error
 	// An idempotent producer numbers its batches, and the broker would drop the copies.
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite())
+	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DisableIdempotentWrite())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,9 +100,12 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 		for _, batch := range batches {
 			req := kmsg.NewPtrProduceRequest()
 			req.Topics = []kmsg.ProduceRequestTopic{{
-				Topic: s.topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: round % partitions, Records: batch}},
+				Topic:      s.topic,
+				TopicID:    id,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: round % partitions, Records: batch}},
 			}}
-			if err := kerr.ErrorForCode(request[*kmsg.ProduceResponse](t, s, req).Topics[0].Partitions[0].ErrorCode); err != nil {
+			produced := request[*kmsg.ProduceResponse](t, s, req)
+			if err := kerr.ErrorForCode(produced.Topics[0].Partitions[0].ErrorCode); err != nil {
 				t.Fatalf("repeating a record batch: %v", err)
 			}
 		}

@@ -79,7 +79,9 @@ func TestRun_FollowsOnlyBrokerToNewAddress(t *testing.T) {
 	t.Parallel()
 	l := &movingListener{t: t, accepted: make(chan net.Conn)}
 	l.advertised = l.listen()
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ListenFn(func(_, _ string) (net.Listener, error) { return l, nil }))
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ListenFn(func(_, _ string) (net.Listener, error) {
+		return l, nil
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,8 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 	inside, release := make(chan struct{}), make(chan struct{})
 	var r recorder
 	first := true
-	c := run(t, s.brief(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+	cfg := s.shortSessionConfig()
+	c := run(t, cfg, consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		if first { // only one partition has messages
 			first = false
 			close(inside)
@@ -90,7 +91,7 @@ func TestOutage_EveryMemberRejoins(t *testing.T) {
 	var all []*running
 	for group := range 10 {
 		for range 2 {
-			cfg := s.brief()
+			cfg := s.shortSessionConfig()
 			cfg.Name += strconv.Itoa(group)
 			all = append(all, run(t, cfg, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 				<-time.After(20 * time.Millisecond)
@@ -99,7 +100,7 @@ func TestOutage_EveryMemberRejoins(t *testing.T) {
 		}
 	}
 	shared := func() bool {
-		return !slices.ContainsFunc(all, func(c *running) bool { return len(held(c)) != 3 })
+		return !slices.ContainsFunc(all, func(c *running) bool { return len(assignedPartitions(c)) != 3 })
 	}
 	eventually(t, "all have three partitions each", shared)
 

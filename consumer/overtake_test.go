@@ -37,5 +37,7 @@ func TestOvertake_EditPassesBlockedBacklog(t *testing.T) {
 		return nil
 	}))
 
-	eventually(t, "the edit is handled early, and again in order", func() bool { return edits.Load() == 2 && r.Status().Handled == 2001 })
+	eventually(t, "the edit is handled early, and again in order", func() bool {
+		return edits.Load() == 2 && r.Status().Handled == 2001
+	})
 }

@@ -25,8 +25,9 @@ func (v *versioned) truncatingSync() consumer.Sync[int64, string] {
 	return s
 }
 
-// from returns a message of a pipeline. All messages go to partition 1, so none run concurrently.
-func from(pipeline string, m kafkasync.Message) kafkasync.Message {
+// fromPipeline returns a message of a pipeline. All messages go to partition 1, so none run
+// concurrently.
+func fromPipeline(pipeline string, m kafkasync.Message) kafkasync.Message {
 	m.Topic, m.Partition, m.Pipeline = "products", 1, pipeline
 	return m
 }
@@ -48,10 +49,14 @@ func TestPipelines_TruncateAndSweepConcernOnlyTheirShard(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eu, us := newVersioned(), newVersioned()
 			eu.primary[1], us.primary[1] = "of eu", "of us"
-			shards := consumer.Pipelines{"eu": eu.truncatingSync(), "us": consumer.Tables{"public.products": us.truncatingSync()}}
+			shards := consumer.Pipelines{
+				"eu": eu.truncatingSync(),
+				"us": consumer.Tables{"public.products": us.truncatingSync()},
+			}
 
 			consumertest.Run(t, consumer.Config{Topics: []string{"products"}}, shards, func(k *consumertest.Kafka) {
-				k.Publish(from("eu", change(kafkasync.Created, 1, 20)), from("us", change(kafkasync.Created, 1, 10)))
+				k.Publish(fromPipeline("eu", change(kafkasync.Created, 1, 20)),
+					fromPipeline("us", change(kafkasync.Created, 1, 10)))
 				if eu.rows[1] != "of eu" || us.rows[1] != "of us" {
 					t.Fatalf("got %v and %v, want each shard's own row", eu.rows, us.rows)
 				}
@@ -59,7 +64,7 @@ func TestPipelines_TruncateAndSweepConcernOnlyTheirShard(t *testing.T) {
 				clear(eu.primary)
 				k.Pass(time.Minute)
 				tt.between(k)
-				k.Publish(from("eu", tt.last))
+				k.Publish(fromPipeline("eu", tt.last))
 				k.Pass(time.Minute)
 				k.WantCommitted("products", 1, 3)
 			})
@@ -77,12 +82,15 @@ func TestPipelines_FailsMessageOfUnknownPipeline(t *testing.T) {
 	cfg := consumer.Config{Topics: []string{"products"}, DeadLetters: "dead"}
 
 	consumertest.Run(t, cfg, consumer.Pipelines{"eu": eu.truncatingSync()}, func(k *consumertest.Kafka) {
-		k.Publish(from("eu", change(kafkasync.Created, 1, 10)), from("us", change(kafkasync.Truncated, 0, 20)))
+		k.Publish(fromPipeline("eu", change(kafkasync.Created, 1, 10)),
+			fromPipeline("us", change(kafkasync.Truncated, 0, 20)))
 		k.Pass(5 * time.Minute)
 
 		dead := k.DeadLetters()
-		if len(eu.rows) != 1 || len(dead) != 1 || !strings.Contains(dead[0].Headers["dead-error"], "no handler for the pipeline us") {
-			t.Errorf("got the rows %v and the dead letters %v, want the row kept, and the truncate as a dead letter", eu.rows, dead)
+		if len(eu.rows) != 1 || len(dead) != 1 ||
+			!strings.Contains(dead[0].Headers["dead-error"], "no handler for the pipeline us") {
+			t.Errorf("got the rows %v and the dead letters %v, want the row kept, and the truncate as a dead letter",
+				eu.rows, dead)
 		}
 	})
 }
@@ -134,13 +142,13 @@ func TestPipelines_IsolateKeepsWitnessesOfEachShard(t *testing.T) {
 
 	cfg := consumer.Config{Topics: []string{"products"}, DeadLetters: "dead"}
 	consumertest.Run(t, cfg, consumer.Pipelines{"quiet": ofQuiet, "busy": ofBusy}, func(k *consumertest.Kafka) {
-		k.Publish(from("quiet", change(kafkasync.Created, 1, 1)))
+		k.Publish(fromPipeline("quiet", change(kafkasync.Created, 1, 1)))
 		for id := int64(100); id < 120; id++ {
 			busy.primary[id] = "good"
-			k.Publish(from("busy", change(kafkasync.Created, id, id)))
+			k.Publish(fromPipeline("busy", change(kafkasync.Created, id, id)))
 		}
 
-		k.Publish(from("quiet", change(kafkasync.Created, bad, 2)))
+		k.Publish(fromPipeline("quiet", change(kafkasync.Created, bad, 2)))
 		k.Pass(5 * time.Minute)
 		if got := len(k.DeadLetters()); got != 1 {
 			t.Errorf("got %d dead letters, want the bad row", got)
@@ -155,13 +163,14 @@ func TestSync_FollowsRenamedPipelineAndWarnsOnceOfMixedBatch(t *testing.T) {
 
 	consumertest.Run(t, cfg, v.truncatingSync(), func(k *consumertest.Kafka) {
 		for range 2 {
-			k.Publish(from("old", change(kafkasync.Created, 1, 10)), from("new", change(kafkasync.Created, 2, 20)))
+			k.Publish(fromPipeline("old", change(kafkasync.Created, 1, 10)),
+				fromPipeline("new", change(kafkasync.Created, 2, 20)))
 		}
 		if len(v.rows) != 2 {
 			t.Errorf("got %v, want the rows of both names", v.rows)
 		}
 
-		k.Publish(from("new", change(kafkasync.Truncated, 0, 30)))
+		k.Publish(fromPipeline("new", change(kafkasync.Truncated, 0, 30)))
 	})
 
 	if n := strings.Count(log.String(), "consumer.Pipelines"); n != 1 || len(v.rows) > 0 {

@@ -63,10 +63,11 @@ func TestAdminPool_ReusesConnections(t *testing.T) {
 	const groups = 20
 	s, cluster := newKfakeFixture(t, 1)
 	var connections atomic.Int32 // each connection begins with ApiVersions
-	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ApiVersions}, Observe: true, Count: -1, When: func(kmsg.Request) bool {
+	count := func(kmsg.Request) bool {
 		connections.Add(1)
 		return false
-	}})
+	}
+	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ApiVersions}, Observe: true, Count: -1, When: count})
 
 	cfg := s.config().WithPool(group.NewPool())
 	for i := range groups {
@@ -89,7 +90,10 @@ func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	admin := group.NewPool().Admin([]string{s.brokers}, s.topic, group.Settings{})
-	want := []rdkafka.Position{{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}
+	want := []rdkafka.Position{
+		{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)},
+		{Topic: s.topic, Partition: 1, Offset: -1},
+	}
 
 	if err := admin.Commit(t.Context(), want[:1]); err != nil {
 		t.Fatal(err)

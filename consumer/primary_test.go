@@ -15,8 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// wantState checks what a primary says about the transactions of messages.
-func wantState(t *testing.T, primary func(context.Context, string) (bool, error), want string, messages ...kafkasync.Message) {
+// assertState checks what a primary says about the transactions of messages.
+func assertState(
+	t *testing.T, primary func(context.Context, string) (bool, error), want string, messages ...kafkasync.Message,
+) {
 	t.Helper()
 	s, err := consumer.CheckCommits(t.Context(), messages, primary)
 	got := "visible"
@@ -34,11 +36,12 @@ func wantState(t *testing.T, primary func(context.Context, string) (bool, error)
 func TestPrimary_TellsStateOfPostgresTransactions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	server := devtest.Postgres(t)
-	primary := asking(connect(t, server))
+	primary := primaryQuery(connect(t, server))
 	begin := func() (m kafkasync.Message, commit func()) {
 		conn := connect(t, server)
 		execute(t, conn, "BEGIN")
-		if err := conn.QueryRow(t.Context(), "SELECT pg_current_xact_id()::xid, (pg_current_wal_insert_lsn() - 1)::text").Scan(&m.Xid, &m.Pos); err != nil {
+		const query = "SELECT pg_current_xact_id()::xid, (pg_current_wal_insert_lsn() - 1)::text"
+		if err := conn.QueryRow(t.Context(), query).Scan(&m.Xid, &m.Pos); err != nil {
 			t.Fatal(err)
 		}
 		return m, func() { execute(t, conn, "COMMIT") }
@@ -46,20 +49,20 @@ func TestPrimary_TellsStateOfPostgresTransactions(t *testing.T) {
 
 	first, commitFirst := begin()
 	second, commitSecond := begin()
-	wantState(t, primary, "running", second)
+	assertState(t, primary, "running", second)
 
 	commitSecond()
-	wantState(t, primary, "visible", second)
-	wantState(t, primary, "running", first, second)
+	assertState(t, primary, "visible", second)
+	assertState(t, primary, "running", first, second)
 
 	futureID := kafkasync.Message{Xid: first.Xid + 1<<30, Pos: first.Pos}
 	futureLSN := kafkasync.Message{Xid: second.Xid, Pos: "FFFF/0"}
-	wantState(t, primary, "running", futureID, first)
+	assertState(t, primary, "running", futureID, first)
 
 	commitFirst()
-	wantState(t, primary, "visible", first, second)
-	wantState(t, primary, "unknown", first, futureID)
-	wantState(t, primary, "unknown", futureLSN)
+	assertState(t, primary, "visible", first, second)
+	assertState(t, primary, "unknown", first, futureID)
+	assertState(t, primary, "unknown", futureLSN)
 }
 
 func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
@@ -111,12 +114,12 @@ func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
 
 	uuid, _, _ := strings.Cut(m.Pos, ":")
 	old, lost := kafkasync.Message{Pos: uuid + ":1"}, kafkasync.Message{Pos: fmt.Sprint(uuid, ":", 1<<30)}
-	wantState(t, primary, "running", old, m, lost)
-	wantState(t, primary, "visible", old)
-	wantState(t, primary, "unknown", old, lost)
+	assertState(t, primary, "running", old, m, lost)
+	assertState(t, primary, "visible", old)
+	assertState(t, primary, "unknown", old, lost)
 
 	check(server.SetSemiSync(t.Context(), false))
 	insert.Wait()
-	wantState(t, primary, "visible", old, m)
-	wantState(t, primary, "unknown", m, lost)
+	assertState(t, primary, "visible", old, m)
+	assertState(t, primary, "unknown", m, lost)
 }

@@ -71,13 +71,15 @@ func TestPositionReached_ComparesPositions(t *testing.T) {
 			ours, err := gtid.ParseSet(at)
 			theirs, err2 := gtid.ParseSet(tt.pos)
 			if err = errors.Join(err, err2); err != nil || ours.Contains(theirs) != got {
-				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result", at, tt.pos, err)
+				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result",
+					at, tt.pos, err)
 			}
 		case "mariadb":
 			ours, err := gtid.ParseMariaPosition(at)
 			theirs, err2 := gtid.ParseMariaPosition(tt.pos)
 			if err = errors.Join(err, err2); err != nil || ours.Reached(theirs) != got {
-				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result", at, tt.pos, err)
+				t.Errorf("%s and %s: got another result or an error (%v) from package gtid, want the same result",
+					at, tt.pos, err)
 			}
 		}
 	}
@@ -90,7 +92,10 @@ func TestPositionReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 		"mariadb:0-1-100":                     "0-1-100",
 		"file:" + uuid + ":binlog.000003:157": "binlog.000003:157",
 	}
-	wrong := []string{"", "x", "0/", "/1", "0/1FFFFFFFF", "0-1", "0-1-1-1", "0-1-99999999999999999999", uuid, uuid + ":", uuid + ":5-3", uuid + ":x-y:1", uuid + ":1-2-3", "binlog:1", "binlog.x:1", "binlog.000003:"}
+	wrong := []string{
+		"", "x", "0/", "/1", "0/1FFFFFFFF", "0-1", "0-1-1-1", "0-1-99999999999999999999", uuid, uuid + ":",
+		uuid + ":5-3", uuid + ":x-y:1", uuid + ":1-2-3", "binlog:1", "binlog.x:1", "binlog.000003:",
+	}
 
 	for position, fits := range places {
 		for _, pos := range places {
@@ -99,7 +104,8 @@ func TestPositionReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 			}
 		}
 		for _, pos := range wrong {
-			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "expected a value such as ") {
+			if is, err := consumer.Reached(position, pos); err == nil ||
+				!strings.Contains(err.Error(), "expected a value such as ") {
 				t.Errorf("%q at %q: got %t (%v), want an error with an example", pos, position, is, err)
 			}
 		}
@@ -131,7 +137,8 @@ func (n nodes) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestAwait_TriesNextNodeIfOneHasNoLeader(t *testing.T) {
 	status := func(leader, position string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = fmt.Fprintf(w, `{"cluster": {"leader": %q}, "pipelines": [{"name": "shop", "state": "waiting", "position": %q}]}`, leader, position)
+			_, _ = fmt.Fprintf(w, `{"cluster": {"leader": %q}, `+
+				`"pipelines": [{"name": "shop", "state": "waiting", "position": %q}]}`, leader, position)
 		}
 	}
 	old, fresh := startNodeServer(t, status("", "738:1:0/FF")), startNodeServer(t, status("b", "738:1:0/200"))
@@ -164,27 +171,40 @@ func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 		if position == "" && asked.Load() > 1 {
 			position = "738:1:0/101"
 		}
-		_, _ = fmt.Fprintf(w, `{"pipelines": [{"name": "blog", "position": "mysql:"}, {"name": "shop", "state": "streaming", "position": %q, "more": {}}]}`, position)
+		_, _ = fmt.Fprintf(w, `{"pipelines": [{"name": "blog", "position": "mysql:"}, `+
+			`{"name": "shop", "state": "streaming", "position": %q, "more": {}}]}`, position)
 	}
 
 	synctest.Test(t, func(t *testing.T) {
 		client := &http.Client{Transport: nodes{"away": away, "node": node}}
-		p := consumer.Publisher{Nodes: []string{"away", "http://node/"}, Pipeline: "shop", Token: "secret", Client: client}
+		p := consumer.Publisher{
+			Nodes:    []string{"away", "http://node/"},
+			Pipeline: "shop",
+			Token:    "secret",
+			Client:   client,
+		}
 		if err := p.Await(t.Context(), "0/100"); err != nil || asked.Load() != 4 || down.Load() != 4 {
-			t.Errorf("got %v after %d requests, and %d to the failing node, want nil after 4 of each", err, asked.Load(), down.Load())
+			t.Errorf("got %v after %d requests, and %d to the failing node, want nil after 4 of each",
+				err, asked.Load(), down.Load())
 		}
 
 		soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		err := p.Await(soon, "7/0")
-		for _, want := range []string{"everything up to 7/0", `pipeline shop (state: streaming) has only reached position "738:1:0/101"`} {
+		for _, want := range []string{
+			"everything up to 7/0", `pipeline shop (state: streaming) has only reached position "738:1:0/101"`,
+		} {
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want a timeout that says %q", err, want)
 			}
 		}
 	})
 
-	p := consumer.Publisher{Nodes: []string{startNodeServer(t, away), "http://" + startNodeServer(t, node) + "/"}, Pipeline: "shop", Token: "secret"}
+	p := consumer.Publisher{
+		Nodes:    []string{startNodeServer(t, away), "http://" + startNodeServer(t, node) + "/"},
+		Pipeline: "shop",
+		Token:    "secret",
+	}
 	tests := []struct {
 		name   string
 		change func(*consumer.Publisher)
@@ -193,7 +213,10 @@ func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 	}{
 		{"no nodes", func(p *consumer.Publisher) { p.Nodes = nil }, "0/1", "Publisher.Nodes is"},
 		{"another token", func(p *consumer.Publisher) { p.Token = "x" }, "0/1", "Publisher.Token"},
-		{"another pipeline", func(p *consumer.Publisher) { p.Pipeline = "shoe" }, "0/1", `the nodes run: ["blog" "shop"]`},
+		{
+			"another pipeline", func(p *consumer.Publisher) { p.Pipeline = "shoe" }, "0/1",
+			`the nodes run: ["blog" "shop"]`,
+		},
 		{"which pipeline", func(p *consumer.Publisher) { p.Pipeline = "" }, "0/1", `the nodes run: ["blog" "shop"]`},
 		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "expected a value such as 0/16B3748"},
 		{"no address", func(p *consumer.Publisher) { p.Nodes = []string{"a b"} }, "0/1", "Publisher.Nodes"},

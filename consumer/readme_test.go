@@ -42,6 +42,6 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 	_, code, _ := strings.Cut(withoutTabs("../README.md"), "```go\n")
 	code, _, _ = strings.Cut(code, "```")
 	if code == "" || !strings.Contains(withoutTabs("readme_test.go"), code) {
-		t.Errorf("got this code in the README, want that of this test:\n%s", code)
+		t.Errorf("got this code in the README, want this test's code:\n%s", code)
 	}
 }

@@ -39,7 +39,9 @@ func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 	if err := m.reportKafkaError(t.Context(), refused); err != nil {
 		t.Errorf("before the renewal: got %v, want nil", err)
 	}
-	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
+	if err := m.status.snapshot().Err; err == nil ||
+		!strings.Contains(err.Error(),
+			"if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
 		t.Errorf("got the status %v, want advice about the client certificate", err)
 	}
 
@@ -59,7 +61,12 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 
 	keytab := filepath.Join(t.TempDir(), "keytab") // stands for any file: without TLS, librdkafka does not read it
 	writeFile(t, keytab, "old")
-	cfg := Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{"sasl.kerberos.keytab": keytab}}
+	cfg := Config{
+		Brokers: cluster.ListenAddrs(),
+		Topics:  []string{"products"},
+		Name:    "indexer",
+		Kafka:   map[string]string{"sasl.kerberos.keytab": keytab},
+	}
 	opened, err := (&kafkaBroker{cfg}).OpenSender(t.Context(), "dead")
 	if err != nil {
 		t.Fatal(err)
@@ -88,9 +95,10 @@ func TestCertRenewal_MismatchedCertAndKeyDoNotStopConsumer(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "half of it")
-	c, err := New(Config{Brokers: []string{"127.0.0.1:0"}, Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{
-		"security.protocol": "ssl", "ssl.certificate.location": cert,
-	}})
+	c, err := New(Config{
+		Brokers: []string{"127.0.0.1:0"}, Topics: []string{"products"}, Name: "indexer",
+		Kafka: map[string]string{"security.protocol": "ssl", "ssl.certificate.location": cert},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

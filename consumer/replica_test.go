@@ -23,13 +23,13 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, primary) })
+	t.Cleanup(func() { closeServer(t, primary) })
 
 	replica, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, replica) })
+	t.Cleanup(func() { closeServer(t, replica) })
 
 	there, here := connect(t, primary), connect(t, replica)
 	execute(t, there, "CREATE TABLE products (id int)")
@@ -44,23 +44,25 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	execute(t, here, "SELECT pg_wal_replay_pause()")
 	// The commit record starts at or after this position. Read it after the pause: the primary also
 	// writes WAL on its own, so the replica may have passed an earlier position.
-	if err := there.QueryRow(t.Context(), "INSERT INTO products VALUES (1) RETURNING pg_current_wal_insert_lsn()::text").Scan(&before); err != nil {
+	const insert = "INSERT INTO products VALUES (1) RETURNING pg_current_wal_insert_lsn()::text"
+	if err := there.QueryRow(t.Context(), insert).Scan(&before); err != nil {
 		t.Fatal(err)
 	}
 	batch := []kafkasync.Message{{Op: kafkasync.Created, Pos: before}, {Op: kafkasync.Updated}}
 
-	if err := consumer.AwaitReplica(t.Context(), batch, asking(there)); err != nil {
+	if err := consumer.AwaitReplica(t.Context(), batch, primaryQuery(there)); err != nil {
 		t.Errorf("on the primary: got %v, want nil", err)
 	}
 
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if err := consumer.AwaitReplica(soon, batch, asking(here)); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), before) {
+	if err := consumer.AwaitReplica(soon, batch, primaryQuery(here)); !errors.Is(err, context.DeadlineExceeded) ||
+		!strings.Contains(err.Error(), before) {
 		t.Errorf("on a paused replica: got %v, want a timeout that names %s", err, before)
 	}
 
 	execute(t, here, "SELECT pg_wal_replay_resume()")
-	if err := consumer.AwaitReplica(t.Context(), batch, asking(here)); err != nil {
+	if err := consumer.AwaitReplica(t.Context(), batch, primaryQuery(here)); err != nil {
 		t.Errorf("after the replay: got %v, want nil", err)
 	}
 
@@ -70,7 +72,7 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	}
 }
 
-func closed(t *testing.T, server *devstack.Postgres) {
+func closeServer(t *testing.T, server *devstack.Postgres) {
 	t.Helper()
 	if err := server.Close(); err != nil {
 		t.Error(err)
@@ -94,7 +96,7 @@ func execute(t *testing.T, conn *pgx.Conn, sql string) {
 	}
 }
 
-func asking(conn *pgx.Conn) func(context.Context, string) (bool, error) {
+func primaryQuery(conn *pgx.Conn) func(context.Context, string) (bool, error) {
 	return func(ctx context.Context, query string) (seen bool, err error) {
 		// The end of ctx must not close the connection.
 		err = conn.QueryRow(context.WithoutCancel(ctx), query).Scan(&seen)
@@ -109,14 +111,23 @@ func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
 		position string // of the last transaction
 		next     func(position string) string
 	}{
-		"MySQL":   {devtest.MySQL, "SELECT REGEXP_REPLACE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, '^[^,]*'), ':.*-', ':')", func(position string) string { return position + "00" }},
-		"MariaDB": {devtest.MariaDB, "SELECT @@GLOBAL.gtid_current_pos", func(position string) string { return position + "00" }},
+		"MySQL": {
+			devtest.MySQL,
+			"SELECT REGEXP_REPLACE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, '^[^,]*'), ':.*-', ':')",
+			func(position string) string { return position + "00" },
+		},
+		"MariaDB": {
+			devtest.MariaDB, "SELECT @@GLOBAL.gtid_current_pos",
+			func(position string) string { return position + "00" },
+		},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			server := test.server(t)
 			database := devtest.DatabaseOnMySQL(t, server)
-			for _, sql := range []string{"CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products VALUES (1)"} {
+			for _, sql := range []string{
+				"CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products VALUES (1)",
+			} {
 				if err := server.Exec(t.Context(), database, sql); err != nil {
 					t.Fatal(err)
 				}
@@ -157,8 +168,12 @@ func TestReplicaCatchUpQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 	}
 
 	const file = "binlog.000003:1234"
-	batch := []kafkasync.Message{{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:7"}, {Pos: file}, {Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:8"}}
-	if err := consumer.AwaitReplica(t.Context(), batch, nil); err == nil || !strings.Contains(err.Error(), `"`+file+`"`) {
+	batch := []kafkasync.Message{
+		{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:7"}, {Pos: file},
+		{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:8"},
+	}
+	if err := consumer.AwaitReplica(t.Context(), batch, nil); err == nil ||
+		!strings.Contains(err.Error(), `"`+file+`"`) {
 		t.Errorf("got %v for a binlog file position, want an error that names %s", err, file)
 	}
 }
@@ -171,14 +186,27 @@ func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 		want  []string
 	}{
 		{"the last one of each delay", []kafkasync.Message{
-			{Pos: "0/1"}, {Pos: "0/A", Delayed: time.Minute}, {Pos: "0/5"}, {}, {Pos: "0/9"}, {Pos: "0/B", Delayed: time.Minute}, {Pos: "0/2", Delayed: time.Hour},
+			{Pos: "0/1"}, {
+				Pos:     "0/A",
+				Delayed: time.Minute,
+			}, {Pos: "0/5"}, {}, {Pos: "0/9"}, {Pos: "0/B", Delayed: time.Minute}, {Pos: "0/2", Delayed: time.Hour},
 		}, []string{"0/9", "0/B", "0/2"}},
-		{"the last one of each domain", []kafkasync.Message{{Pos: "0-1-7"}, {Pos: "3-1-2"}, {Pos: "0-1-8"}, {Pos: "3-1-3", Delayed: time.Minute}}, []string{"0-1-8", "3-1-2", "3-1-3"}},
+		{
+			"the last one of each domain",
+			[]kafkasync.Message{{Pos: "0-1-7"}, {Pos: "3-1-2"}, {Pos: "0-1-8"}, {Pos: "3-1-3", Delayed: time.Minute}},
+			[]string{"0-1-8", "3-1-2", "3-1-3"},
+		},
 		{"every GTID of MySQL, which a replica may apply in another order", []kafkasync.Message{
-			{Pos: source + ":7"}, {Pos: source + ":7"}, {Pos: source + ":8"}, {Pos: source + ":10"}, {Pos: source + ":5", Delayed: time.Minute},
+			{Pos: source + ":7"}, {Pos: source + ":7"}, {Pos: source + ":8"}, {Pos: source + ":10"}, {
+				Pos:     source + ":5",
+				Delayed: time.Minute,
+			},
 		}, []string{source + ":5:7-8:10"}},
 		{"no GTID of an earlier primary, which a failover may have lost", []kafkasync.Message{
-			{Pos: source + ":100"}, {Pos: source + ":8", Delayed: time.Minute}, {Pos: other + ":39"}, {Pos: other + ":40"},
+			{Pos: source + ":100"}, {
+				Pos:     source + ":8",
+				Delayed: time.Minute,
+			}, {Pos: other + ":39"}, {Pos: other + ":40"},
 		}, []string{source + ":8," + other + ":39-40"}},
 	}
 

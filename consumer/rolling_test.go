@@ -27,7 +27,9 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 		all[i] = begin(i)
 	}
 	eventually(t, "all have two partitions each", func() bool {
-		return !slices.ContainsFunc(all, func(c *running) bool { return len(held(c)) != partitions/members })
+		return !slices.ContainsFunc(all, func(c *running) bool {
+			return len(assignedPartitions(c)) != partitions/members
+		})
 	})
 	generation := s.generation(t)
 
@@ -45,23 +47,23 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 	}
 
 	for i := range all {
-		mine := held(all[i])
+		mine := assignedPartitions(all[i])
 		publish(200, mine...) // the process ends while it handles these messages
 		if err := all[i].end(t); err == nil {
-			t.Errorf("member %d: got no error, want that of its context", i)
+			t.Errorf("member %d: got no error, want its context's error", i)
 		}
 
 		publish(1, mine...)
 		for k, other := range all {
 			if k != i {
-				publish(1, held(other)...)
-				handled(fmt.Sprintf("member %d goes on while %d is away", k, i), held(other)...)
+				publish(1, assignedPartitions(other)...)
+				handled(fmt.Sprintf("member %d goes on while %d is away", k, i), assignedPartitions(other)...)
 			}
 		}
 
 		all[i] = begin(i)
 		handled(fmt.Sprintf("member %d goes on where it ended", i), mine...)
-		if again := held(all[i]); !slices.Equal(again, mine) {
+		if again := assignedPartitions(all[i]); !slices.Equal(again, mine) {
 			t.Errorf("member %d: got partitions %d, want %d as before", i, again, mine)
 		}
 	}
@@ -76,8 +78,8 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-// held returns the partitions that a member has, in order.
-func held(c *running) (all []int32) {
+// assignedPartitions returns the partitions that a member has, in order.
+func assignedPartitions(c *running) (all []int32) {
 	for _, p := range c.Status().Partitions {
 		all = append(all, p.Partition)
 	}

@@ -38,10 +38,12 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 	const consumers = 30
 	s, cluster := newKfakeFixture(t, 1)
 	var requests [kmsg.MaxKey + 1]atomic.Int32
-	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ApiVersions, kmsg.JoinGroup}, Observe: true, Count: -1, When: func(r kmsg.Request) bool {
+	count := func(r kmsg.Request) bool {
 		requests[r.Key()].Add(1)
 		return false
-	}})
+	}
+	keys := []kmsg.Key{kmsg.ApiVersions, kmsg.JoinGroup}
+	cluster.Fault(kfake.Fault{Keys: keys, Observe: true, Count: -1, When: count})
 
 	pool := group.NewPool().Standalone()
 	var handled [consumers]recorder

@@ -48,7 +48,9 @@ func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
 
 			var r recorder
 			c := run(t, cfg, &r)
-			eventually(t, "both partitions are read", func() bool { return slices.Equal(view.committedOf(t, s.topic, 2), []int64{5, 2}) })
+			eventually(t, "both partitions are read", func() bool {
+				return slices.Equal(view.committedOf(t, s.topic, 2), []int64{5, 2})
+			})
 			_ = c.end(t)
 
 			for p, first := range tt.first {
@@ -146,7 +148,8 @@ func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 	err := run(t, s.config(), &r).wait(t)
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) || fault.Class != kafkasync.Stop || !strings.Contains(fault.Risk, "15 messages") ||
-		!strings.Contains(fault.What, "at offset 10") || !strings.Contains(fault.Fix, "--topic "+s.topic+" --reset-offsets") {
+		!strings.Contains(fault.What, "at offset 10") ||
+		!strings.Contains(fault.Fix, "--topic "+s.topic+" --reset-offsets") {
 		t.Fatalf("got %v, want an error that says that 15 messages from offset 10 on are lost", err)
 	}
 	if got := s.committed(t, 1)[0]; got != 10 {
@@ -218,9 +221,9 @@ func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
 	c := run(t, s.config(), &recorder{})
 	eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 3 })
 	_ = c.end(t)
-	note := s.note(t)
+	note := s.committedMetadata(t)
 
-	s.remove(t)
+	s.deleteTopic(t)
 	s.create(t, s.topic, 1)
 	s.connect(t)
 	s.publish(t, 0, 0, 5)
@@ -230,7 +233,8 @@ func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
 	s.commit(t, 3, note)
 	refusing := s.config()
 	refusing.OnGap = func(_ context.Context, g consumer.Gap) error { return errors.New(g.Cause) }
-	if err := run(t, refusing, &recorder{}).wait(t); err == nil || !strings.Contains(err.Error(), "deleted and created again") {
+	if err := run(t, refusing, &recorder{}).wait(t); err == nil ||
+		!strings.Contains(err.Error(), "deleted and created again") {
 		t.Fatalf("got %v, want the cause that OnGap received", err)
 	}
 
@@ -245,7 +249,7 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 	tests := map[string]func(t *testing.T, c *running){
 		"at once": func(*testing.T, *running) {},
 		"once the consumer knows that it is gone": func(t *testing.T, c *running) {
-			eventually(t, "the partition is taken away", func() bool { return len(held(c)) == 0 })
+			eventually(t, "the partition is taken away", func() bool { return len(assignedPartitions(c)) == 0 })
 		},
 	}
 	for name, meanwhile := range tests {
@@ -260,7 +264,7 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 			s.publish(t, 0, 0, 3)
 			eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 3 })
 
-			s.remove(t)
+			s.deleteTopic(t)
 			meanwhile(t, c)
 			s.create(t, s.topic, 1)
 			s.connect(t)
@@ -273,8 +277,8 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 	}
 }
 
-// remove deletes the topic, which has one partition.
-func (s *kafkaFixture) remove(t testing.TB) {
+// deleteTopic deletes the topic, which has one partition.
+func (s *kafkaFixture) deleteTopic(t testing.TB) {
 	t.Helper()
 	del := kmsg.NewPtrDeleteTopicsRequest()
 	del.TimeoutMillis = 10_000
@@ -288,8 +292,8 @@ func (s *kafkaFixture) remove(t testing.TB) {
 	})
 }
 
-// note returns the metadata committed with the offset of partition 0.
-func (s *kafkaFixture) note(t testing.TB) string {
+// committedMetadata returns the metadata committed with the offset of partition 0.
+func (s *kafkaFixture) committedMetadata(t testing.TB) string {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = s.topic

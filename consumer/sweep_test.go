@@ -29,8 +29,8 @@ func newVersioned() *versioned {
 	return &versioned{primary: map[int64]string{}, rows: map[int64]string{}, version: map[int64]int64{}, atOnce: 3}
 }
 
-// hold puts a row into the store, which the primary may not have.
-func (v *versioned) hold(id, version int64, row string) {
+// putInStore puts a row into the store, which the primary may not have.
+func (v *versioned) putInStore(id, version int64, row string) {
 	v.rows[id], v.version[id] = row, version
 }
 
@@ -87,10 +87,10 @@ func sweep(id, since int64) kafkasync.Message {
 func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
-		v.hold(id, 20, "old")
+		v.putInStore(id, 20, "old")
 	}
 	v.primary[3], v.primary[8] = "three", "eight"
-	v.hold(50, 300, "newer than the backfill, and not to be looked at")
+	v.putInStore(50, 300, "newer than the backfill, and not to be looked at")
 
 	consumertest.Run(t, consumer.Config{Topics: []string{"products"}}, v.sync(), func(k *consumertest.Kafka) {
 		k.Publish(sweep(3, 100))
@@ -101,7 +101,9 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 		t.Errorf("got %v, want %v", v.rows, want)
 	}
 	if v.version[8] != 200 || v.version[9] != 200 {
-		t.Errorf("got the versions %d and %d of a row that exists and of one that does not, want 200, with which the backfill began", v.version[8], v.version[9])
+		t.Errorf("got the versions %d and %d of a row that exists and of one that does not, "+
+			"want 200, with which the backfill began",
+			v.version[8], v.version[9])
 	}
 }
 
@@ -109,7 +111,7 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 // partition. The sweep loads the row from a replica that does not show the change yet.
 func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 	v := newVersioned()
-	v.hold(7, 20, "before")
+	v.putInStore(7, 20, "before")
 	v.primary[7] = "before"
 	waiting := change(kafkasync.Updated, 7, 105)
 
@@ -128,7 +130,7 @@ func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 // returns the same ids.
 func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 	v := newVersioned()
-	v.hold(1, 0, "old")
+	v.putInStore(1, 0, "old")
 	s := v.sync()
 
 	s.Stale = nil
@@ -140,7 +142,8 @@ func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 		v.asked++
 		return []int64{1, 2}, nil
 	}
-	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 0 || v.asked != 2 {
+	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 0 ||
+		v.asked != 2 {
 		t.Errorf("got %v and the rows %v after %d calls of Stale, want an empty store after 2", err, v.rows, v.asked)
 	}
 }
@@ -155,17 +158,18 @@ func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 		k.Publish(sweep(3, 200))
 	})
 
-	if n := strings.Count(log.String(), "Sync.Stale is not set"); n != 1 || !strings.Contains(log.String(), "public.products") {
+	if n := strings.Count(log.String(), "Sync.Stale is not set"); n != 1 ||
+		!strings.Contains(log.String(), "public.products") {
 		t.Errorf("got %d warnings, want one that names the table:\n%s", n, log)
 	}
 }
 
 func TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated(t *testing.T) {
 	v := newVersioned()
-	v.hold(1, 20, "deleted")
+	v.putInStore(1, 20, "deleted")
 	v.primary[3] = "three"
 
-	together(t, v, "test", sweep(3, 100), change(kafkasync.Updated, 3, 111))
+	handleAsOneBatch(t, v, "test", sweep(3, 100), change(kafkasync.Updated, 3, 111))
 	if want := map[int64]string{3: "three"}; !maps.Equal(v.rows, want) {
 		t.Errorf("got %v, want %v", v.rows, want)
 	}
@@ -181,7 +185,7 @@ func TestConsumer_SkipsBackfillMeantForAnotherConsumer(t *testing.T) {
 			second := sweep(3, 90)
 			second.For = "indexer"
 
-			together(t, v, name, change(kafkasync.Updated, 3, 100), second)
+			handleAsOneBatch(t, v, name, change(kafkasync.Updated, 3, 100), second)
 			if v.version[3] != want {
 				t.Errorf("got version %d, want %d", v.version[3], want)
 			}
@@ -189,10 +193,11 @@ func TestConsumer_SkipsBackfillMeantForAnotherConsumer(t *testing.T) {
 	}
 }
 
-// together makes the consumer get several messages about one row in one batch.
-func together(t *testing.T, v *versioned, name string, messages ...kafkasync.Message) {
+// handleAsOneBatch makes the consumer get several messages about one row in one batch.
+func handleAsOneBatch(t *testing.T, v *versioned, name string, messages ...kafkasync.Message) {
 	t.Helper()
-	consumertest.Run(t, consumer.Config{Topics: []string{"products"}, Name: name}, v.sync(), func(k *consumertest.Kafka) {
+	cfg := consumer.Config{Topics: []string{"products"}, Name: name}
+	consumertest.Run(t, cfg, v.sync(), func(k *consumertest.Kafka) {
 		at := consumertest.PartitionOf(messages[0].Key)
 		for i := range messages {
 			messages[i].Topic = "products"
@@ -215,7 +220,7 @@ func together(t *testing.T, v *versioned, name string, messages ...kafkasync.Mes
 func TestStaleRowCleanup_ContinuesAfterRejectedRow(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
-		v.hold(id, 20, "deleted")
+		v.putInStore(id, 20, "deleted")
 	}
 	v.primary[3] = "refused"
 	s := v.sync()

@@ -56,7 +56,15 @@ func (tb *table) sync() consumer.Sync[int64, string] {
 }
 
 func change(op kafkasync.Op, id, seq int64) kafkasync.Message {
-	m := kafkasync.Message{Op: op, Table: "public.products", Pipeline: "shop", Seq: seq, Offset: seq, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id)}
+	m := kafkasync.Message{
+		Op:       op,
+		Table:    "public.products",
+		Pipeline: "shop",
+		Seq:      seq,
+		Offset:   seq,
+		Key:      fmt.Append(nil, id),
+		Value:    fmt.Appendf(nil, `{"id":%d}`, id),
+	}
 	if op == kafkasync.Truncated {
 		m.Key, m.Value = nil, []byte(`{"id":null}`)
 	}
@@ -68,7 +76,7 @@ func delayMessage(m kafkasync.Message) kafkasync.Message {
 	return m
 }
 
-func with(m kafkasync.Message, value string) kafkasync.Message {
+func withValue(m kafkasync.Message, value string) kafkasync.Message {
 	m.Value = []byte(value)
 	return m
 }
@@ -84,10 +92,16 @@ func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 			[]kafkasync.Message{change('u', 1, 10), change('d', 2, 11), change('d', 3, 12), change('u', 4, 13)},
 			"load [1 2 3 4], upsert 1 one 20, upsert 2 two 22, delete 3 24, delete 4 26",
 		},
-		{"a delay message's version is above its message's", []kafkasync.Message{delayMessage(change('u', 1, 10))}, "load [1], upsert 1 one 21"},
+		{
+			"a delay message's version is above its message's",
+			[]kafkasync.Message{delayMessage(change('u', 1, 10))}, "load [1], upsert 1 one 21",
+		},
 		{
 			"one row with other columns",
-			[]kafkasync.Message{with(change('u', 1, 10), `{"id":1,"x":1}`), change('d', 1, 12), delayMessage(with(change('u', 1, 11), `{"id":1,"x":2}`))},
+			[]kafkasync.Message{
+				withValue(change('u', 1, 10), `{"id":1,"x":1}`), change('d', 1, 12),
+				delayMessage(withValue(change('u', 1, 11), `{"id":1,"x":2}`)),
+			},
 			"load [1], upsert 1 one 24",
 		},
 		{
@@ -95,7 +109,7 @@ func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 			[]kafkasync.Message{change('u', 1, 10), change('t', 0, 11), change('u', 2, 12)},
 			"load [1], upsert 1 one 20, truncate 22, load [2], upsert 2 two 24",
 		},
-		{"a tombstone", []kafkasync.Message{with(change('d', 3, 10), "")}, "load [3], delete 3 20"},
+		{"a tombstone", []kafkasync.Message{withValue(change('d', 3, 10), "")}, "load [3], delete 3 20"},
 		{"nothing", nil, ""},
 	}
 
@@ -131,7 +145,8 @@ func TestSync_RetriesLoadIfJustInsertedRowIsNotVisibleYet(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		want := "load [1 2 4 3 5], load [2 3 5], upsert 1 one 22, upsert 2 two 24, upsert 3 three 28, delete 4 26, delete 5 30"
+		want := "load [1 2 4 3 5], load [2 3 5], upsert 1 one 22, upsert 2 two 24, " +
+			"upsert 3 three 28, delete 4 26, delete 5 30"
 		if got := strings.Join(tb.calls, ", "); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
@@ -164,8 +179,13 @@ func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 	s := tb.sync()
 	s.Truncate = nil
 
-	err := s.Handle(t.Context(), []kafkasync.Message{foreign, with(change('u', 2, 21), `{"id":"x"}`), change('t', 0, 22), change('u', 1, 23)})
-	for _, want := range []string{"for the table public.orders, but Sync.Table is public.products", `column id is "x"`, "Sync.Truncate is not set"} {
+	err := s.Handle(t.Context(), []kafkasync.Message{
+		foreign, withValue(change('u', 2, 21), `{"id":"x"}`), change('t', 0, 22), change('u', 1, 23),
+	})
+	for _, want := range []string{
+		"for the table public.orders, but Sync.Table is public.products", `column id is "x"`,
+		"Sync.Truncate is not set",
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to say %q", err, want)
 		}
@@ -186,7 +206,8 @@ func TestSync_FailsIfLoadFailsOrReturnsUnrequestedRow(t *testing.T) {
 	}
 
 	s.Load = func(context.Context, []int64) (map[int64]string, error) { return map[int64]string{7: "seven"}, nil }
-	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); err == nil || !strings.Contains(err.Error(), "the id 7, which was not requested") {
+	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); err == nil ||
+		!strings.Contains(err.Error(), "the id 7, which was not requested") {
 		t.Errorf("got %v, want an error about the unrequested row", err)
 	}
 }
@@ -204,10 +225,14 @@ func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 	} {
 		store := map[string]bool{"Bob": true}
 		s := textSync(store, func(id string) []string {
-			return slices.DeleteFunc([]string{"bob", "ann"}, func(row string) bool { return !strings.EqualFold(id, row) })
+			return slices.DeleteFunc([]string{"bob", "ann"}, func(row string) bool {
+				return !strings.EqualFold(id, row)
+			})
 		})
 
-		err := s.Handle(t.Context(), []kafkasync.Message{with(tt.message, `{"name":"Bob"}`), with(change('u', 2, 12), `{"name":"ann"}`)})
+		err := s.Handle(t.Context(), []kafkasync.Message{
+			withValue(tt.message, `{"name":"Bob"}`), withValue(change('u', 2, 12), `{"name":"ann"}`),
+		})
 		if got := fmt.Sprint(slices.Sorted(maps.Keys(store))); got != tt.want || err != nil {
 			t.Errorf("after %c: got %s stored and %v, want %s", tt.message.Op, got, err, tt.want)
 		}
@@ -218,11 +243,13 @@ func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 	s.Stale = func(context.Context, int64) ([]string, error) {
 		return slices.DeleteFunc([]string{"Bob"}, func(id string) bool { return !store[id] }), nil
 	}
-	end := with(change('r', 1, 12), `{"name":"bob"}`)
+	end := withValue(change('r', 1, 12), `{"name":"bob"}`)
 	end.Sweep = 11
 
 	if err := s.Handle(t.Context(), []kafkasync.Message{end}); err != nil || len(store) != 1 || !store["bob"] {
-		t.Errorf("after a backfill: got %v stored and %v, want bob alone, since the message that deletes Bob may be lost", store, err)
+		t.Errorf("after a backfill: got %v stored and %v, want bob alone, "+
+			"since the message that deletes Bob may be lost",
+			store, err)
 	}
 }
 
@@ -237,7 +264,7 @@ func TestSync_DeletesNothingIfLoadReformatsIDs(t *testing.T) {
 	s := textSync(store, func(id sales) []sales { return []sales{{id.Day + "T00:00:00Z", id.Shop}} })
 
 	for _, op := range []kafkasync.Op{kafkasync.Refreshed, kafkasync.Updated, kafkasync.Deleted} {
-		err := s.Handle(t.Context(), []kafkasync.Message{with(change(op, 1, 10), `{"day":"2026-11-21","shop":7}`)})
+		err := s.Handle(t.Context(), []kafkasync.Message{withValue(change(op, 1, 10), `{"day":"2026-11-21","shop":7}`)})
 		const want = "with the id {2026-11-21T00:00:00Z 7}, which was not requested"
 		if !store[known] || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("after %c: got %v stored and %v, want nothing deleted and an error %q", op, store, err, want)
@@ -308,7 +335,9 @@ func TestRun_ReportsAllMissingFieldsOfSync(t *testing.T) {
 	}
 
 	err = c.Run(t.Context(), consumer.Sync[complex128, string]{})
-	for _, want := range []string{"Sync.Table", "Sync.Load", "Sync.Upsert", "Sync.Delete", "complex128 cannot be the type of an id"} {
+	for _, want := range []string{
+		"Sync.Table", "Sync.Load", "Sync.Upsert", "Sync.Delete", "complex128 cannot be the type of an id",
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to say %q", err, want)
 		}

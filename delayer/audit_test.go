@@ -76,33 +76,39 @@ func (a *audit) partition(topic string, number int32, records []grouptest.Record
 		a.delayMessages++
 		one := promised[identity(m, m.Delayed)]
 		if one == nil || delayMessage != a.expected(one) {
-			a.odd = append(a.odd, fmt.Sprintf("%s: the delay message at offset %d is %s, want that of a message before it", where, r.Offset, delayMessage))
+			a.odd = append(a.odd, fmt.Sprintf("%s: got the delay message %s at offset %d, want a message before it",
+				where, delayMessage, r.Offset))
 			continue
 		}
 
 		if early := one.due().Sub(r.Real); early > 0 {
-			a.early = append(a.early, fmt.Sprintf("%s: the delay message of offset %d came %s early", where, one.r.Offset, early))
+			a.early = append(a.early, fmt.Sprintf("%s: the delay message of offset %d came %s early",
+				where, one.r.Offset, early))
 		} else if early := one.r.Written.Add(one.Delay).Sub(r.Written); early > 0 && one.r.Appended {
-			a.early = append(a.early, fmt.Sprintf("%s: the delay message of offset %d came %s early by its timestamp", where, one.r.Offset, early))
+			a.early = append(a.early,
+				fmt.Sprintf("%s: the delay message of offset %d came %s early by its timestamp",
+					where, one.r.Offset, early))
 		}
 
 		if len(one.delayMessages) > 0 {
 			a.repeats = append(a.repeats, r)
 		} else if at := one.r.Offset; at < last[sender{m.Delayed, r.By}] {
-			a.odd = append(a.odd, fmt.Sprintf("%s: the delay message of offset %d came after that of offset %d", where, at, last[sender{m.Delayed, r.By}]))
+			a.odd = append(a.odd,
+				fmt.Sprintf("%s: the delay message of offset %d came after that of offset %d",
+					where, at, last[sender{m.Delayed, r.By}]))
 		} else {
 			last[sender{m.Delayed, r.By}] = at
 		}
 		one.delayMessages = append(one.delayMessages, r)
 	}
 
-	a.kept(where, ours)
+	a.checkAllResent(where, ours)
 	a.promises = append(a.promises, ours...)
 }
 
-// kept checks that each message that is due has a delay message, or that a newer message of the
-// same row has one.
-func (a *audit) kept(where string, ours []*expectation) {
+// checkAllResent checks that each message that is due has a delay message, or that a newer message
+// of the same row has one.
+func (a *audit) checkAllResent(where string, ours []*expectation) {
 	now := time.Now()
 	rows := map[string][]*expectation{}
 	for _, one := range ours {
@@ -128,9 +134,11 @@ func (a *audit) kept(where string, ours []*expectation) {
 
 		switch late := first.Sub(one.due()); {
 		case first.IsZero():
-			a.broken = append(a.broken, fmt.Sprintf("%s: offset %d was due %s ago and has no delay message", where, one.r.Offset, now.Sub(one.due())))
+			a.broken = append(a.broken, fmt.Sprintf("%s: offset %d was due %s ago and has no delay message",
+				where, one.r.Offset, now.Sub(one.due())))
 		case late > time.Second:
-			a.late = append(a.late, fmt.Sprintf("%s: the delay message of offset %d came %s late", where, one.r.Offset, late))
+			a.late = append(a.late, fmt.Sprintf("%s: the delay message of offset %d came %s late",
+				where, one.r.Offset, late))
 		}
 	}
 }
@@ -176,18 +184,19 @@ func identity(m *kafkasync.Message, delay time.Duration) string {
 	return m.Pipeline + " " + strconv.FormatInt(m.Seq, 10) + " " + delay.String()
 }
 
-// flawless fails the test unless all delay messages are correct, on time and not duplicated.
-func (a *audit) flawless(t *testing.T) {
+// assertFlawless fails the test unless all delay messages are correct, on time and not duplicated.
+func (a *audit) assertFlawless(t *testing.T) {
 	t.Helper()
-	a.promised(t)
+	a.assertCorrect(t)
 	complain(t, "late", a.late)
 	if len(a.repeats) > 0 {
 		t.Errorf("got %d repeated delay messages, want none", len(a.repeats))
 	}
 }
 
-// promised fails the test unless all delay messages are correct. They may be late or duplicated.
-func (a *audit) promised(t *testing.T) {
+// assertCorrect fails the test unless all delay messages are correct. They may be late or
+// duplicated.
+func (a *audit) assertCorrect(t *testing.T) {
 	t.Helper()
 	complain(t, "early", a.early)
 	complain(t, "lost", a.broken)

@@ -23,7 +23,16 @@ func partitionOf(texts ...string) *partition {
 			continue
 		}
 
-		h := waitingMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, isLogAppendTime: true}
+		h := waitingMessage{
+			Message: kafkasync.Message{
+				Topic:    "products",
+				Offset:   int64(i),
+				Op:       kafkasync.Updated,
+				Pipeline: "shop",
+				Table:    "products",
+			},
+			isLogAppendTime: true,
+		}
 		for at, word := range strings.Fields(text) {
 			switch {
 			case at == 0:
@@ -58,7 +67,7 @@ func partitionOf(texts ...string) *partition {
 // dueNow is a time at which every message is due.
 const dueNow = farFutureTimestamp
 
-func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint64) {
+func gatherSeqs(b *batch, partitions ...*partition) (seqs []int64, collapsed uint64) {
 	for _, p := range partitions {
 		b.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
 	}
@@ -102,7 +111,7 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 			b := newBatch()
 			for range 2 { // batches are reused
 				b.reset(false)
-				got, collapsed := gathered(b, partitionOf(tt.texts...))
+				got, collapsed := gatherSeqs(b, partitionOf(tt.texts...))
 				n := len(slices.DeleteFunc(slices.Clone(tt.texts), func(s string) bool { return s == "/" }))
 				if !slices.Equal(got, tt.want) || collapsed != uint64(n-len(got)) || len(b.due) != len(got) {
 					t.Errorf("got seqs %v, %d collapsed, want %v", got, collapsed, tt.want)
@@ -112,7 +121,7 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 			// If hashes collide, fewer messages may collapse, but never messages of different rows.
 			b.rows.Hash = collide
 			b.reset(false)
-			got, _ := gathered(b, partitionOf(tt.texts...))
+			got, _ := gatherSeqs(b, partitionOf(tt.texts...))
 
 			rest := got
 			for _, seq := range tt.want {
@@ -129,9 +138,11 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 func TestBatch_DoesNotDeduplicateAcrossPartitions(t *testing.T) {
 	b := newBatch()
 	one, two := partitionOf("a 1", "a 2"), partitionOf("a 3")
-	got, collapsed := gathered(b, one, two)
-	if !slices.Equal(got, []int64{2, 3}) || collapsed != 1 || !slices.Equal(b.partitions, []*partition{one, two}) || !one.inFlight || !two.inFlight {
-		t.Errorf("got seqs %v, %d collapsed, of %d partitions, want [2 3], 1, of both", got, collapsed, len(b.partitions))
+	got, collapsed := gatherSeqs(b, one, two)
+	if !slices.Equal(got, []int64{2, 3}) || collapsed != 1 || !slices.Equal(b.partitions, []*partition{one, two}) ||
+		!one.inFlight || !two.inFlight {
+		t.Errorf("got seqs %v, %d collapsed, of %d partitions, want [2 3], 1, of both",
+			got, collapsed, len(b.partitions))
 	}
 }
 
@@ -162,11 +173,13 @@ func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.
 		b.addDueMessages(p, 0, clockReading{node: step.now, broker: step.now})
 		p.advanceCommitOffset()
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
-			t.Errorf("at %d: got %d messages in flight and the offset %d, want the offset %d", step.now, len(b.messages), p.position.Offset, step.flying)
+			t.Errorf("at %d: got %d messages in flight and the offset %d, want the offset %d",
+				step.now, len(b.messages), p.position.Offset, step.flying)
 		}
 
 		if free := p.releaseAckedChunks(); len(free) != step.free || p.position.Offset != step.landed {
-			t.Errorf("at %d: got %d free chunks and the offset %d, want %d and %d", step.now, len(free), p.position.Offset, step.free, step.landed)
+			t.Errorf("at %d: got %d free chunks and the offset %d, want %d and %d",
+				step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}
 }
@@ -188,7 +201,15 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 		for _, extra := range []bool{false, true} {
 			p := partitionOf()
 			for i := range 10 {
-				h := waitingMessage{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
+				h := waitingMessage{
+					Message: kafkasync.Message{
+						Topic:    "products",
+						Pipeline: "shop",
+						Table:    "products",
+						Key:      fmt.Appendf(nil, "ke%d", i),
+						Seq:      int64(i),
+					},
+				}
 				bulk := make([]byte, tt.size)
 				if extra {
 					h.Extra = []kafkasync.Header{{Value: bulk}}
@@ -201,10 +222,11 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 			var got []int
 			for range tt.batches {
 				b := newBatch()
-				seqs, _ := gathered(b, p)
+				seqs, _ := gatherSeqs(b, p)
 				got = append(got, len(seqs))
 				if b.size > batchBytes && len(seqs) > 1 || b.full == (p.batched == 10) {
-					t.Errorf("%s: got a batch of %d bytes, full: %t, want no more than %d", tt.name, b.size, b.full, batchBytes)
+					t.Errorf("%s: got a batch of %d bytes, full: %t, want no more than %d",
+						tt.name, b.size, b.full, batchBytes)
 				}
 				p.inFlight = false
 			}
@@ -224,14 +246,21 @@ func TestBatch_SendsOneMessageFirstToLearnBrokerTime(t *testing.T) {
 		hasProbe   bool
 	}{
 		{"one of one", []*partition{partitionOf("a 1", "b 2")}, []int64{1}, true},
-		{"the others wait", []*partition{partitionOf("a 1"), partitionOf("b 2"), partitionOf("c 3 created")}, []int64{1}, true},
-		{"those that the broker does not stamp show nothing", []*partition{partitionOf("a 1 created", "b 2 created"), partitionOf("c 3", "d 4")}, []int64{1, 2, 3}, true},
+		{
+			"the others wait", []*partition{partitionOf("a 1"), partitionOf("b 2"), partitionOf("c 3 created")},
+			[]int64{1}, true,
+		},
+		{
+			"those that the broker does not stamp show nothing",
+			[]*partition{partitionOf("a 1 created", "b 2 created"), partitionOf("c 3", "d 4")},
+			[]int64{1, 2, 3}, true,
+		},
 		{"only such", []*partition{partitionOf("a 1 created", "b 2 created")}, []int64{1, 2}, false},
 	}
 	for _, tt := range tests {
 		b := newBatch()
 		b.reset(true)
-		if got, _ := gathered(b, tt.partitions...); !slices.Equal(got, tt.want) || b.hasProbe != tt.hasProbe {
+		if got, _ := gatherSeqs(b, tt.partitions...); !slices.Equal(got, tt.want) || b.hasProbe != tt.hasProbe {
 			t.Errorf("%s: got seqs %v, a probe: %t, want %v, %t", tt.name, got, b.hasProbe, tt.want, tt.hasProbe)
 		}
 	}
@@ -239,7 +268,7 @@ func TestBatch_SendsOneMessageFirstToLearnBrokerTime(t *testing.T) {
 
 func TestBatch_ResetKeepsNoReferencesToOldMessages(t *testing.T) {
 	b := newBatch()
-	gathered(b, partitionOf("a 1", "a 2", "b 3"))
+	gatherSeqs(b, partitionOf("a 1", "a 2", "b 3"))
 	b.reset(false)
 
 	for _, m := range b.messages[:cap(b.messages)] {
@@ -261,11 +290,22 @@ func decodeAndGather(tb testing.TB) func() {
 	records := make([]group.Record, maxRecords)
 	for i := range records {
 		m := kafkasync.Message{
-			Key: fmt.Appendf(nil, "%d", i), Value: fmt.Appendf(nil, `{"id":%d}`, i), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products",
-			Seq: int64(i), Committed: time.UnixMilli(1), Pos: "0/16B3748", Delay: decodeDelay,
+			Key:      fmt.Appendf(nil, "%d", i),
+			Value:    fmt.Appendf(nil, `{"id":%d}`, i),
+			Op:       kafkasync.Updated,
+			Pipeline: "shop",
+			Table:    "public.products",
+			Seq:      int64(i), Committed: time.UnixMilli(1), Pos: "0/16B3748", Delay: decodeDelay,
 		}
 		headers, _ := m.AppendHeaders(nil, nil)
-		records[i] = group.Record{Offset: int64(i), Written: time.UnixMilli(1), Appended: true, Key: m.Key, Value: m.Value, Headers: headersOf(textOf(headers))}
+		records[i] = group.Record{
+			Offset:   int64(i),
+			Written:  time.UnixMilli(1),
+			Appended: true,
+			Key:      m.Key,
+			Value:    m.Value,
+			Headers:  headersOf(textOf(headers)),
+		}
 	}
 
 	c := &messageChunk{}

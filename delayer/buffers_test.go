@@ -22,7 +22,7 @@ func TestBuffers_BulkChangeAmongQuietPartitionsIsOnTime(t *testing.T) {
 				w.sleep(delay + 3*time.Second)
 				r.stop()
 
-				w.audit().flawless(t)
+				w.audit().assertFlawless(t)
 			})
 		})
 	}
@@ -46,7 +46,7 @@ func TestBuffers_FewPartitionsBorrowLittle(t *testing.T) {
 		w.sleep(delay + 5*time.Second)
 		r.stop()
 
-		w.audit().promised(t)
+		w.audit().assertCorrect(t)
 		if got := n.seats[0].PeakBufferedBytes(); got > limit {
 			t.Errorf("got %d bytes held at once, want at most %d", got, limit)
 		}

@@ -35,7 +35,8 @@ func (c *clocks) behind() time.Duration {
 func TestClock_UsesLocalTimeUntilFirstBrokerTimestampArrives(t *testing.T) {
 	c := newClocks(10*time.Minute, 0)
 	c.true = c.true.Add(time.Hour)
-	if now := c.clock.readNodeAndBrokerTime(); now.known || now.node != now.broker || now.node != c.true.Add(c.node).UnixMilli() {
+	if now := c.clock.readNodeAndBrokerTime(); now.known || now.node != now.broker ||
+		now.node != c.true.Add(c.node).UnixMilli() {
 		t.Errorf("got %+v, want the node's own time", now)
 	}
 }
@@ -48,7 +49,8 @@ func TestClock_IsNeverAheadOfBrokers(t *testing.T) {
 			c.acknowledge(time.Duration(random.Int64N(int64(3 * time.Second))))
 			c.true = c.true.Add(time.Duration(random.Int64N(int64(10 * time.Second))))
 			if now := c.clock.readNodeAndBrokerTime(); c.behind() < 0 || c.behind() > 3*time.Second || !now.known {
-				t.Fatalf("a node %s ahead: got a clock %s behind the brokers', want a little and never less", skew, c.behind())
+				t.Fatalf("a node %s ahead: got a clock %s behind the brokers', want a little and never less",
+					skew, c.behind())
 			}
 		}
 	}
@@ -126,7 +128,8 @@ func TestClockReading_SelectsClockByTimestampType(t *testing.T) {
 	} {
 		r := clockReading{node: tt.node, broker: tt.broker, known: true}
 		if r.nowOnRecordClock(true) != tt.appended || r.nowOnRecordClock(false) != tt.created {
-			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowOnRecordClock(true), r.nowOnRecordClock(false), tt.appended, tt.created)
+			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d",
+				tt.node, tt.broker, r.nowOnRecordClock(true), r.nowOnRecordClock(false), tt.appended, tt.created)
 		}
 	}
 }

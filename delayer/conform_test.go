@@ -49,7 +49,11 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 					for i := range n {
 						msg := conformMessage(topic, i)
 						headers, _ := msg.AppendHeaders(nil, nil)
-						m.Append(topic, int(partition), grouptest.Record{Key: msg.Key, Value: msg.Value, Headers: headers})
+						m.Append(topic, int(partition), grouptest.Record{
+							Key:     msg.Key,
+							Value:   msg.Value,
+							Headers: headers,
+						})
 						<-time.After(time.Millisecond)
 					}
 				},
@@ -95,12 +99,20 @@ func TestGroupClient_PassesConformanceSuiteOnKfake(t *testing.T) {
 func conformMessage(topic string, i int) kafkasync.Message {
 	return kafkasync.Message{
 		Topic: topic, Key: fmt.Appendf(nil, "%d", i), Value: fmt.Appendf(nil, `{"id":%d}`, i), Op: kafkasync.Updated,
-		Pipeline: "shop", Table: "public.products", Seq: int64(i + 1), Committed: time.UnixMilli(1), Delay: conformDelay,
+		Pipeline:  "shop",
+		Table:     "public.products",
+		Seq:       int64(i + 1),
+		Committed: time.UnixMilli(1),
+		Delay:     conformDelay,
 	}
 }
 
 func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
-	admin, err := ck.NewAdminClient(&ck.ConfigMap{"bootstrap.servers": brokers, "log_level": 0, "enable.metrics.push": false})
+	admin, err := ck.NewAdminClient(&ck.ConfigMap{
+		"bootstrap.servers":   brokers,
+		"log_level":           0,
+		"enable.metrics.push": false,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +122,10 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 		topic: func(t *testing.T) string {
 			topic := name()
 			made, err := admin.CreateTopics(t.Context(), []ck.TopicSpecification{{
-				Topic: topic, NumPartitions: 2, ReplicationFactor: 1, Config: map[string]string{"message.timestamp.type": "LogAppendTime"},
+				Topic:             topic,
+				NumPartitions:     2,
+				ReplicationFactor: 1,
+				Config:            map[string]string{"message.timestamp.type": "LogAppendTime"},
 			}})
 			if err != nil || made[0].Error.Code() != ck.ErrNoError {
 				t.Fatal(made, err)
@@ -141,8 +156,12 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 		},
 		join: func(t *testing.T, name string) group.Client {
 			cfg := Config{
-				Name: name, Delay: conformDelay, Brokers: strings.Split(brokers, ","), Logger: slog.New(slog.DiscardHandler),
-				Properties: map[string]string{"max.poll.interval.ms": "6000"}, // so that a silent member leaves, at the end of its session
+				Name:    name,
+				Delay:   conformDelay,
+				Brokers: strings.Split(brokers, ","),
+				Logger:  slog.New(slog.DiscardHandler),
+				// So that a silent member leaves, at the end of its session.
+				Properties: map[string]string{"max.poll.interval.ms": "6000"},
 			}
 			joined, err := cfg.joinConsumerGroup(4)
 			if err != nil {
@@ -172,7 +191,10 @@ func produce(t *testing.T, brokers, topic string, partition int32, n int) {
 		}
 
 		err := p.Produce(&ck.Message{
-			TopicPartition: ck.TopicPartition{Topic: &topic, Partition: partition}, Key: msg.Key, Value: msg.Value, Headers: headers,
+			TopicPartition: ck.TopicPartition{Topic: &topic, Partition: partition},
+			Key:            msg.Key,
+			Value:          msg.Value,
+			Headers:        headers,
 		}, answers)
 		if err != nil {
 			t.Fatal(err)
@@ -190,20 +212,20 @@ func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 		name string
 		run  func(*testing.T, harness)
 	}{
-		{"committed offsets and metadata are read back", committedOffsets},
-		{"an asynchronous commit is reported", committedLater},
-		{"the commit of an expired member is rejected", refusedCommit},
-		{"a reader starts at its assigned offset", startsAtOffset},
-		{"a partition moves to a member that joins, at its committed offset", moves},
-		{"reads are bounded and in order", bounded},
-		{"an unassigned partition can be assigned again", givenBack},
-		{"an offset beyond the end is out of range", behindTheEnd},
-		{"an offset whose record is deleted is out of range", deletedOffset},
-		{"an interrupt ends the current poll, or else the next one", woken},
-		{"FetchOffsets lists the existing partitions", polled},
-		{"a time leads to the first record that is not older", atTime},
-		{"fetches report the end offset", fetchedTo},
-		{"the partitions of other members are claimed", claimed},
+		{"committed offsets and metadata are read back", testCommittedOffsets},
+		{"an asynchronous commit is reported", testAsyncCommit},
+		{"the commit of an expired member is rejected", testCommitOfExpiredMember},
+		{"a reader starts at its assigned offset", testStartOffset},
+		{"a partition moves to a member that joins, at its committed offset", testPartitionMoves},
+		{"reads are bounded and in order", testBoundedReads},
+		{"an unassigned partition can be assigned again", testReassignment},
+		{"an offset beyond the end is out of range", testOffsetBeyondEnd},
+		{"an offset whose record is deleted is out of range", testDeletedOffset},
+		{"an interrupt ends the current poll, or else the next one", testInterrupt},
+		{"FetchOffsets lists the existing partitions", testFetchOffsets},
+		{"a time leads to the first record that is not older", testOffsetAtTime},
+		{"fetches report the end offset", testFetchedEndOffset},
+		{"the partitions of other members are claimed", testPartitionsOfOthers},
 	}
 
 	for _, tt := range tests {
@@ -221,7 +243,7 @@ type testMember struct {
 	lost  int // partitions
 }
 
-func enroll(t *testing.T, h harness, topic string) *testMember {
+func joinGroup(t *testing.T, h harness, topic string) *testMember {
 	t.Helper()
 	x := &testMember{Client: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.PartitionReader{}}
 	t.Cleanup(func() { // before the group is closed
@@ -244,14 +266,14 @@ func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
 			x.t.Fatalf("timed out waiting for %s", what)
 		}
 		for _, one := range append(others, x) {
-			one.turn(20 * time.Millisecond)
+			one.pollOnce(20 * time.Millisecond)
 		}
 	}
 }
 
-// turn polls once. It reads assigned partitions from their committed offsets, or from their
+// pollOnce polls once. It reads assigned partitions from their committed offsets, or from their
 // beginning.
-func (x *testMember) turn(limit time.Duration) any {
+func (x *testMember) pollOnce(limit time.Duration) any {
 	x.t.Helper()
 	event, err := x.Poll(limit)
 	if err != nil {
@@ -329,7 +351,8 @@ func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []i
 	x.until("records", func() bool {
 		taken := 0
 		err := x.feeds[partition].TakeFetchedRecords(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
-			if want := fmt.Sprintf(`{"id":%d}`, r.Offset); string(r.Value) != want || !r.Appended && x.topic != "products" {
+			want := fmt.Sprintf(`{"id":%d}`, r.Offset)
+			if string(r.Value) != want || !r.Appended && x.topic != "products" {
 				x.t.Fatalf("got the value %s, want %s with LogAppendTime", r.Value, want)
 			}
 			offsets = append(offsets, r.Offset)
@@ -343,10 +366,10 @@ func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []i
 	return offsets
 }
 
-func committedOffsets(t *testing.T, h harness) {
+func testCommittedOffsets(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 1, 3)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	if p := x.fetchPartitionOffsets(1); p.Committed != -1 || p.Note != "" {
@@ -355,7 +378,8 @@ func committedOffsets(t *testing.T, h harness) {
 
 	for offset := int64(1); offset <= 2; offset++ {
 		text := commitMeta{id: "x", end: 3, resumeTimestamp: 4, next: offset}.String()
-		if err := x.Commit([]rdkafka.Position{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
+		positions := []rdkafka.Position{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}
+		if err := x.Commit(positions, true); err != nil {
 			t.Fatal(err)
 		}
 		if p := x.fetchPartitionOffsets(1); p.Committed != offset || p.Note != text {
@@ -368,10 +392,10 @@ func committedOffsets(t *testing.T, h harness) {
 	}
 }
 
-func committedLater(t *testing.T, h harness) {
+func testAsyncCommit(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 3)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	if err := x.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, false); err != nil {
@@ -379,7 +403,7 @@ func committedLater(t *testing.T, h harness) {
 	}
 
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if e, ok := x.turn(time.Second).(rdkafka.Committed); ok {
+		if e, ok := x.pollOnce(time.Second).(rdkafka.Committed); ok {
 			if p := x.fetchPartitionOffsets(0); e.Err != nil || p.Committed != 2 {
 				t.Errorf("got %v and %d committed, want 2", e.Err, p.Committed)
 			}
@@ -389,13 +413,13 @@ func committedLater(t *testing.T, h harness) {
 	t.Error("got no Committed event in 30 s, want one")
 }
 
-func refusedCommit(t *testing.T, h harness) {
+func testCommitOfExpiredMember(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 3)
-	silent := enroll(t, h, topic)
+	silent := joinGroup(t, h, topic)
 	silent.all()
 
-	other := enroll(t, h, topic)
+	other := joinGroup(t, h, topic)
 	other.all()
 
 	if err := other.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, true); err != nil {
@@ -415,11 +439,11 @@ func refusedCommit(t *testing.T, h harness) {
 	silent.until("a share", func() bool { return len(silent.feeds) == 1 && len(other.feeds) == 1 }, other)
 }
 
-func startsAtOffset(t *testing.T, h harness) {
+func testStartOffset(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 5)
 	h.write(t, topic, 1, 5)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 
 	for len(x.feeds) == 0 {
 		event, err := x.Poll(time.Second)
@@ -439,19 +463,21 @@ func startsAtOffset(t *testing.T, h harness) {
 	}
 }
 
-func moves(t *testing.T, h harness) {
+func testPartitionMoves(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 6)
 	h.write(t, topic, 1, 6)
-	one := enroll(t, h, topic)
+	one := joinGroup(t, h, topic)
 	one.all()
 	one.read(0, 6, 100, 1<<20)
 
-	if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: 0, Offset: 4}, {Topic: topic, Partition: 1, Offset: 4}}, true); err != nil {
+	if err := one.Commit([]rdkafka.Position{
+		{Topic: topic, Partition: 0, Offset: 4}, {Topic: topic, Partition: 1, Offset: 4},
+	}, true); err != nil {
 		t.Fatal(err)
 	}
 
-	two := enroll(t, h, topic)
+	two := joinGroup(t, h, topic)
 	two.until("one partition each", func() bool { return len(one.feeds) == 1 && len(two.feeds) == 1 }, one)
 	for p := range two.feeds {
 		if got := fmt.Sprint(two.read(p, 2, 100, 1<<20)); got != "[4 5]" {
@@ -470,11 +496,11 @@ func moves(t *testing.T, h harness) {
 	}
 }
 
-func bounded(t *testing.T, h harness) {
+func testBoundedReads(t *testing.T, h harness) {
 	topic := h.topic(t)
 	const n = 100
 	h.write(t, topic, 0, n)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	first := x.read(0, n/2, 7, 1<<20)
@@ -486,10 +512,10 @@ func bounded(t *testing.T, h harness) {
 	}
 }
 
-func givenBack(t *testing.T, h harness) {
+func testReassignment(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 5)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 	x.read(0, 5, 100, 1<<20)
 
@@ -505,8 +531,8 @@ func givenBack(t *testing.T, h harness) {
 	}
 }
 
-// outOfRange reads partition 0 from an offset that does not exist.
-func outOfRange(t *testing.T, x *testMember, offset int64) {
+// assertOutOfRange reads partition 0 from an offset that does not exist.
+func assertOutOfRange(t *testing.T, x *testMember, offset int64) {
 	t.Helper()
 	places := []rdkafka.Position{{Topic: x.topic, Offset: offset}}
 	x.unassign(places)
@@ -522,34 +548,34 @@ func outOfRange(t *testing.T, x *testMember, offset int64) {
 	})
 }
 
-func behindTheEnd(t *testing.T, h harness) {
+func testOffsetBeyondEnd(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 5)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
-	outOfRange(t, x, 1000)
+	assertOutOfRange(t, x, 1000)
 }
 
-func deletedOffset(t *testing.T, h harness) {
+func testDeletedOffset(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 0, 5)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	h.purge(t, topic, 0, 3)
-	outOfRange(t, x, 1)
+	assertOutOfRange(t, x, 1)
 	if p := x.fetchPartitionOffsets(0); p.Begin != 3 || p.End != 5 {
 		t.Errorf("got %d to %d, want 3 to 5", p.Begin, p.End)
 	}
 }
 
-func woken(t *testing.T, h harness) {
-	x := enroll(t, h, h.topic(t))
+func testInterrupt(t *testing.T, h harness) {
+	x := joinGroup(t, h, h.topic(t))
 	x.all()
 
 	quiet := func() { // handles the events that still come, for a second
 		for began := time.Now(); time.Since(began) < time.Second; {
-			x.turn(time.Second)
+			x.pollOnce(time.Second)
 		}
 	}
 
@@ -557,10 +583,10 @@ func woken(t *testing.T, h harness) {
 		quiet()
 		x.InterruptPoll()
 		began := time.Now()
-		x.turn(20 * time.Second)
+		x.pollOnce(20 * time.Second)
 		timer := time.AfterFunc(100*time.Millisecond, x.InterruptPoll)
 		defer timer.Stop()
-		x.turn(20 * time.Second)
+		x.pollOnce(20 * time.Second)
 		return time.Since(began)
 	}
 
@@ -577,10 +603,10 @@ func woken(t *testing.T, h harness) {
 	}
 }
 
-func polled(t *testing.T, h harness) {
+func testFetchOffsets(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 1, 3)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all() // kfake does not know the group before that
 
 	found, err := x.FetchOffsets(t.Context(), []string{topic, "nobody-has-this"})
@@ -605,7 +631,7 @@ func polled(t *testing.T, h harness) {
 	}
 }
 
-func atTime(t *testing.T, h harness) {
+func testOffsetAtTime(t *testing.T, h harness) {
 	topic := h.topic(t)
 	before := time.Now().Add(-time.Hour)
 	h.write(t, topic, 1, 3)
@@ -640,14 +666,16 @@ func atTime(t *testing.T, h harness) {
 	}
 }
 
-func fetchedTo(t *testing.T, h harness) {
+func testFetchedEndOffset(t *testing.T, h harness) {
 	topic := h.topic(t)
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	for end := int64(3); end <= 6; end += 3 {
 		h.write(t, topic, 1, 3)
-		x.until("the new end", func() bool { return x.FetchedEndOffset(topic, 1) == end && x.FetchedEndOffset(topic, 0) == 0 })
+		x.until("the new end", func() bool {
+			return x.FetchedEndOffset(topic, 1) == end && x.FetchedEndOffset(topic, 0) == 0
+		})
 	}
 
 	if got := x.FetchedEndOffset("nobody-has-this", 0); got != -1 {
@@ -655,10 +683,10 @@ func fetchedTo(t *testing.T, h harness) {
 	}
 }
 
-func claimed(t *testing.T, h harness) {
+func testPartitionsOfOthers(t *testing.T, h harness) {
 	topic := h.topic(t)
 	both := []rdkafka.Position{{Topic: topic}, {Topic: topic, Partition: 1}}
-	x := enroll(t, h, topic)
+	x := joinGroup(t, h, topic)
 	x.all()
 
 	free := func(of *testMember) int {
@@ -671,6 +699,8 @@ func claimed(t *testing.T, h harness) {
 
 	x.until("no other member", func() bool { return free(x) == 2 })
 
-	y := enroll(t, h, topic)
-	x.until("another member", func() bool { return len(x.feeds) == 1 && len(y.feeds) == 1 && free(x) == 1 && free(y) == 1 }, y)
+	y := joinGroup(t, h, topic)
+	x.until("another member", func() bool {
+		return len(x.feeds) == 1 && len(y.feeds) == 1 && free(x) == 1 && free(y) == 1
+	}, y)
 }

@@ -170,8 +170,9 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 
 		runs := 0
 		for ; runs < 3 && !w.finished(); runs++ {
-			if err := w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDead) && !errors.Is(err, context.Canceled) {
-				t.Errorf("run %d: got the error %v, want that of the crash", runs+1, err)
+			if err := w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDead) &&
+				!errors.Is(err, context.Canceled) {
+				t.Errorf("run %d: got the error %v, want the crash", runs+1, err)
 			}
 		}
 		if other != nil {
@@ -179,9 +180,10 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 		}
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		if !w.finished() || !accompanied && len(a.repeats) > w.allowed {
-			t.Errorf("after %d runs: got finished = %t and %d repeats, want true and at most the %d uncommitted ones", runs, w.finished(), len(a.repeats), w.allowed)
+			t.Errorf("after %d runs: got finished = %t and %d repeats, want true and at most the %d uncommitted ones",
+				runs, w.finished(), len(a.repeats), w.allowed)
 		}
 
 		hit = w.crash.hit
@@ -203,7 +205,9 @@ func TestRun_LosesNothingAtAnyCrashPoint(t *testing.T) {
 	}
 
 	points := []string{"OpenSink", "Open", "Publish, half"}
-	for _, call := range []string{"Subscribe", "Poll", "Assign", "Unassign", "Commit", "Committing", "Take", "Survey", "Publish"} {
+	for _, call := range []string{
+		"Subscribe", "Poll", "Assign", "Unassign", "Commit", "Committing", "Take", "Survey", "Publish",
+	} {
 		points = append(points, call+", before", call+", after")
 	}
 

@@ -36,7 +36,14 @@ func decode(texts ...string) (*messageChunk, error) {
 	c.reset(false)
 	var last error
 	for i, text := range texts {
-		r := group.Record{Offset: int64(i), Written: time.UnixMilli(1), Appended: true, Key: []byte("42"), Value: []byte(`{"id":42}`), Headers: headersOf(text)}
+		r := group.Record{
+			Offset:   int64(i),
+			Written:  time.UnixMilli(1),
+			Appended: true,
+			Key:      []byte("42"),
+			Value:    []byte(`{"id":42}`),
+			Headers:  headersOf(text),
+		}
 		if err := d.decodeIntoChunk(c, "products", 3, &r); err != nil {
 			last = err
 		}
@@ -46,13 +53,25 @@ func decode(texts ...string) (*messageChunk, error) {
 
 func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 	full := kafkasync.Message{
-		Topic: "products", Partition: 3, Key: []byte("42"), Value: []byte(`{"id":42}`), Op: kafkasync.Deleted, Pipeline: "shop", Table: "public.products",
-		Seq: 1<<53 - 1, Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Xid: 731, Delay: decodeDelay,
+		Topic:     "products",
+		Partition: 3,
+		Key:       []byte("42"),
+		Value:     []byte(`{"id":42}`),
+		Op:        kafkasync.Deleted,
+		Pipeline:  "shop",
+		Table:     "public.products",
+		Seq:       1<<53 - 1,
+		Committed: time.UnixMilli(1_700_000_000_123).UTC(),
+		Pos:       "0/16B3748",
+		Xid:       731,
+		Delay:     decodeDelay,
 	}
 	bare := full
 	bare.Pos, bare.Op, bare.Seq, bare.Committed = "", kafkasync.Refreshed, 0, time.UnixMilli(0).UTC()
 	newer := full
-	newer.Extra = []kafkasync.Header{{Key: "z", Value: []byte("1")}, {Key: "a", Value: nil}, {Key: "z", Value: []byte("2")}}
+	newer.Extra = []kafkasync.Header{
+		{Key: "z", Value: []byte("1")}, {Key: "a", Value: nil}, {Key: "z", Value: []byte("2")},
+	}
 
 	for name, m := range map[string]kafkasync.Message{"full": full, "bare": bare, "of a newer version": newer} {
 		t.Run(name, func(t *testing.T) {
@@ -67,7 +86,8 @@ func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 			if want := strings.Replace(textOf(headers), "delay:", "delayed:", 1); textOf(delayMessage) != want {
 				t.Errorf("got the headers %s, want %s", textOf(delayMessage), want)
 			}
-			if got.Topic != m.Topic || got.Partition != 3 || got.Offset != 0 || !bytes.Equal(got.Key, m.Key) || !bytes.Equal(got.Value, m.Value) {
+			if got.Topic != m.Topic || got.Partition != 3 || got.Offset != 0 || !bytes.Equal(got.Key, m.Key) ||
+				!bytes.Equal(got.Value, m.Value) {
 				t.Errorf("got %+v, want %+v", got, m)
 			}
 		})
@@ -116,8 +136,10 @@ func TestDecoder_SkipsRecordsWithDifferentDelay(t *testing.T) {
 			}
 
 			first, last := c.messages[0], c.messages[len(c.messages)-1]
-			if first.Offset != 0 || last.Offset != 2 || textOf(first.Extra) != "extra:1" || textOf(last.Extra) != "extra:2" || c.next != 3 {
-				t.Errorf("got offsets %d and %d, headers %s and %s, want those of the neighbors", first.Offset, last.Offset, textOf(first.Extra), textOf(last.Extra))
+			if first.Offset != 0 || last.Offset != 2 || textOf(first.Extra) != "extra:1" ||
+				textOf(last.Extra) != "extra:2" || c.next != 3 {
+				t.Errorf("got offsets %d and %d, headers %s and %s, want those of the neighbors",
+					first.Offset, last.Offset, textOf(first.Extra), textOf(last.Extra))
 			}
 		})
 	}
@@ -146,7 +168,8 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 			c, d := &messageChunk{}, newDecoder(decodeDelay)
 			c.reset(tt.afterTruncate)
 			for i, text := range tt.texts {
-				_ = d.decodeIntoChunk(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)}) // other tests check the error
+				// Other tests check the error.
+				_ = d.decodeIntoChunk(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)})
 			}
 
 			var got []bool
@@ -154,7 +177,8 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 				got = append(got, h.afterTruncate)
 			}
 			if !slices.Equal(got, tt.want) || c.afterTruncate != tt.behind {
-				t.Errorf("got afterTruncate %v for the messages and %t for the chunk, want %v and %t", got, c.afterTruncate, tt.want, tt.behind)
+				t.Errorf("got afterTruncate %v for the messages and %t for the chunk, want %v and %t",
+					got, c.afterTruncate, tt.want, tt.behind)
 			}
 		})
 	}
@@ -172,16 +196,40 @@ func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 		newest   int64
 	}{
 		{"not yet", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
-		{"by the brokers' clock", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_300}, 9_300, true, 9_000},
-		{"by the node's clock, which is later", time.UnixMilli(9_000), false, clockReading{node: 9_299, broker: 20_000}, 9_300, false, 9_000},
-		{"by the brokers' clock, which is later", time.UnixMilli(9_000), false, clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
+		{
+			"by the brokers' clock", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_300},
+			9_300, true, 9_000,
+		},
+		{
+			"by the node's clock, which is later", time.UnixMilli(9_000), false,
+			clockReading{node: 9_299, broker: 20_000}, 9_300, false, 9_000,
+		},
+		{
+			"by the brokers' clock, which is later", time.UnixMilli(9_000), false,
+			clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000,
+		},
 		{"by both clocks", time.UnixMilli(9_000), false, clockReading{node: 9_300, broker: 9_300}, 9_300, true, 9_000},
-		{"in the future, not seen for so long", time.UnixMilli(99_000), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 99_000},
-		{"in the future, seen for long", time.UnixMilli(99_000), false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 99_000},
-		{"at the end of time", time.UnixMilli(math.MaxInt64), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, farFutureTimestamp},
-		{"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true, clockReading{node: 10_299, broker: 10_299}, farFutureTimestamp + delay, false, farFutureTimestamp},
+		{
+			"in the future, not seen for so long", time.UnixMilli(99_000), false,
+			clockReading{node: 10_299, broker: 10_299}, 10_300, false, 99_000,
+		},
+		{
+			"in the future, seen for long", time.UnixMilli(99_000), false,
+			clockReading{node: 10_300, broker: 10_300}, 10_300, true, 99_000,
+		},
+		{
+			"at the end of time", time.UnixMilli(math.MaxInt64), false,
+			clockReading{node: 10_299, broker: 10_299}, 10_300, false, farFutureTimestamp,
+		},
+		{
+			"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true,
+			clockReading{node: 10_299, broker: 10_299}, farFutureTimestamp + delay, false, farFutureTimestamp,
+		},
 		{"without a timestamp", time.Time{}, false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 0},
-		{"without a timestamp, seen for long", time.Time{}, false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0},
+		{
+			"without a timestamp, seen for long", time.Time{}, false,
+			clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0,
+		},
 	}
 
 	for _, tt := range tests {
@@ -195,7 +243,8 @@ func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 			got := c.messages[0].dueTime(seen, delay, tt.now)
 			is := c.messages[0].untilDue(seen, delay, tt.now) == 0
 			if got.at != tt.at || is != tt.is || c.newest != tt.newest {
-				t.Errorf("got due at %d, %t, the newest %d, want %d, %t, %d", got.at, is, c.newest, tt.at, tt.is, tt.newest)
+				t.Errorf("got due at %d, %t, the newest %d, want %d, %t, %d",
+					got.at, is, c.newest, tt.at, tt.is, tt.newest)
 			}
 		})
 	}
@@ -221,9 +270,12 @@ func FuzzDecode(f *testing.F) {
 		}
 
 		err := d.decodeIntoChunk(c, "products", 0, &r)
-		carries := slices.ContainsFunc(headers, func(h group.Header) bool { return string(h.Name) == "delay" && string(h.Value) == "300000" })
+		carries := slices.ContainsFunc(headers, func(h group.Header) bool {
+			return string(h.Name) == "delay" && string(h.Value) == "300000"
+		})
 		if len(c.messages) > 0 && (!carries || err != nil) || len(c.messages) > 1 || c.next != 8 {
-			t.Fatalf("got %d messages, error %v, from %q, want none that does not carry our delay", len(c.messages), err, text)
+			t.Fatalf("got %d messages, error %v, from %q, want none that does not carry our delay",
+				len(c.messages), err, text)
 		}
 		if len(c.messages) == 0 {
 			return
@@ -240,8 +292,10 @@ func FuzzDecode(f *testing.F) {
 		for i, one := range delayMessage {
 			again[i] = group.Header{Name: []byte(one.Key), Value: one.Value}
 		}
-		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.messages) != 1 || h.Op == kafkasync.Truncated {
-			t.Fatalf("got %d messages, error %v, from the delay message %s, want it skipped", len(c.messages), err, textOf(delayMessage))
+		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil ||
+			len(c.messages) != 1 || h.Op == kafkasync.Truncated {
+			t.Fatalf("got %d messages, error %v, from the delay message %s, want it skipped",
+				len(c.messages), err, textOf(delayMessage))
 		}
 	})
 }

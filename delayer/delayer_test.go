@@ -28,9 +28,11 @@ func TestRun_ResendsEveryMessageAfterDelay(t *testing.T) {
 				r.stop()
 
 				a := w.audit()
-				a.flawless(t)
-				if c := r.counts("products"); c.Resent != 200 || a.delayMessages != 200 || c.Late.Count != 200 || c.Late.Sum > 200 {
-					t.Errorf("got %d re-sent, %d delay messages, %v s late in all, want 200 on time", c.Resent, a.delayMessages, c.Late.Sum)
+				a.assertFlawless(t)
+				if c := r.counts("products"); c.Resent != 200 || a.delayMessages != 200 || c.Late.Count != 200 ||
+					c.Late.Sum > 200 {
+					t.Errorf("got %d re-sent, %d delay messages, %v s late in all, want 200 on time",
+						c.Resent, a.delayMessages, c.Late.Sum)
 				}
 			})
 		})
@@ -55,7 +57,7 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		a.stop()
 		b.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 		if ofShort, ofLong := a.counts("products"), b.counts("products"); ofShort.Resent != 60 || ofLong.Resent != 60 {
 			t.Errorf("got %d and %d re-sent, want 60 of each delay", ofShort.Resent, ofLong.Resent)
 		}
@@ -97,7 +99,7 @@ func TestDelayer_LearnsClockSkewFromFirstAck(t *testing.T) {
 					t.Errorf("got %d early, want %d: %q", len(a.early), tt.early, a.early)
 				}
 				a.early = nil
-				a.flawless(t)
+				a.assertFlawless(t)
 
 				if c := r.counts("products"); c.Late.Count != 100 || c.Late.Sum > 100 {
 					t.Errorf("got %d, %v s late in all, want 100 on time", c.Late.Count, c.Late.Sum)
@@ -121,7 +123,8 @@ func TestStatus_ReportsNextDueTimeOnBrokerClock(t *testing.T) {
 			w.sleep(3 * time.Second)
 
 			if c := r.counts("products"); c.NextDue.Sub(want).Abs() > time.Second || c.Waiting != 1 || c.Overdue != 0 {
-				t.Errorf("a clock %s ahead: got %d waiting, due %s, %s ago, want 1 at %s", by, c.Waiting, c.NextDue, c.Overdue, want)
+				t.Errorf("a clock %s ahead: got %d waiting, due %s, %s ago, want 1 at %s",
+					by, c.Waiting, c.NextDue, c.Overdue, want)
 			}
 			r.stop()
 		})
@@ -178,14 +181,16 @@ func TestClockSkew_NoMoreThanOneMessagePerNodeIsResentBeforeItIsDue(t *testing.T
 
 			a := w.audit()
 			if got := len(a.early) - before; before > 1 || got > 1 || by > 0 && got != 1 {
-				t.Errorf("clocks %s ahead: got %d early by the first and %d by the second member, want the one that shows the clock", by, before, got)
+				t.Errorf("clocks %s ahead: got %d early by the first and %d by the second member, "+
+					"want the one that shows the clock",
+					by, before, got)
 			}
 
 			a.early = nil
 			if by < 0 { // the second node cannot know the clock before a record of its own is acknowledged
 				a.late = nil
 			}
-			a.flawless(t)
+			a.assertFlawless(t)
 		})
 	}
 }
@@ -206,7 +211,7 @@ func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 		w.sleep(delay)
 		r.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }
 
@@ -249,7 +254,12 @@ func TestRun_InvalidRecordsDoNotBlockLaterMessages(t *testing.T) {
 		future := w.message("products", 6, delay)
 		headers, _ := future.AppendHeaders(nil, nil)
 		for _, at := range []time.Time{time.Now().AddDate(100, 0, 0), time.UnixMilli(1<<63 - 1)} {
-			w.Append("products", 0, grouptest.Record{Key: future.Key, Value: future.Value, Headers: headers, Written: at})
+			w.Append("products", 0, grouptest.Record{
+				Key:     future.Key,
+				Value:   future.Value,
+				Headers: headers,
+				Written: at,
+			})
 			future = w.message("products", 7, delay)
 			headers, _ = future.AppendHeaders(nil, nil)
 		}
@@ -261,11 +271,12 @@ func TestRun_InvalidRecordsDoNotBlockLaterMessages(t *testing.T) {
 		r.stop()
 
 		a := w.audit()
-		a.flawless(t)
+		a.assertFlawless(t)
 		if a.delayMessages != 12 {
 			t.Errorf("got %d delay messages, want 12", a.delayMessages)
 		}
-		if got := w.logs.find("is not a kafkasync message"); len(got) != 1 || !strings.Contains(got[0], "topic=products partition=0") {
+		got := w.logs.find("is not a kafkasync message")
+		if len(got) != 1 || !strings.Contains(got[0], "topic=products partition=0") {
 			t.Errorf("got the lines %q, want one that names the partition", got)
 		}
 	})
@@ -285,7 +296,7 @@ func TestRun_ResendsMessagesOnTimeWith600Partitions(t *testing.T) {
 		w.sleep(delay + time.Second)
 		r.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }
 
@@ -307,7 +318,7 @@ func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 		r.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		for _, text := range a.late {
 			if strings.Contains(text, "products") {
 				t.Errorf("got %s, want it on time", text)
@@ -333,7 +344,7 @@ func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 		w.sleep(2 * delay)
 		r.stop()
 
-		w.audit().promised(t)
+		w.audit().assertCorrect(t)
 		if maxHeld := n.seats[0].PeakBufferedBytes(); maxHeld > totalBufferBytes || maxHeld < totalBufferBytes/2 {
 			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, totalBufferBytes)
 		}
@@ -348,7 +359,8 @@ func TestRun_SkipsRecordsThatNeedNoDelayMessage(t *testing.T) {
 
 		for row := range 20 {
 			w.send("products", row, row, delay)
-			truncate := w.message("products", 0, []time.Duration{0, delay}[row%2]) // those of kafkasync never have a delay
+			// Those of kafkasync never have a delay.
+			truncate := w.message("products", 0, []time.Duration{0, delay}[row%2])
 			truncate.Op, truncate.Key, truncate.Value = kafkasync.Truncated, nil, []byte(`{"id":null}`)
 			w.publish(truncate, w.message("products", row, 0), w.message("products", row, time.Hour))
 			w.Append("products", row%2, grouptest.Record{Key: []byte("k"), Value: []byte("v")})
@@ -362,11 +374,13 @@ func TestRun_SkipsRecordsThatNeedNoDelayMessage(t *testing.T) {
 
 		a := w.audit()
 		if a.delayMessages != 20 || c.Resent != 20 || c.Waiting != 0 {
-			t.Errorf("got %d delay messages, %d counted, %d waiting, want 20 and nothing that waits", a.delayMessages, c.Resent, c.Waiting)
+			t.Errorf("got %d delay messages, %d counted, %d waiting, want 20 and nothing that waits",
+				a.delayMessages, c.Resent, c.Waiting)
 		}
 
 		for p := range int32(2) {
-			if at := w.Group("kafkasync-delayer-5000").Committed("products", p); at != w.pair("products", delay).Ends[p] {
+			at := w.Group("kafkasync-delayer-5000").Committed("products", p)
+			if at != w.pair("products", delay).Ends[p] {
 				t.Errorf("partition %d: got %d committed, want its end %d", p, at, w.pair("products", delay).Ends[p])
 			}
 		}
@@ -387,10 +401,11 @@ func TestRun_DeduplicatesDueMessagesOfSameRow(t *testing.T) {
 		r.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		// The first message is sent alone, to measure the brokers' clock.
 		if c := r.counts("products"); a.delayMessages != 11 || c.Resent != 11 || c.Collapsed != 39 {
-			t.Errorf("got %d delay messages, %d re-sent, %d collapsed, want 11 and 39", a.delayMessages, c.Resent, c.Collapsed)
+			t.Errorf("got %d delay messages, %d re-sent, %d collapsed, want 11 and 39",
+				a.delayMessages, c.Resent, c.Collapsed)
 		}
 
 		for _, p := range a.promises {
@@ -420,7 +435,8 @@ func TestDelayer_DoesNotDeduplicateMessagesAcrossTableTruncate(t *testing.T) {
 			r.stop()
 
 			if a := w.audit(); a.delayMessages != 3 {
-				t.Errorf("%d taken at once: got %d delay messages, want those of both sides of the truncate", atOnce, a.delayMessages)
+				t.Errorf("%d taken at once: got %d delay messages, want those of both sides of the truncate",
+					atOnce, a.delayMessages)
 			}
 		})
 	}
@@ -444,7 +460,7 @@ func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 		r.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 
 		var large, small []time.Time
 		for _, p := range a.promises {
@@ -456,7 +472,8 @@ func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 		}
 
 		if !small[len(small)-1].Before(large[3]) {
-			t.Errorf("got the small ones %s after the fourth large one, want them between", small[len(small)-1].Sub(large[3]))
+			t.Errorf("got the small ones %s after the fourth large one, want them between",
+				small[len(small)-1].Sub(large[3]))
 		}
 	})
 }
@@ -480,7 +497,8 @@ func TestRun_DrainsBacklogWithoutPausingBetweenBatches(t *testing.T) {
 			}
 			last = p.delayMessages[0].Real
 		}
-		if took := last.Sub(began); took > 100*time.Millisecond { // of some 7 batches, each of which arrives after a millisecond
+		// Of some 7 batches, each of which arrives after a millisecond.
+		if took := last.Sub(began); took > 100*time.Millisecond {
 			t.Errorf("got %s for all, want much less than a poll for each batch", took)
 		}
 	})

@@ -40,7 +40,7 @@ func TestRun_ResendsAfterPublishFailure(t *testing.T) {
 
 				r := n.run(delay)
 				if err := <-r.done; !errors.Is(err, failure) {
-					t.Fatalf("got the error %v, want that of the sink", err)
+					t.Fatalf("got the error %v, want the sink's error", err)
 				}
 
 				again := n.run(delay)
@@ -48,10 +48,11 @@ func TestRun_ResendsAfterPublishFailure(t *testing.T) {
 				again.stop()
 
 				a := w.audit()
-				a.promised(t)
+				a.assertCorrect(t)
 				maxRepeats := map[string]int{"Publish, before": 0, "Publish, half": 10, "Publish, after": 19}[point]
 				if len(a.repeats) > maxRepeats {
-					t.Errorf("got %d repeats, want no more than the %d of the batch that arrived", len(a.repeats), maxRepeats)
+					t.Errorf("got %d repeats, want no more than the %d of the batch that arrived",
+						len(a.repeats), maxRepeats)
 				}
 			})
 		})
@@ -84,7 +85,7 @@ func TestRevoke_FinishesBatchInFlight(t *testing.T) {
 		two.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		if len(a.repeats) != 0 {
 			t.Errorf("got %d repeats, want none", len(a.repeats))
 		}
@@ -118,7 +119,7 @@ func TestRevoke_WaitsForUnacknowledgedBatchOnlyUntilGracePeriodEnds(t *testing.T
 		two.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		if got := len(a.repeats); got == 0 || got > 100 {
 			t.Errorf("got %d repeats, want those that were in flight", got)
 		}
@@ -152,14 +153,15 @@ func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 		two.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		for _, r := range a.repeats {
 			if r.By == &first.process {
 				t.Errorf("got a repeat by the thawed member, want none: nothing was in flight")
 			}
 		}
 		if maxRepeats := int(commitEvery/(50*time.Millisecond)) + 1; len(a.repeats) > maxRepeats {
-			t.Errorf("got %d repeats by the other one, want no more than was sent since the last commit", len(a.repeats))
+			t.Errorf("got %d repeats by the other one, want no more than was sent since the last commit",
+				len(a.repeats))
 		}
 	})
 }
@@ -194,7 +196,7 @@ func TestFrozenMember_DuplicatesOnlyInFlightBatch(t *testing.T) {
 		two.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 
 		inFlight := 0
 		for _, r := range a.repeats {
@@ -206,7 +208,8 @@ func TestFrozenMember_DuplicatesOnlyInFlightBatch(t *testing.T) {
 			}
 		}
 		if inFlight != 99 || len(a.repeats) > 100 { // the first one was not committed yet
-			t.Errorf("got %d repeats, %d of them by the thawed member, want the 99 that were in flight", len(a.repeats), inFlight)
+			t.Errorf("got %d repeats, %d of them by the thawed member, want the 99 that were in flight",
+				len(a.repeats), inFlight)
 		}
 	})
 }
@@ -237,7 +240,7 @@ func TestDelayer_DoesNotResendEarlyIfProcessPausesBeforeAFetch(t *testing.T) {
 		w.sleep(delay + time.Second)
 		r.stop()
 
-		w.audit().promised(t) // the delay messages are late by the time for which it was frozen
+		w.audit().assertCorrect(t) // the delay messages are late by the time for which it was frozen
 	})
 }
 
@@ -264,7 +267,8 @@ func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 				w.sleep(delay)
 				timer := time.AfterFunc(tt.resumed, w.resume)
 				defer timer.Stop()
-				if took := r.stop(); took < min(tt.resumed, inFlightGracePeriod) || took > inFlightGracePeriod+time.Second {
+				if took := r.stop(); took < min(tt.resumed, inFlightGracePeriod) ||
+					took > inFlightGracePeriod+time.Second {
 					t.Errorf("got a shutdown of %s, want no more than the grace period", took)
 				}
 
@@ -274,7 +278,7 @@ func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 				next.stop()
 
 				a := w.audit()
-				a.promised(t)
+				a.assertCorrect(t)
 				if got := len(a.repeats); (got > 0) != tt.repeats || got > 50 {
 					t.Errorf("got %d repeats, want some: %t", got, tt.repeats)
 				}
@@ -295,8 +299,14 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 		line   string // a part of the expected log line
 		odd    bool   // there are delay messages whose messages were deleted
 	}{
-		{"records are deleted while no delayer runs", true, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false},
-		{"buffered records are deleted", false, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true},
+		{
+			"records are deleted while no delayer runs", true,
+			func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false,
+		},
+		{
+			"buffered records are deleted", false,
+			func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true,
+		},
 		{"a topic is created again while no delayer runs", true, func(w *simulation) {
 			w.DeleteTopic("products")
 			w.CreateTopic("products", 1, false)
@@ -305,7 +315,10 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 			w.DeleteTopic("products")
 			w.CreateTopic("products", 1, false)
 		}, 50, "was deleted and created again", false},
-		{"the log is truncated while no delayer runs", true, func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false},
+		{
+			"the log is truncated while no delayer runs", true,
+			func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false,
+		},
 		{"offsets expire", true, func(w *simulation) {
 			w.sleep(3 * time.Hour)
 			w.Group(group).ExpireOffsets()
@@ -336,11 +349,13 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 
 				a := w.audit()
 				a.odd = slices.DeleteFunc(a.odd, func(string) bool { return tt.odd })
-				a.promised(t)
+				a.assertCorrect(t)
 				if c := r.counts("products"); c.Lost != tt.lost {
 					t.Errorf("got %d lost, want %d", c.Lost, tt.lost)
 				}
-				if got := w.logs.find("level=WARN"); tt.line != "" && (len(got) != 1 || !strings.Contains(got[0], tt.line)) || tt.line == "" && len(got) > 0 {
+				got := w.logs.find("level=WARN")
+				if tt.line != "" && (len(got) != 1 || !strings.Contains(got[0], tt.line)) || tt.line == "" &&
+					len(got) > 0 {
 					t.Errorf("got the lines %q, want one with %q", got, tt.line)
 				}
 			})
@@ -437,7 +452,9 @@ func TestLogTruncation_NewOwnerResumesByTimestamp(t *testing.T) {
 		w.sleep(delay - 3500*time.Millisecond)
 		r.stop()
 
-		if at, records := w.Group("kafkasync-delayer-30000").Committed("orders", 0), len(w.PartitionRecords("orders", 0)); at != 8 || records < 25 {
+		at := w.Group("kafkasync-delayer-30000").Committed("orders", 0)
+		records := len(w.PartitionRecords("orders", 0))
+		if at != 8 || records < 25 {
 			t.Fatalf("got offset %d committed of %d records, want 8 of more than 25", at, records)
 		}
 
@@ -479,8 +496,10 @@ func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 				kept[string(m.Key)] = true
 			}
 		}
-		if lost := int(r.counts("products").Lost); held != 2000 || len(kept) != int(held)+10 || lost != 19_990-int(held) {
-			t.Errorf("got %d delay messages and %d lost, want those of the %d held and of the last 10", len(kept), lost, held)
+		lost := int(r.counts("products").Lost)
+		if held != 2000 || len(kept) != int(held)+10 || lost != 19_990-int(held) {
+			t.Errorf("got %d delay messages and %d lost, want those of the %d held and of the last 10",
+				len(kept), lost, held)
 		}
 	})
 }
@@ -507,7 +526,8 @@ func TestRun_ResubscribesWhenConfiguredTopicsChange(t *testing.T) {
 		counts, _ := r.Status().Snapshot()
 		r.stop()
 
-		if a := w.audit(); a.delayMessages != 30 || len(a.late)+len(a.early)+len(a.odd)+len(a.repeats) > 0 || len(a.broken) != 20 {
+		if a := w.audit(); a.delayMessages != 30 || len(a.late)+len(a.early)+len(a.odd)+len(a.repeats) > 0 ||
+			len(a.broken) != 20 {
 			t.Errorf("got %d delay messages, %d missing, want 30 and 20", a.delayMessages, len(a.broken))
 		}
 		if len(counts) != 1 || counts[0].Topic != "orders" || counts[0].Resent != 20 {
@@ -518,7 +538,10 @@ func TestRun_ResubscribesWhenConfiguredTopicsChange(t *testing.T) {
 
 func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) {
 	const delay = 5 * time.Second
-	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
+	for name, topics := range map[string][]string{
+		"its delayer runs for another topic": {"products", "orders"},
+		"its delayer has ended":              {"products"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				for _, topic := range topics {
@@ -535,7 +558,8 @@ func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) 
 				}
 				w.sleep(delay)
 				w.send("products", 11, 20, 0)
-				w.DeleteRecordsBefore("products", 0, 25) // the first 10 messages, their delay messages, and 5 of those that have none
+				// The first 10 messages, their delay messages, and 5 of those that have none.
+				w.DeleteRecordsBefore("products", 0, 25)
 
 				w.use("products", delay)
 				if len(topics) == 1 {
@@ -546,7 +570,7 @@ func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) 
 				c := r.counts("products")
 				r.stop()
 
-				w.audit().flawless(t)
+				w.audit().assertFlawless(t)
 				if c.Resent != 10 || c.Lost != 0 {
 					t.Errorf("got %d re-sent and %d lost, want 10 and none", c.Resent, c.Lost)
 				}
@@ -573,7 +597,7 @@ func TestRun_RejoinsWhenPartitionCountGrows(t *testing.T) {
 		w.sleep(3 * delay)
 		r.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 		if want := []int{2, 10, 42}; !slices.Equal(n.sized, want) {
 			t.Errorf("got memberships for %v partitions, want %v", n.sized, want)
 		}
@@ -592,7 +616,7 @@ func TestRun_ReadsAddedPartitionFromStart(t *testing.T) {
 		w.sleep(delay + time.Second)
 		r.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }
 
@@ -613,7 +637,9 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				r := n.run(delay)
 				w.sleep(time.Second)
 
-				n.seats[0].WithLock(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = ck.NewError(code, "", false) })
+				n.seats[0].WithLock(func() {
+					n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = ck.NewError(code, "", false)
+				})
 				w.send("orders", 1, 10, delay)
 				w.send("products", 1, 50, delay)
 				w.sleep(time.Minute)
@@ -621,7 +647,8 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				if c := r.counts("products"); c.Resent != 50 {
 					t.Errorf("got %d re-sent of the other topic, want 50", c.Resent)
 				}
-				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "reading partition 0 of topic orders") {
+				_, problem := r.Status().Snapshot()
+				if problem == nil || !strings.Contains(problem.Error(), "reading partition 0 of topic orders") {
 					t.Errorf("got the problem %q, want the partition named", problem)
 				}
 
@@ -632,7 +659,7 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				}
 
 				r.stop()
-				w.audit().promised(t)
+				w.audit().assertCorrect(t)
 				if got := w.logs.find("level=WARN"); len(got) != 1 || len(n.seats) != 1 {
 					t.Errorf("got the lines %q and %d memberships, want one of each", got, len(n.seats))
 				}
@@ -657,7 +684,7 @@ func TestRun_ResendsEveryMessageOnceAfterKafkaOutage(t *testing.T) {
 		r.stop()
 
 		a := w.audit()
-		a.promised(t)
+		a.assertCorrect(t)
 		if len(a.repeats) > 0 {
 			t.Errorf("got %d repeats, want none", len(a.repeats))
 		}
@@ -668,7 +695,9 @@ func TestNew_ErrorNamesTheMissingConfigField(t *testing.T) {
 	simulate(t, func(t *testing.T, w *simulation) {
 		valid := Config{
 			Name: "kafkasync", Delay: time.Second, Brokers: []string{"localhost:9092"}, Pairs: w.known,
-			OpenSink: w.node(nil).make(time.Second).cfg.OpenSink, Clock: NewClock(time.Now), Logger: w.node(nil).make(time.Second).log,
+			OpenSink: w.node(nil).make(time.Second).cfg.OpenSink,
+			Clock:    NewClock(time.Now),
+			Logger:   w.node(nil).make(time.Second).log,
 		}
 
 		for name, spoil := range map[string]func(*Config){
@@ -735,7 +764,7 @@ func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 		w.Trip = time.Millisecond
 		r.stop()
 
-		w.audit().promised(t)
+		w.audit().assertCorrect(t)
 	})
 }
 
@@ -755,7 +784,7 @@ func TestRun_LogsNoWarningIfConfiguredTopicDoesNotExist(t *testing.T) {
 		}
 
 		r.stop()
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 		if got := w.logs.find("level=WARN"); len(got) > 0 {
 			t.Errorf("got the lines %q, want none", got)
 		}

@@ -65,9 +65,18 @@ func TestStatus_ShowsErrorUntilMemberHasJoined(t *testing.T) {
 		after   time.Duration
 		fix     string
 	}{
-		{"the session timeout", ck.NewError(ck.ErrInvalidSessionTimeout, "JoinGroup failed: Broker", false), time.Second, "session.timeout.ms"},
-		{"an ACL", ck.NewError(ck.ErrGroupAuthorizationFailed, "JoinGroup failed: Broker", false), time.Second, "--operation Read"},
-		{"another refusal", ck.NewError(ck.ErrGroupMaxSizeReached, "JoinGroup failed: Broker", false), time.Second, "group.max.size"},
+		{
+			"the session timeout", ck.NewError(ck.ErrInvalidSessionTimeout, "JoinGroup failed: Broker", false),
+			time.Second, "session.timeout.ms",
+		},
+		{
+			"an ACL", ck.NewError(ck.ErrGroupAuthorizationFailed, "JoinGroup failed: Broker", false),
+			time.Second, "--operation Read",
+		},
+		{
+			"another refusal", ck.NewError(ck.ErrGroupMaxSizeReached, "JoinGroup failed: Broker", false),
+			time.Second, "group.max.size",
+		},
 		{"no reason", nil, time.Minute, "--members"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

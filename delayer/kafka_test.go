@@ -83,7 +83,11 @@ func newKafkaFixture(t testing.TB, brokers string, partitions int, delay time.Du
 	s := &kafkaFixture{brokers: brokers, topic: devtest.Topic(t), delay: delay, partitions: partitions}
 
 	var err error
-	s.admin, err = ck.NewAdminClient(&ck.ConfigMap{"bootstrap.servers": brokers, "allow.auto.create.topics": false, "log_level": 0})
+	s.admin, err = ck.NewAdminClient(&ck.ConfigMap{
+		"bootstrap.servers":        brokers,
+		"allow.auto.create.topics": false,
+		"log_level":                0,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,7 +236,8 @@ func (s *kafkaFixture) committed(t testing.TB) offsetMap {
 }
 
 func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string) (offsetMap, error) {
-	request := kmsg.NewPtrOffsetFetchRequest() // not by librdkafka, which crashes if the group's coordinator is not ready
+	// Not by librdkafka, which crashes if the group's coordinator is not ready.
+	request := kmsg.NewPtrOffsetFetchRequest()
 	request.Group = s.group()
 	response, err := request.RequestWith(ctx, s.client)
 	if err != nil {
@@ -260,13 +265,13 @@ func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string)
 	return found, nil
 }
 
-// holders returns which partitions each member of the group has, by its client.id.
-func (s *kafkaFixture) holders(t testing.TB) map[string][]int32 {
+// assignments returns which partitions each member of the group has, by its client.id.
+func (s *kafkaFixture) assignments(t testing.TB) map[string][]int32 {
 	t.Helper()
-	return ask(t, s.holdersNow)
+	return ask(t, s.assignmentsNow)
 }
 
-func (s *kafkaFixture) holdersNow(ctx context.Context) (map[string][]int32, error) {
+func (s *kafkaFixture) assignmentsNow(ctx context.Context) (map[string][]int32, error) {
 	answer, err := s.admin.DescribeConsumerGroups(ctx, []string{s.group()})
 	if err != nil {
 		return nil, err
@@ -280,15 +285,16 @@ func (s *kafkaFixture) holdersNow(ctx context.Context) (map[string][]int32, erro
 	return found, nil
 }
 
-// held waits until all partitions are assigned to exactly these members, at least one to each.
-func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
+// awaitAssignment waits until all partitions are assigned to exactly these members, at least one to
+// each.
+func (s *kafkaFixture) awaitAssignment(t testing.TB, names ...string) map[string][]int32 {
 	t.Helper()
 	var found map[string][]int32
 	eventually(t, time.Minute, func() string {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		var err error
-		if found, err = s.holdersNow(ctx); err != nil {
+		if found, err = s.assignmentsNow(ctx); err != nil {
 			return "describing the group: " + err.Error() // a new coordinator may not be ready
 		}
 
@@ -309,9 +315,9 @@ func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
 	return found
 }
 
-// drained waits until the group has committed the end offsets of all partitions, so that no message
-// is pending.
-func (s *kafkaFixture) drained(t testing.TB) {
+// awaitDrained waits until the group has committed the end offsets of all partitions, so that no
+// message is pending.
+func (s *kafkaFixture) awaitDrained(t testing.TB) {
 	t.Helper()
 	eventually(t, 2*time.Minute, func() string {
 		ends, committed, notes, err := s.inspect(t)
@@ -327,8 +333,9 @@ func (s *kafkaFixture) drained(t testing.TB) {
 	})
 }
 
-// waiting waits until the commit metadata of every non-empty partition shows a pending message.
-func (s *kafkaFixture) waiting(t testing.TB) {
+// awaitPending waits until the commit metadata of every non-empty partition shows a pending
+// message.
+func (s *kafkaFixture) awaitPending(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		ends, _, notes, err := s.inspect(t)
@@ -338,8 +345,10 @@ func (s *kafkaFixture) waiting(t testing.TB) {
 		for p, end := range ends {
 			var id string
 			var seen, at, next int64
-			if _, err := fmt.Sscanf(notes[p], "1 %s %d %d %d", &id, &seen, &at, &next); end > 0 && (err != nil || next == 0) {
-				return fmt.Sprintf("partition %d, which ends at %d: got the note %q, want one with a time", p, end, notes[p])
+			if _, err := fmt.Sscanf(notes[p], "1 %s %d %d %d", &id, &seen, &at, &next); end > 0 &&
+				(err != nil || next == 0) {
+				return fmt.Sprintf("partition %d, which ends at %d: got the note %q, want one with a time",
+					p, end, notes[p])
 			}
 		}
 		return ""
@@ -369,7 +378,8 @@ func (s *kafkaFixture) read(t testing.TB) []entry {
 		left += end
 	}
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.topic: from}))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.topic: from}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -556,7 +566,7 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 
 	for _, s := range []*kafkaFixture{short, long} {
 		s.run(t, s.locate(t))
-		s.held(t, "here")
+		s.awaitAssignment(t, "here")
 	}
 
 	// A stalled machine makes one round late, whereas a slow delayer is late in every round.
@@ -566,8 +576,8 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 			short.publish(t, 0, 30)
 			long.publish(t, 0, 30) // the same rows
 		}
-		long.drained(t)
-		short.drained(t)
+		long.awaitDrained(t)
+		short.awaitDrained(t)
 
 		all := short.readFrom(t, from)
 		for _, s := range []*kafkaFixture{short, long} {
@@ -611,5 +621,5 @@ func TestKafka_CommitsPastTransactionMarker(t *testing.T) {
 		}
 		return ""
 	})
-	s.drained(t)
+	s.awaitDrained(t)
 }

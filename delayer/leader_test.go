@@ -43,7 +43,8 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 				w.RemoveLeader("products", 0)
 				if tt.ends {
 					w.send("orders", 1, 10, delay)
-					if err := <-r.done; !strings.Contains(err.Error(), "partition 0 of topic products has no leader, and has blocked") {
+					const want = "partition 0 of topic products has no leader, and has blocked"
+					if err := <-r.done; !strings.Contains(err.Error(), want) {
 						t.Errorf("got the error %v, want one that names the partition", err)
 					}
 				}
@@ -57,10 +58,12 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 				}
 				w.sleep(delay + 5*time.Second)
 
-				if c, other := r.counts("orders"), r.counts("products"); !c.Settled || c.Late.Sum > 50 && !tt.ends || other.Settled {
+				if c, other := r.counts("orders"), r.counts("products"); !c.Settled || c.Late.Sum > 50 && !tt.ends ||
+					other.Settled {
 					t.Errorf("got %+v and %+v, want all orders sent in time, and products that wait", c, other)
 				}
-				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "partition 0 of topic products") {
+				_, problem := r.Status().Snapshot()
+				if problem == nil || !strings.Contains(problem.Error(), "partition 0 of topic products") {
 					t.Errorf("got the problem %q, want one that names the partition", problem)
 				}
 
@@ -72,7 +75,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 
 				r.stop()
 				a := w.audit()
-				a.promised(t)
+				a.assertCorrect(t)
 				if !tt.ends && len(a.repeats) > 0 {
 					t.Errorf("got %d repeats, want none", len(a.repeats))
 				}
@@ -101,7 +104,7 @@ func TestDelayer_DetectsRecordsDeletedWhileKafkaPartitionHadNoLeader(t *testing.
 		w.sleep(delay)
 		r.stop()
 
-		w.audit().promised(t)
+		w.audit().assertCorrect(t)
 		if c := r.counts("products"); c.Lost != 20 || c.Resent != 30 {
 			t.Errorf("got %d lost and %d sent, want 20 and 30", c.Lost, c.Resent)
 		}
@@ -121,7 +124,7 @@ func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 	h.write(t, "products", 1, 3)
 	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
 
-	x := enroll(t, h, "products")
+	x := joinGroup(t, h, "products")
 	x.all()
 	if first, second := x.fetchPartitionOffsets(0), x.fetchPartitionOffsets(1); first.Leaderless || !second.Leaderless {
 		t.Errorf("got %+v and %+v, want the second one without a leader", first, second)

@@ -42,7 +42,8 @@ type outage struct {
 // and first sent at first.
 func (h outage) repeats(i *entry, due, first time.Time) bool {
 	if h.committed == nil {
-		return h.covers(i.Partition, first, uncommitted, uncommitted) || h.covers(i.Partition, due, uncommitted, uncommitted)
+		return h.covers(i.Partition, first, uncommitted, uncommitted) ||
+			h.covers(i.Partition, due, uncommitted, uncommitted)
 	}
 	return slices.Contains(h.partitions, i.Partition) && i.Offset >= h.committed[i.Partition] && !due.After(h.at)
 }
@@ -59,11 +60,12 @@ type verdict struct {
 	outages []outage
 
 	instants, delayMessages, collapsed int
-	repeats                            int             // delay messages that came after one with the same seq or a higher one
-	reach                              time.Duration   // how long before an outage the oldest repeat was first sent
-	late                               []time.Duration // sorted lateness of the delay messages not due in an outage
-	excused                            int             // how many were due in an outage
-	problems                           []string
+	// Delay messages that came after one with the same seq or a higher one.
+	repeats  int
+	reach    time.Duration   // how long before an outage the oldest repeat was first sent
+	late     []time.Duration // sorted lateness of the delay messages not due in an outage
+	excused  int             // how many were due in an outage
+	problems []string
 }
 
 func (v *verdict) complain(format string, args ...any) {
@@ -81,7 +83,8 @@ type row struct {
 func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 	v := &verdict{delay: delay, outages: outages}
 	rows, walls := map[string]*row{}, map[string][]int64{}
-	of, done := map[string]*entry{}, map[int32][]*entry{} // done: the delay messages of a partition that were ahead of all before
+	// Done: the delay messages of a partition that were ahead of all before.
+	of, done := map[string]*entry{}, map[int32][]*entry{}
 
 	for i := range all {
 		e := &all[i]
@@ -89,7 +92,7 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 		if e.Op == kafkasync.Truncated {
 			walls[table] = append(walls[table], e.Offset)
 			if e.Delayed != 0 {
-				v.complain("%s is a delay message of a truncate", show(e))
+				v.complain("%s is a delay message of a truncate", formatEntry(e))
 			}
 			continue
 		}
@@ -131,19 +134,20 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 // the partition's earlier delay messages.
 func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if i == nil {
-		v.complain("%s is no message's delay message", show(delayMessage))
+		v.complain("%s is no message's delay message", formatEntry(delayMessage))
 		return false
 	}
 
 	if want := delayMessageHeaders(i); !slices.EqualFunc(delayMessage.headers, want, func(a, b kgo.RecordHeader) bool {
 		return a.Key == b.Key && bytes.Equal(a.Value, b.Value)
 	}) {
-		v.complain("%s: got the headers %s, want %s", show(delayMessage), headersText(delayMessage.headers), headersText(want))
+		v.complain("%s: got the headers %s, want %s",
+			formatEntry(delayMessage), headersText(delayMessage.headers), headersText(want))
 	}
 
 	due := i.at.Add(v.delay)
 	if delayMessage.at.Before(due) {
-		v.complain("%s came %s EARLY", show(delayMessage), due.Sub(delayMessage.at))
+		v.complain("%s came %s EARLY", formatEntry(delayMessage), due.Sub(delayMessage.at))
 	}
 
 	// done[n] shows when the partition first reached this seq. For a process that is catching up,
@@ -160,7 +164,8 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 			return false
 		}
 	}
-	v.complain("%s came after a delay message with seq %d, and no process was lost: AGAIN or out of order", show(delayMessage), done[len(done)-1].Seq)
+	v.complain("%s came after a delay message with seq %d, and no process was lost: AGAIN or out of order",
+		formatEntry(delayMessage), done[len(done)-1].Seq)
 	return false
 }
 
@@ -178,13 +183,14 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 	}
 
 	var delayMessage *entry
-	if at := sort.Search(len(r.news), func(n int) bool { return r.news[n].Seq >= i.Seq }); at < len(r.news) && fits(r.news[at]) {
+	at := sort.Search(len(r.news), func(n int) bool { return r.news[n].Seq >= i.Seq })
+	if at < len(r.news) && fits(r.news[at]) {
 		delayMessage = r.news[at]
 	} else if at := slices.IndexFunc(r.delayMessages, fits); at >= 0 {
 		delayMessage = r.delayMessages[at]
 	}
 	if delayMessage == nil {
-		v.complain("%s has no delay message, nor has a newer one that it may collapse into: LOST", show(i))
+		v.complain("%s has no delay message, nor has a newer one that it may collapse into: LOST", formatEntry(i))
 		return
 	}
 
@@ -222,7 +228,7 @@ func headersText(headers []kgo.RecordHeader) string {
 	return b.String()
 }
 
-func show(e *entry) string {
+func formatEntry(e *entry) string {
 	return fmt.Sprintf("partition %d, offset %d (key %s, value %s, op %s, seq %d, delay %s, delayed %s)",
 		e.Partition, e.Offset, e.Key, e.Value, e.Op, e.Seq, e.Delay, e.Delayed)
 }
@@ -235,8 +241,8 @@ func (v *verdict) percentile(p float64) time.Duration {
 	return v.late[min(len(v.late)-1, int(float64(len(v.late))*p/100))]
 }
 
-// punctual returns the percentage of delay messages that were on time.
-func (v *verdict) punctual() float64 {
+// percentOnTime returns the percentage of delay messages that were on time.
+func (v *verdict) percentOnTime() float64 {
 	in, _ := slices.BinarySearch(v.late, onTime+time.Millisecond)
 	return 100 * float64(in) / float64(max(1, len(v.late)))
 }
@@ -249,7 +255,7 @@ func reportVerdict(t testing.TB, v *verdict) {
 		"late: 50%% %s, 95%% %s, 99%% %s, 99.9%% %s, most %s; %.3f%% within %s",
 		v.delay, v.instants, v.delayMessages, v.collapsed, v.repeats, v.reach, v.excused,
 		v.percentile(50), v.percentile(95), v.percentile(99),
-		v.percentile(99.9), v.percentile(100), v.punctual(), onTime)
+		v.percentile(99.9), v.percentile(100), v.percentOnTime(), onTime)
 
 	for n, problem := range v.problems {
 		if n == 10 {
@@ -267,7 +273,13 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 	record := func(offset int64, ms int, id string, op kafkasync.Op, seq int64, name string) entry {
 		header := func(key, value string) kgo.RecordHeader { return kgo.RecordHeader{Key: key, Value: []byte(value)} }
 		e := entry{at: begin.Add(time.Duration(ms) * time.Millisecond), Message: kafkasync.Message{
-			Offset: offset, Key: []byte(id), Value: []byte(`{"id":` + id + `}`), Op: op, Pipeline: "shop", Table: "public.t", Seq: seq,
+			Offset:   offset,
+			Key:      []byte(id),
+			Value:    []byte(`{"id":` + id + `}`),
+			Op:       op,
+			Pipeline: "shop",
+			Table:    "public.t",
+			Seq:      seq,
 		}}
 		e.headers = []kgo.RecordHeader{header("op", op.String()), header("seq", strconv.FormatInt(seq, 10))}
 		if name != "" {
@@ -302,7 +314,10 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		want    string // "" if nothing is wrong
 	}{
 		{"nothing is wrong", func(all []entry) []entry { return all }, nil, ""},
-		{"a delay message is missing", func(all []entry) []entry { return slices.Delete(all, 6, 7) }, nil, "offset 1 (key 2, value {\"id\":2}, op c, seq 2, delay 10s, delayed 0s) has no delay message"},
+		{
+			"a delay message is missing", func(all []entry) []entry { return slices.Delete(all, 6, 7) }, nil,
+			"offset 1 (key 2, value {\"id\":2}, op c, seq 2, delay 10s, delayed 0s) has no delay message",
+		},
 		{"all delay messages are missing", func(all []entry) []entry { return all[:6] }, nil, "LOST"},
 		{"a delay message is early", func(all []entry) []entry {
 			all[6].at = begin.Add(10_009 * time.Millisecond)
@@ -332,25 +347,51 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 			all[7] = record(7, 10_021, "1", 'c', 1, "delayed")
 			return all
 		}, nil, "seq 3, delay 10s, delayed 0s) has no delay message"},
-		{"a message has collapsed across a truncate", func(all []entry) []entry { return slices.Delete(all, 7, 8) }, nil, "seq 3, delay 10s, delayed 0s) has no delay message"},
+		{
+			"a message has collapsed across a truncate",
+			func(all []entry) []entry { return slices.Delete(all, 7, 8) }, nil,
+			"seq 3, delay 10s, delayed 0s) has no delay message",
+		},
 		{"delay messages have changed places", func(all []entry) []entry {
 			all[6], all[7] = record(6, 10_021, "1", 'u', 3, "delayed"), record(7, 10_022, "2", 'c', 2, "delayed")
 			return all
 		}, nil, "out of order"},
-		{"a truncate has a delay message", func(all []entry) []entry { return append(all, record(9, 10_030, "", 't', 4, "delayed")) }, nil, "delay message of a truncate"},
+		{
+			"a truncate has a delay message",
+			func(all []entry) []entry { return append(all, record(9, 10_030, "", 't', 4, "delayed")) }, nil,
+			"delay message of a truncate",
+		},
 		{"a delay message comes again", again, nil, "AGAIN"},
-		{"a delay message comes again because a process was lost", again, []outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, ""},
+		{
+			"a delay message comes again because a process was lost", again,
+			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, "",
+		},
 		{"a delay message that came late comes again because a process was lost", func(all []entry) []entry {
 			for i := 6; i <= 8; i++ {
 				all[i].at = all[i].at.Add(5 * time.Second)
 			}
 			return again(all)
 		}, []outage{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
-		{"a delay message comes again because a process was lost, but later", again, []outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN"},
-		{"a delay message comes again because a process was lost, but of another partition", again, []outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN"},
-		{"a delay message comes again that was long not committed", again, []outage{{begin.Add(19 * time.Second), []int32{0}, offsetMap{0: 1}}}, ""},
-		{"a delay message comes again that was committed", again, []outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}}, "AGAIN"},
-		{"a delay message comes again that was not due at the loss", again, []outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}}, "AGAIN"},
+		{
+			"a delay message comes again because a process was lost, but later", again,
+			[]outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN",
+		},
+		{
+			"a delay message comes again because a process was lost, but of another partition", again,
+			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN",
+		},
+		{
+			"a delay message comes again that was long not committed", again,
+			[]outage{{begin.Add(19 * time.Second), []int32{0}, offsetMap{0: 1}}}, "",
+		},
+		{
+			"a delay message comes again that was committed", again,
+			[]outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}}, "AGAIN",
+		},
+		{
+			"a delay message comes again that was not due at the loss", again,
+			[]outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}}, "AGAIN",
+		},
 	}
 
 	for _, test := range tests {
@@ -363,16 +404,20 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 	}
 
 	v := judge(good(), delay)
-	if want := []time.Duration{time.Millisecond, 10 * time.Millisecond, 21 * time.Millisecond, 460 * time.Millisecond}; !slices.Equal(v.late, want) || v.collapsed != 1 || v.punctual() != 100 {
-		t.Errorf("got the latenesses %v, %d collapsed, %.1f%% in time, want %v, 1, 100%%", v.late, v.collapsed, v.punctual(), want)
+	want := []time.Duration{time.Millisecond, 10 * time.Millisecond, 21 * time.Millisecond, 460 * time.Millisecond}
+	if !slices.Equal(v.late, want) || v.collapsed != 1 || v.percentOnTime() != 100 {
+		t.Errorf("got the latenesses %v, %d collapsed, %.1f%% in time, want %v, 1, 100%%",
+			v.late, v.collapsed, v.percentOnTime(), want)
 	}
 
 	slow := good()
 	slow[8].at = slow[8].at.Add(time.Second)
-	if v := judge(slow, delay); v.punctual() != 75 {
-		t.Errorf("got %.1f%% in time, want 75%%: one of four was 1.46 s late", v.punctual())
+	if v := judge(slow, delay); v.percentOnTime() != 75 {
+		t.Errorf("got %.1f%% in time, want 75%%: one of four was 1.46 s late", v.percentOnTime())
 	}
-	if v := judge(slow, delay, outage{at: begin.Add(9 * time.Second), partitions: []int32{0}}); v.excused != 4 || len(v.late) != 0 {
+
+	v = judge(slow, delay, outage{at: begin.Add(9 * time.Second), partitions: []int32{0}})
+	if v.excused != 4 || len(v.late) != 0 {
 		t.Errorf("got %d excused, want all 4 that were due during the outage", v.excused)
 	}
 }
@@ -451,7 +496,8 @@ func (l *load) write(ctx context.Context, tick int) error {
 				m.Delay += time.Minute
 			case 3:
 				m.Key, m.Value = fmt.Appendf(nil, `["ä b",%d]`, id), fmt.Appendf(nil, `{"tenant":"ä b","n":%d}`, id)
-				m.Extra = append(m.Extra, kafkasync.Header{Key: "trace", Value: nil}, kafkasync.Header{Key: "", Value: []byte{0, 255}})
+				m.Extra = append(m.Extra,
+					kafkasync.Header{Key: "trace", Value: nil}, kafkasync.Header{Key: "", Value: []byte{0, 255}})
 			}
 			all = append(all, m)
 		}
@@ -474,9 +520,9 @@ func (l *load) write(ctx context.Context, tick int) error {
 	return l.alien.ProduceSync(ctx, foreign).FirstErr()
 }
 
-// monotonic watches the group's offsets until verdict is called, which fails the test if any of
+// watchOffsets watches the group's offsets until verdict is called, which fails the test if any of
 // them has decreased.
-func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
+func (s *kafkaFixture) watchOffsets(t testing.TB) (verdict func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var beside sync.WaitGroup
@@ -494,7 +540,8 @@ func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 				inspections++
 				for p, offset := range now {
 					if offset < before[p] {
-						problems = append(problems, fmt.Sprintf("partition %d went from %d to %d (%s)", p, before[p], offset, notes[p]))
+						problems = append(problems,
+							fmt.Sprintf("partition %d went from %d to %d (%s)", p, before[p], offset, notes[p]))
 					}
 					before[p] = offset
 				}
@@ -531,44 +578,44 @@ func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 12, delay)
 	pair := s.locate(t)
-	back := s.monotonic(t)
+	back := s.watchOffsets(t)
 
 	a := s.process(t, spec{Name: "a"}, pair)
 	b := s.process(t, spec{Name: "b"}, pair)
 	c := s.process(t, spec{Name: "c"}, pair)
-	s.held(t, "a", "b", "c")
+	s.awaitAssignment(t, "a", "b", "c")
 	l := startLoad(t, s)
 	sleepUntil(t, time.Now().Add(delay+2*time.Second+calm))
 
 	var outages []outage
 	lose := func(name string, how func(testing.TB)) {
-		partitions := s.holders(t)[name]
+		partitions := s.assignments(t)[name]
 		how(t)
 		outages = append(outages, outage{at: time.Now(), partitions: partitions})
 		t.Logf("%s: %s is lost, with %d partitions", time.Since(began).Round(time.Second), name, len(partitions))
 	}
 
 	lose("a", a.kill)
-	s.held(t, "b", "c")
+	s.awaitAssignment(t, "b", "c")
 	sleepUntil(t, time.Now().Add(calm))
 
 	d := s.process(t, spec{Name: "d"}, pair)
-	s.held(t, "b", "c", "d")
+	s.awaitAssignment(t, "b", "c", "d")
 	sleepUntil(t, time.Now().Add(calm))
 
 	lose("b", b.freeze)
-	s.held(t, "c", "d")
+	s.awaitAssignment(t, "c", "d")
 	sleepUntil(t, time.Now().Add(calm/2)) // the group has finished its rebalance long before
 
 	b.wake(t)
-	s.held(t, "b", "c", "d")
+	s.awaitAssignment(t, "b", "c", "d")
 	sleepUntil(t, time.Now().Add(2*time.Second))
 	if soak {
 		sleepUntil(t, began.Add(5*time.Minute))
 	}
 
 	l.end(t)
-	s.drained(t)
+	s.awaitDrained(t)
 	back()
 	t.Logf("%s: nothing waits any more", time.Since(began).Round(time.Second))
 	for _, p := range []*process{b, c, d} {
@@ -577,8 +624,9 @@ func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 
 	v := judge(s.read(t), delay, outages...)
 	reportVerdict(t, v)
-	if v.punctual() < least {
-		t.Errorf("got %.3f%% of the messages re-sent within %s of being due, want %.0f%%", v.punctual(), onTime, least)
+	if v.percentOnTime() < least {
+		t.Errorf("got %.3f%% of the messages re-sent within %s of being due, want %.0f%%",
+			v.percentOnTime(), onTime, least)
 	}
 	if soak && v.reach > time.Second {
 		t.Errorf("got repeats of messages sent %s before their process was lost, want at most 1 s", v.reach)

@@ -87,7 +87,13 @@ func (m *memory) write(by *process, msgs ...kafkasync.Message) (appended time.Ti
 		}
 
 		for _, p := range to {
-			r, _ := m.Append(msg.Topic, p, grouptest.Record{Key: msg.Key, Value: msg.Value, Headers: headers, Written: by.wall(), By: by})
+			r, _ := m.Append(msg.Topic, p, grouptest.Record{
+				Key:     msg.Key,
+				Value:   msg.Value,
+				Headers: headers,
+				Written: by.wall(),
+				By:      by,
+			})
 			if r.Appended {
 				appended = r.Written
 			}

@@ -31,14 +31,14 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 	s := newKafkaFixture(t, server.Brokers(), 3, 3*time.Second)
 	r := s.run(t, s.locate(t))
 	s.publish(t, 0, 10)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	var outages []outage
 	for n, stop := range []func() error{server.Stop, server.Kill} {
 		resume := s.watch.stop()
 		s.publish(t, 1000*(n+1), 500)
 		written := time.Now()
-		s.waiting(t)
+		s.awaitPending(t)
 		committed := s.committed(t)
 
 		if err := stop(); err != nil {
@@ -51,7 +51,8 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		// when it became due is written but not committed, so it is repeated.
 		outages = append(outages, outage{written.Add(s.delay), []int32{0, 1, 2}, committed})
 		eventually(t, time.Minute, func() string {
-			if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
+			_, problem := r.Status().Snapshot()
+			if problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
 				return fmt.Sprintf("got the problem %q, want an unreachable Kafka", problem)
 			}
 			return ""
@@ -61,7 +62,7 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		if err := server.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s.drained(t)
+		s.awaitDrained(t)
 		eventually(t, time.Minute, func() string {
 			_, problem := r.Status().Snapshot()
 			if problem == nil {
@@ -81,7 +82,7 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 	// messages are repeated.
 	resume := s.watch.stop()
 	s.publish(t, 5000, 100)
-	s.waiting(t)
+	s.awaitPending(t)
 
 	if err := server.Kill(); err != nil {
 		t.Fatal(err)
@@ -100,13 +101,13 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		t.Fatal("got no end of the run in a minute, want it to end without Kafka")
 	}
 
-	if problem := says(r.log, "an offset commit failed, so some messages may be processed again"); problem != "" {
+	if problem := logLacks(r.log, "an offset commit failed, so some messages may be processed again"); problem != "" {
 		t.Error(problem)
 	}
 }
 
-// cut deletes the records of a partition before an offset, as retention does.
-func (s *kafkaFixture) cut(t testing.TB, partition int32, before int64) {
+// deleteBefore deletes the records of a partition before an offset, as retention does.
+func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, before int64) {
 	t.Helper()
 	place := ck.TopicPartition{Topic: &s.topic, Partition: partition, Offset: ck.Offset(before)}
 	answer := ask(t, func(ctx context.Context) (ck.DeleteRecordsResults, error) {
@@ -117,8 +118,8 @@ func (s *kafkaFixture) cut(t testing.TB, partition int32, before int64) {
 	}
 }
 
-// missing counts the messages in the topic that have no delay message.
-func missing(v *verdict) (n int) {
+// countMissing counts the messages in the topic that have no delay message.
+func countMissing(v *verdict) (n int) {
 	for _, problem := range v.problems {
 		if strings.HasSuffix(problem, "LOST") {
 			n++
@@ -135,15 +136,15 @@ func TestDelayer_CountsRecordsDeletedWhileStoppedAsLost(t *testing.T) {
 
 	r := s.run(t, pair)
 	s.publish(t, 0, 100)
-	s.drained(t)
+	s.awaitDrained(t)
 	r.end()
 
 	committed := s.committed(t)
 	s.publish(t, 100, 100)
-	s.cut(t, 0, committed[0]+80)
+	s.deleteBefore(t, 0, committed[0]+80)
 
 	r = s.run(t, pair)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	v := judge(s.read(t), s.delay) // of the records that are left
 	reportVerdict(t, v)
@@ -153,13 +154,15 @@ func TestDelayer_CountsRecordsDeletedWhileStoppedAsLost(t *testing.T) {
 	if lost := r.counts(s).Lost; lost != 80 {
 		t.Errorf("got %d counted as lost, want 80", lost)
 	}
-	if problem := says(r.log, "records were deleted before their delay messages were sent", "delay_messages_lost_at_most=80", s.topic); problem != "" {
+	problem := logLacks(r.log, "records were deleted before their delay messages were sent",
+		"delay_messages_lost_at_most=80", s.topic)
+	if problem != "" {
 		t.Error(problem)
 	}
 }
 
-// says returns "" if a line of the log contains all of wanted, and an error text otherwise.
-func says(log *syncBuffer, wanted ...string) string {
+// logLacks returns "" if a line of the log contains all of wanted, and an error text otherwise.
+func logLacks(log *syncBuffer, wanted ...string) string {
 	for line := range strings.Lines(log.String()) {
 		all := true
 		for _, w := range wanted {
@@ -179,20 +182,21 @@ func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	resume := s.watch.stop()
 	r := s.run(t, s.locate(t))
-	s.held(t, "here")
+	s.awaitAssignment(t, "here")
 
 	s.publish(t, 0, messages)
-	s.waiting(t)
+	s.awaitPending(t)
 
-	s.cut(t, 0, messages-left)
+	s.deleteBefore(t, 0, messages-left)
 	resume()
-	s.drained(t)
+	s.awaitDrained(t)
 
 	all := s.read(t)
 	resent := delayMessages(all)
 	v := judge(all, s.delay)
-	if v.instants != left || missing(v) != 0 {
-		t.Errorf("got %d messages, %d of them without a delay message, want %d and 0", v.instants, missing(v), left)
+	if v.instants != left || countMissing(v) != 0 {
+		t.Errorf("got %d messages, %d of them without a delay message, want %d and 0",
+			v.instants, countMissing(v), left)
 	}
 
 	gone := messages - resent // each is of another row, so none has collapsed
@@ -202,10 +206,12 @@ func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 		t.Errorf("got %d delay messages, want those of what had been fetched before, and of what is left", resent)
 	}
 	if lost < gone || lost > messages-left {
-		t.Errorf("got %d counted as lost, want between the %d without a delay message and the %d deleted", lost, gone, messages-left)
+		t.Errorf("got %d counted as lost, want between the %d without a delay message and the %d deleted",
+			lost, gone, messages-left)
 	}
 
-	if problem := says(r.log, "records were deleted", fmt.Sprintf("delay_messages_lost_at_most=%d", lost)); problem != "" {
+	problem := logLacks(r.log, "records were deleted", fmt.Sprintf("delay_messages_lost_at_most=%d", lost))
+	if problem != "" {
 		t.Error(problem)
 	}
 }
@@ -229,7 +235,10 @@ func (s *kafkaFixture) create(t testing.TB) {
 	eventually(t, time.Minute, func() string {
 		answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
 			return s.admin.CreateTopics(ctx, []ck.TopicSpecification{{
-				Topic: s.topic, NumPartitions: s.partitions, ReplicationFactor: 1, Config: map[string]string{"message.timestamp.type": "LogAppendTime"},
+				Topic:             s.topic,
+				NumPartitions:     s.partitions,
+				ReplicationFactor: 1,
+				Config:            map[string]string{"message.timestamp.type": "LogAppendTime"},
 			}})
 		})
 		if answer[0].Error.Code() != ck.ErrNoError {
@@ -270,7 +279,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 		{"after the group has noticed", func(t *testing.T, s *kafkaFixture, r *running) *running {
 			t.Helper()
 			eventually(t, time.Minute, func() string {
-				if held := s.holders(t); len(held) > 0 {
+				if held := s.assignments(t); len(held) > 0 {
 					return fmt.Sprintf("the group still has %v", held)
 				}
 				return ""
@@ -293,11 +302,11 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 			pair := s.locate(t)
 			r := s.run(t, pair)
 			s.publish(t, 0, 100)
-			s.drained(t)
+			s.awaitDrained(t)
 
 			resume := s.watch.stop()
 			s.publish(t, 100, old)
-			s.waiting(t)
+			s.awaitPending(t)
 
 			s.drop(t)
 			left := test.between(t, s, r)
@@ -307,9 +316,11 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 				left = s.run(t, pair) // with the pair of the old topic, as the cluster still has it
 			}
 
-			eventually(t, time.Minute, func() string { return says(left.log, "the topic was deleted and created again", s.topic) })
+			eventually(t, time.Minute, func() string {
+				return logLacks(left.log, "the topic was deleted and created again", s.topic)
+			})
 			resume()
-			s.drained(t)
+			s.awaitDrained(t)
 
 			v := judge(s.read(t), s.delay)
 			for _, problem := range v.problems {
@@ -317,7 +328,9 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 			}
 
 			lost := left.counts(s).Lost
-			t.Logf("%d messages of the new topic, %d delay messages, %d again; %d of the old one counted as lost; late at most %s", v.instants, v.delayMessages, v.repeats, lost, v.percentile(100))
+			t.Logf("%d messages of the new topic, %d delay messages, %d again; "+
+				"%d of the old one counted as lost; late at most %s",
+				v.instants, v.delayMessages, v.repeats, lost, v.percentile(100))
 			if v.instants != next {
 				t.Errorf("got %d messages in the new topic, want %d", v.instants, next)
 			}
@@ -337,7 +350,7 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 	pair := s.locate(t)
 	r := s.run(t, pair)
 	s.publish(t, 1000, 50)
-	s.drained(t)
+	s.awaitDrained(t)
 	r.end()
 	first := delayMessages(s.read(t))
 
@@ -353,7 +366,7 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 
 	s.publish(t, 2000, 20)
 	r = s.run(t, pair)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	if total := delayMessages(s.read(t)); first != 50 || total != 50+50+20 {
 		t.Errorf("got %d delay messages before and %d in all, want 50, and then these again and 20 more", first, total)
@@ -369,7 +382,7 @@ func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))
 	s.publish(t, 0, 100)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
 		return s.admin.CreatePartitions(ctx, []ck.PartitionsSpecification{{Topic: s.topic, IncreaseTo: 4}})
@@ -387,7 +400,7 @@ func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
 
 	s.reopen(t) // so that the sink knows the new partitions; the delayer's group does not yet
 	s.publish(t, 1000, 300)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	written, sent := map[int64]time.Time{}, map[int64]int{}
 	// The delayer's producer may not know the new partitions yet, so a delay message may be on
@@ -397,7 +410,7 @@ func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
 		case e.Delay != 0:
 			written[e.Seq] = e.at
 		case e.at.Before(written[e.Seq].Add(s.delay)) && !written[e.Seq].IsZero():
-			t.Errorf("got %s early, want it after its delay", show(&e))
+			t.Errorf("got %s early, want it after its delay", formatEntry(&e))
 		default:
 			sent[e.Seq]++
 		}

@@ -32,7 +32,7 @@ func TestRun_SendsSteadyMessagesOnTicks(t *testing.T) {
 				r.stop()
 
 				a := w.audit()
-				a.flawless(t)
+				a.assertFlawless(t)
 
 				// What does not fit into a partition's buffers follows right after the tick.
 				moments := map[time.Time]bool{}
@@ -70,7 +70,7 @@ func TestRun_SendsOnlyBulkChangeBetweenTicks(t *testing.T) {
 
 		w.sleep(sendTick)
 		r.stop()
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }
 
@@ -131,7 +131,7 @@ func TestFetchMode_IsUrgentBeforeBulkChangeFallsDue(t *testing.T) {
 		}
 
 		r.stop()
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }
 

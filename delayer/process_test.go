@@ -164,8 +164,8 @@ func (p *process) kill(t testing.TB) {
 	<-p.done
 }
 
-// dies waits until the process has killed itself.
-func (p *process) dies(t testing.TB) {
+// awaitDeath waits until the process has killed itself.
+func (p *process) awaitDeath(t testing.TB) {
 	t.Helper()
 	select {
 	case <-p.done:
@@ -194,11 +194,11 @@ func (p *process) terminate(t testing.TB) (code int, took time.Duration) {
 func (p *process) freeze(t testing.TB) {
 	t.Helper()
 	p.signal(t, syscall.SIGSTOP)
-	p.stopped(t)
+	p.awaitFrozen(t)
 }
 
-// stopped waits until the process is frozen.
-func (p *process) stopped(t testing.TB) {
+// awaitFrozen waits until the process is frozen.
+func (p *process) awaitFrozen(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
@@ -274,14 +274,15 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
 	pair := s.locate(t)
 
-	a := s.process(t, spec{Name: "a", KillAfter: 2}, pair) // the first is a single message, which shows the brokers' clock
-	s.held(t, "a")
+	// The first is a single message, which shows the brokers' clock.
+	a := s.process(t, spec{Name: "a", KillAfter: 2}, pair)
+	s.awaitAssignment(t, "a")
 	s.publish(t, 0, 1000)
-	a.dies(t)
+	a.awaitDeath(t)
 	died := time.Now()
 
 	// Until its session expires, the broker may still apply the process's last commit.
-	devtest.Until(t, time.Minute, "the group is empty", func() bool { return len(s.holders(t)) == 0 })
+	devtest.Until(t, time.Minute, "the group is empty", func() bool { return len(s.assignments(t)) == 0 })
 	committed := s.committed(t)
 	lost := outage{died, []int32{0, 1, 2}, committed}
 
@@ -298,12 +299,13 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	}
 
 	b := s.process(t, spec{Name: "b"}, pair)
-	s.drained(t)
+	s.awaitDrained(t)
 	v := judge(s.read(t), s.delay, lost)
 	reportVerdict(t, v)
 
 	if before < 2 || uncommitted < before-1 {
-		t.Errorf("got %d delay messages of the killed process, %d of them uncommitted, want a kill before the commit", before, uncommitted)
+		t.Errorf("got %d delay messages of the killed process, %d of them uncommitted, want a kill before the commit",
+			before, uncommitted)
 	}
 	if v.repeats != uncommitted {
 		t.Errorf("got %d repeats, want the %d that were sent and not committed", v.repeats, uncommitted)
@@ -321,17 +323,17 @@ func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
 	pair := s.locate(t)
 
 	a := s.process(t, spec{Name: "a"}, pair)
-	s.held(t, "a")
+	s.awaitAssignment(t, "a")
 	s.publish(t, 0, 300)
 	written := time.Now()
-	s.waiting(t)
+	s.awaitPending(t)
 
 	a.kill(t)
 	// The successor gets the messages when the session expires, counted from the last heartbeat. If
 	// it restarted the delay, they would be this late.
 	afterRejoin := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
-	s.drained(t)
+	s.awaitDrained(t)
 
 	v := judge(s.read(t), s.delay)
 	reportVerdict(t, v)
@@ -350,19 +352,19 @@ func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 	pair := s.locate(t)
 	a := s.process(t, spec{Name: "a", FreezeBefore: 30}, pair)
 	s.process(t, spec{Name: "b"}, pair)
-	partitions := s.held(t, "a", "b")["a"]
+	partitions := s.awaitAssignment(t, "a", "b")["a"]
 
-	back := s.monotonic(t)
+	back := s.watchOffsets(t)
 	l := startLoad(t, s)
-	a.stopped(t)
+	a.awaitFrozen(t)
 	lost := outage{time.Now(), partitions, s.committed(t)}
-	s.held(t, "b")
+	s.awaitAssignment(t, "b")
 	sleepUntil(t, time.Now().Add(s.delay)) // so that messages become due that it must not send
 
 	a.wake(t)
-	s.held(t, "a", "b")
+	s.awaitAssignment(t, "a", "b")
 	l.end(t)
-	s.drained(t)
+	s.awaitDrained(t)
 	back()
 
 	v := judge(s.read(t), s.delay, lost)
@@ -386,14 +388,14 @@ func TestTerminatedProcess_ItsPartitionsMoveToAnotherProcessImmediately(t *testi
 // handOver terminates a under load, so that process b takes over. It returns "" if that was quick.
 func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	t.Helper()
-	partitions := s.held(t, "a", "b")["a"]
+	partitions := s.awaitAssignment(t, "a", "b")["a"]
 	from := s.ends(t)
 	l := startLoad(t, s)
 	sleepUntil(t, time.Now().Add(s.delay+time.Second))
 
 	code, took := a.terminate(t)
 	began := time.Now()
-	s.held(t, "b")
+	s.awaitAssignment(t, "b")
 	since := time.Since(began)
 	t.Logf("the process ended after %s, and %s later the other one had all", took, since)
 	if code != 0 {
@@ -410,7 +412,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	}
 
 	l.end(t)
-	s.drained(t)
+	s.awaitDrained(t)
 	reportVerdict(t, judge(s.readFrom(t, from), s.delay, outages...))
 	return slow
 }
@@ -419,7 +421,10 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 func plainBinary(t *testing.T) string {
 	t.Helper()
 	info, ok := debug.ReadBuildInfo()
-	if ok && !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "-race" && s.Value == "true" }) {
+	if ok &&
+		!slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+			return s.Key == "-race" && s.Value == "true"
+		}) {
 		executable, err := os.Executable()
 		if err != nil {
 			t.Fatal(err)
@@ -429,15 +434,16 @@ func plainBinary(t *testing.T) string {
 
 	tier.Claim(t, "binary without the race detector")
 	path := filepath.Join(t.TempDir(), "delayer.test")
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-race=false", "-o", path, "github.com/kafkasync/kafkasync/delayer")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-race=false", "-o", path,
+		"github.com/kafkasync/kafkasync/delayer")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building: %v\n%s", err, out)
 	}
 	return path
 }
 
-// bytesOf returns the size of the topic's log.
-func (s *kafkaFixture) bytesOf(t *testing.T, dir string) (sum int64) {
+// logSize returns the size of the topic's log.
+func (s *kafkaFixture) logSize(t *testing.T, dir string) (sum int64) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(dir, "data", s.topic+"-*", "*.log"))
 	if err != nil {
@@ -461,19 +467,19 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 	s := newKafkaFixture(t, server.Brokers(), 12, 30*time.Second)
 	pair := s.locate(t)
 	p := s.processOf(t, plainBinary(t), spec{Name: "a", Count: true}, pair)
-	s.held(t, "a")
+	s.awaitAssignment(t, "a")
 
 	began := time.Now()
 	for first := 0; first < messages; first += 50_000 {
 		s.publish(t, first, 50_000)
 	}
 	t.Logf("the backlog was written in %s", time.Since(began).Round(time.Millisecond))
-	s.waiting(t)
+	s.awaitPending(t)
 	if since := time.Since(began); since > s.delay { // on a machine that is busy
 		t.Logf("the backlog waits after %s: some of it was sent before", since)
 	}
 
-	size := s.bytesOf(t, server.Dir())
+	size := s.logSize(t, server.Dir())
 	t.Logf("while all %d MB wait: at most %d kB of memory, %d MB fetched", size>>20, p.memory(t), p.fetched(t)>>20)
 	eventually(t, 2*time.Minute, func() string {
 		if sum := s.ends(t).sum(); sum < 2*messages {
@@ -483,8 +489,8 @@ func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.
 	})
 	caught := time.Since(began)
 
-	s.drained(t)
-	size = s.bytesOf(t, server.Dir())
+	s.awaitDrained(t)
+	size = s.logSize(t, server.Dir())
 	eventually(t, time.Minute, func() string { // until the statistics are up to date
 		if n := p.fetched(t); n < size {
 			return fmt.Sprintf("got %d bytes fetched, want all %d of the topic", n, size)

@@ -84,7 +84,10 @@ func (w *simulation) known() ([]kafkasync.Pair, <-chan struct{}) {
 func (w *simulation) message(topic string, row int, delay time.Duration) kafkasync.Message {
 	w.seq++
 	return kafkasync.Message{
-		Topic: topic, Key: fmt.Appendf(nil, "%d", row), Value: fmt.Appendf(nil, `{"id":%d}`, row), Op: kafkasync.Updated,
+		Topic:    topic,
+		Key:      fmt.Appendf(nil, "%d", row),
+		Value:    fmt.Appendf(nil, `{"id":%d}`, row),
+		Op:       kafkasync.Updated,
 		Pipeline: "shop", Table: "public.products", Seq: w.seq, Committed: time.Now(), Pos: "0/16B3748", Delay: delay,
 	}
 }
@@ -243,7 +246,8 @@ func (l *lines) find(text string) (found []string) {
 // jumped returns a time whose wall clock was stepped while its monotonic clock was not. Times in a
 // synctest bubble have no monotonic reading.
 func jumped(t time.Time, by time.Duration) time.Time {
-	const both, seconds = 1 << 63, 30 // the bit for a time with both clocks, and the position of the wall clock's seconds
+	// The bit for a time with both clocks, and the position of the wall clock's seconds.
+	const both, seconds = 1 << 63, 30
 	var made time.Time
 	inside := (*struct {
 		wall uint64 // since 1885
@@ -262,7 +266,8 @@ func TestSimulatedClockJump_ChangesOnlyWallClock(t *testing.T) {
 		now := time.Now()
 		then := jumped(now, by)
 		if got := then.Round(0).Sub(now.Round(0)); got != by || then.Sub(jumped(now, 0)) != 0 {
-			t.Errorf("got a jump by %s of the wall clock and by %s of the other, want %s and 0", got, then.Sub(jumped(now, 0)), by)
+			t.Errorf("got a jump by %s of the wall clock and by %s of the other, want %s and 0",
+				got, then.Sub(jumped(now, 0)), by)
 		}
 	}
 }

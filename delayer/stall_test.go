@@ -37,8 +37,14 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 				}
 			}
 		}, nil, "no member of the consumer group is reading the partition"},
-		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "this node has been unable to commit offsets"},
-		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its broker connections, although Kafka responds to other clients"},
+		{
+			"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true },
+			"this node has been unable to commit offsets",
+		},
+		{
+			"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true },
+			"has lost its broker connections, although Kafka responds to other clients",
+		},
 	}
 
 	for _, test := range tests {
@@ -80,7 +86,7 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 				again := n.run(delay)
 				w.sleep(delay)
 				again.stop()
-				w.audit().promised(t)
+				w.audit().assertCorrect(t)
 			})
 		})
 	}

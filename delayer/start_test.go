@@ -14,14 +14,20 @@ func TestCommitMeta_RoundTrips(t *testing.T) {
 		commitMeta commitMeta
 		text       string
 	}{
-		{commitMeta{id: "cY8Uxk", end: 7, resumeTimestamp: 1_700_000_000_000, next: 1_700_000_300_000}, "1 cY8Uxk 7 1700000000000 1700000300000"},
+		{
+			commitMeta{id: "cY8Uxk", end: 7, resumeTimestamp: 1_700_000_000_000, next: 1_700_000_300_000},
+			"1 cY8Uxk 7 1700000000000 1700000300000",
+		},
 		{commitMeta{end: 7}, "1 - 7 0 0"},
 		{commitMeta{id: "cY8Uxk", end: 7, truncated: true}, "1 cY8Uxk -8 0 0"},
 		{commitMeta{id: "cY8Uxk", truncated: true}, "1 cY8Uxk -1 0 0"},
 		{commitMeta{id: "-Y8Uxk", end: 7}, "1 -Y8Uxk 7 0 0"},
 		{commitMeta{id: "cY8Uxk", end: 7, delayRemoved: true}, "1 cY8Uxk 7 0 0 1"},
 		{commitMeta{}, "1 - 0 0 0"},
-		{commitMeta{id: "x", end: math.MaxInt64, resumeTimestamp: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
+		{
+			commitMeta{id: "x", end: math.MaxInt64, resumeTimestamp: math.MinInt64, next: math.MaxInt64},
+			"1 x 9223372036854775807 -9223372036854775808 9223372036854775807",
+		},
 	}
 
 	for _, tt := range tests {
@@ -35,7 +41,10 @@ func TestCommitMeta_RoundTrips(t *testing.T) {
 }
 
 func TestParseCommitMetadata_RejectsMalformedText(t *testing.T) {
-	for _, text := range []string{"", "x", "1", "2 id 1 2 3", "1 id 1 2", "1 id one 2 3", "1 id 99999999999999999999 2 3", "1 id 1 2 3 4 5", "\x00"} {
+	for _, text := range []string{
+		"", "x", "1", "2 id 1 2 3", "1 id 1 2", "1 id one 2 3", "1 id 99999999999999999999 2 3",
+		"1 id 1 2 3 4 5", "\x00",
+	} {
 		if got, ok := parseCommitMeta(text); ok || got != (commitMeta{}) {
 			t.Errorf("got %+v from %q, want nothing", got, text)
 		}
@@ -67,35 +76,108 @@ func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testi
 		pair      *kafkasync.Pair
 		want      startPoint
 	}{
-		{"the group has committed", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 50}},
+		{
+			"the group has committed", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, pair,
+			startPoint{offset: 50},
+		},
 		{"everything", group.Partition{ID: "a", End: 100, Committed: 100, Note: noted}, pair, startPoint{offset: 100}},
 		{"without a note", group.Partition{ID: "a", End: 100, Committed: 50}, pair, startPoint{offset: 50}},
-		{"and the pair has left", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, nil, startPoint{offset: 50}},
-		{"the pair is known again after its release", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: released}, again, startPoint{offset: 80}},
-		{"a node that has not heard of the release", group.Partition{ID: "a", End: 100, Committed: 50, Note: released}, pair, startPoint{offset: 50}},
-		{"the pair is new in a recreated cluster", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, startPoint{offset: 50}},
-		{"records were deleted", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 70, lost: 20, cause: deleted}},
-		{"all records were deleted", group.Partition{ID: "a", Begin: 100, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 100, lost: 50, cause: deleted}},
-		{"another topic of the name", group.Partition{ID: "b", End: 100, Committed: 50, Note: noted}, pair, startPoint{lost: 40, cause: recreated}},
-		{"another topic of the name, and all was done", group.Partition{ID: "b", End: 100, Committed: 95, Note: noted}, pair, startPoint{cause: recreated}},
-		{"another topic, whose first records are gone", group.Partition{ID: "b", Begin: 7, End: 8, Committed: 50, Note: noted}, pair, startPoint{offset: 7, lost: 40, cause: recreated}},
+		{
+			"and the pair has left", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, nil,
+			startPoint{offset: 50},
+		},
+		{
+			"the pair is known again after its release",
+			group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: released}, again,
+			startPoint{offset: 80},
+		},
+		{
+			"a node that has not heard of the release",
+			group.Partition{ID: "a", End: 100, Committed: 50, Note: released}, pair, startPoint{offset: 50},
+		},
+		{
+			"the pair is new in a recreated cluster",
+			group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, startPoint{offset: 50},
+		},
+		{
+			"records were deleted", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: noted},
+			pair, startPoint{offset: 70, lost: 20, cause: deleted},
+		},
+		{
+			"all records were deleted",
+			group.Partition{ID: "a", Begin: 100, End: 100, Committed: 50, Note: noted}, pair,
+			startPoint{offset: 100, lost: 50, cause: deleted},
+		},
+		{
+			"another topic of the name", group.Partition{ID: "b", End: 100, Committed: 50, Note: noted}, pair,
+			startPoint{lost: 40, cause: recreated},
+		},
+		{
+			"another topic of the name, and all was done",
+			group.Partition{ID: "b", End: 100, Committed: 95, Note: noted}, pair, startPoint{cause: recreated},
+		},
+		{
+			"another topic, whose first records are gone",
+			group.Partition{ID: "b", Begin: 7, End: 8, Committed: 50, Note: noted}, pair,
+			startPoint{offset: 7, lost: 40, cause: recreated},
+		},
 		{"old brokers", group.Partition{End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
-		{"brokers that were old at the last commit", group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
-		{"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 50}},
-		{"the log is truncated", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, startPoint{offset: 10, since: at, cause: logTruncated}},
-		{"the log is truncated, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, startPoint{offset: 10, cause: logTruncated}},
+		{
+			"brokers that were old at the last commit",
+			group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50},
+		},
+		{
+			"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair,
+			startPoint{offset: 50},
+		},
+		{
+			"the log is truncated", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted},
+			pair, startPoint{offset: 10, since: at, cause: logTruncated},
+		},
+		{
+			"the log is truncated, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50},
+			pair, startPoint{offset: 10, cause: logTruncated},
+		},
 
 		{"the pair is new", group.Partition{ID: "a", End: 20, Committed: -1}, pair, startPoint{offset: 20}},
-		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, startPoint{offset: 20, cause: expired}},
-		{"each partition has its own end", group.Partition{ID: "a", Number: 1, End: 30, Committed: -1}, pair, startPoint{offset: 30}},
-		{"a partition that came later", group.Partition{ID: "a", Number: 2, End: 25, Committed: -1}, pair, startPoint{cause: expired}},
-		{"and has lost records", group.Partition{ID: "a", Number: 2, Begin: 3, End: 25, Committed: -1}, pair, startPoint{offset: 3, lost: 3, cause: deleted}},
+		{
+			"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair,
+			startPoint{offset: 20, cause: expired},
+		},
+		{
+			"each partition has its own end", group.Partition{ID: "a", Number: 1, End: 30, Committed: -1}, pair,
+			startPoint{offset: 30},
+		},
+		{
+			"a partition that came later", group.Partition{ID: "a", Number: 2, End: 25, Committed: -1}, pair,
+			startPoint{cause: expired},
+		},
+		{
+			"and has lost records", group.Partition{ID: "a", Number: 2, Begin: 3, End: 25, Committed: -1}, pair,
+			startPoint{offset: 3, lost: 3, cause: deleted},
+		},
 		{"a pair of old brokers", group.Partition{End: 25, Committed: -1}, old, startPoint{offset: 20, cause: expired}},
-		{"a pair that old brokers gave", group.Partition{ID: "a", Begin: 2, End: 25, Committed: -1}, old, startPoint{offset: 2}},
-		{"a pair that is not known any more", group.Partition{ID: "a", Begin: 5, End: 25, Committed: -1}, nil, startPoint{offset: 5}},
-		{"another topic than the pair's", group.Partition{ID: "b", Begin: 5, End: 25, Committed: -1}, pair, startPoint{offset: 5, cause: recreated}},
-		{"records were deleted since the pair became known", group.Partition{ID: "a", Begin: 24, End: 25, Committed: -1}, pair, startPoint{offset: 24, lost: 4, cause: deleted}},
-		{"a log that ends before the pair began", group.Partition{ID: "a", Begin: 1, End: 10, Committed: -1}, pair, startPoint{offset: 1}},
+		{
+			"a pair that old brokers gave", group.Partition{ID: "a", Begin: 2, End: 25, Committed: -1}, old,
+			startPoint{offset: 2},
+		},
+		{
+			"a pair that is not known any more", group.Partition{ID: "a", Begin: 5, End: 25, Committed: -1},
+			nil, startPoint{offset: 5},
+		},
+		{
+			"another topic than the pair's", group.Partition{ID: "b", Begin: 5, End: 25, Committed: -1}, pair,
+			startPoint{offset: 5, cause: recreated},
+		},
+		{
+			"records were deleted since the pair became known",
+			group.Partition{ID: "a", Begin: 24, End: 25, Committed: -1}, pair,
+			startPoint{offset: 24, lost: 4, cause: deleted},
+		},
+		{
+			"a log that ends before the pair began", group.Partition{ID: "a", Begin: 1, End: 10, Committed: -1},
+			pair, startPoint{offset: 1},
+		},
 	}
 
 	for _, tt := range tests {
@@ -141,6 +223,6 @@ func TestRun_FirstStartWithManyPartitionsIsOnTime(t *testing.T) {
 		w.sleep(delay + time.Second)
 		r.stop()
 
-		w.audit().flawless(t)
+		w.audit().assertFlawless(t)
 	})
 }

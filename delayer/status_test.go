@@ -23,7 +23,11 @@ func TestStatus_OverdueTimeGrowsDuringKafkaOutage(t *testing.T) {
 		}
 
 		due := time.Now()
-		found := map[string]Counts{"a late": {NextDue: due, Overdue: 2 * time.Second}, "b soon": {NextDue: due, Overdue: -5 * time.Second}, "c nothing": {}}
+		found := map[string]Counts{
+			"a late":    {NextDue: due, Overdue: 2 * time.Second},
+			"b soon":    {NextDue: due, Overdue: -5 * time.Second},
+			"c nothing": {},
+		}
 		s.setPollResult(found, nil)
 		<-time.After(time.Minute)
 		overdue(2*time.Second, 0, 0) // as of the last offset poll: the message may have been re-sent since then

@@ -98,7 +98,7 @@ func TestRun_LetsManyBusyPartitionsTakeTurns(t *testing.T) {
 
 				a := load.run(w, func(r *running) { requireNothingOverdue(t, r) })
 
-				a.promised(t)
+				a.assertCorrect(t)
 				for _, p := range a.promises {
 					if late := p.delayMessages[0].Real.Sub(p.due()); late > load.delay/100 {
 						t.Fatalf("got a delay message %s late, want at most 1%% of the delay", late)
@@ -109,7 +109,8 @@ func TestRun_LetsManyBusyPartitionsTakeTurns(t *testing.T) {
 				withoutTurns := writesByTick(a, func(p *expectation) time.Time { return p.due().Truncate(sendTick) })
 				t.Logf("%d writes, and %d without turns; by tick: %v", sum(got), sum(withoutTurns), got)
 				if 2*sum(got) > sum(withoutTurns) {
-					t.Errorf("got %d writes, want at most half of the %d that each tick would make", sum(got), sum(withoutTurns))
+					t.Errorf("got %d writes, want at most half of the %d that each tick would make",
+						sum(got), sum(withoutTurns))
 				}
 
 				const ramp = int(2 * maxTurn / sendTick)
@@ -133,7 +134,8 @@ func requireNothingOverdue(t *testing.T, r *running) {
 	for _, c := range all {
 		late := c.Late.Counts[slices.Index(c.Late.Bounds, 1)+1:]
 		if c.Overdue > time.Second || slices.Max(late) > 0 {
-			t.Fatalf("%s: got %s overdue, and the counts %v for over a second late, want neither", c.Topic, c.Overdue, late)
+			t.Fatalf("%s: got %s overdue, and the counts %v for over a second late, want neither",
+				c.Topic, c.Overdue, late)
 		}
 	}
 }
@@ -147,7 +149,7 @@ func TestRun_TakesNoTurnsWithFewPartitionsOrShortDelay(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
 				a := load.run(w, func(*running) {})
 
-				a.flawless(t)
+				a.assertFlawless(t)
 				for _, p := range a.promises {
 					if late := p.delayMessages[0].Real.Sub(p.due()); late > sendTick+pollEvery {
 						t.Fatalf("got a delay message %s late, want it at the next tick", late)
@@ -159,7 +161,9 @@ func TestRun_TakesNoTurnsWithFewPartitionsOrShortDelay(t *testing.T) {
 }
 
 func TestLongestTurn_StaysWithinOnePercentOfDelay(t *testing.T) {
-	for delay, want := range map[time.Duration]int64{time.Second: 1, 2 * time.Minute: 1, 140 * time.Second: 2, 5 * time.Minute: 6, 24 * time.Hour: 12} {
+	for delay, want := range map[time.Duration]int64{
+		time.Second: 1, 2 * time.Minute: 1, 140 * time.Second: 2, 5 * time.Minute: 6, 24 * time.Hour: 12,
+	} {
 		if got := longestTurn(delay); got != want {
 			t.Errorf("%s: got %d ticks, want %d", delay, got, want)
 		}

@@ -21,14 +21,14 @@ func config() consumer.Config { return consumer.Config{Topics: []string{"product
 
 func change(id int) kafkasync.Message { return consumertest.Change("products", "public.products", id) }
 
-// inOne returns a change that goes to partition 1.
-func inOne(id int) kafkasync.Message {
+// changeInPartition1 returns a change that goes to partition 1.
+func changeInPartition1(id int) kafkasync.Message {
 	m := change(id)
 	m.Partition = 1
 	return m
 }
 
-var errAway = errors.New("the index is down")
+var errIndexDown = errors.New("the index is down")
 
 func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	var times []time.Time
@@ -36,7 +36,7 @@ func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 		times = append(times, time.Now())
 		if !healthy {
-			return errAway
+			return errIndexDown
 		}
 		if len(batch) != 1 {
 			t.Errorf("got the batch %v, want one message", batch)
@@ -45,8 +45,8 @@ func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	})
 
 	consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
-		k.Publish(inOne(1))
-		k.WantFailing("products", 1, errAway)
+		k.Publish(changeInPartition1(1))
+		k.WantFailing("products", 1, errIndexDown)
 		k.Pass(10 * time.Minute)
 		k.WantCommitted("products", 1, 0)
 
@@ -97,7 +97,7 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 	t.Run("a revocation", func(t *testing.T) {
 		calls = nil
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
-			k.Publish(inOne(1))
+			k.Publish(changeInPartition1(1))
 			k.Revoke("products", 1)
 			k.Pass(10 * time.Second)
 			k.WantCommitted("products", 1, 0)
@@ -119,13 +119,14 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 		cfg.Drain = 5 * time.Second
 
 		consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
-			k.Publish(inOne(1))
+			k.Publish(changeInPartition1(1))
 			k.Revoke("products", 1)
 			k.Pass(15 * time.Second)
 			k.WantCommitted("products", 1, 0)
 		})
 
-		if len(calls) != 1 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended < 5*time.Second || calls[0].ended > 6*time.Second {
+		if len(calls) != 1 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended < 5*time.Second ||
+			calls[0].ended > 6*time.Second {
 			t.Errorf("got %v, want one call that ended after 5 s", calls)
 		}
 	})
@@ -133,7 +134,7 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 	t.Run("a loss", func(t *testing.T) {
 		calls = nil
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
-			k.Publish(inOne(1))
+			k.Publish(changeInPartition1(1))
 			k.Lose("products", 1)
 			k.Pass(time.Second)
 			k.WantCommitted("products", 1, 0)
@@ -143,7 +144,8 @@ func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 			k.WantCommitted("products", 1, 1)
 		})
 
-		if len(calls) != 2 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended > time.Second || calls[1].cause != nil {
+		if len(calls) != 2 || !errors.Is(calls[0].cause, consumer.ErrRevoked) || calls[0].ended > time.Second ||
+			calls[1].cause != nil {
 			t.Errorf("got %v, want one call that ended at once, and another one", calls)
 		}
 	})
@@ -166,7 +168,7 @@ func TestHandler_RunsOneAtATimePerPartition(t *testing.T) {
 	cfg.Drain = time.Second
 
 	consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
-		k.Publish(inOne(1))
+		k.Publish(changeInPartition1(1))
 		k.Revoke("products", 1)
 		k.Pass(2 * time.Second)
 
@@ -198,7 +200,7 @@ func TestCommit_IsRetried(t *testing.T) {
 
 		consumertest.Run(t, config(), h, func(k *consumertest.Kafka) {
 			k.FailCommits(ck.NewError(code, "", false))
-			k.Publish(inOne(1))
+			k.Publish(changeInPartition1(1))
 			k.Pass(time.Minute)
 			k.WantCommitted("products", 1, 0) // the consumer commits where it begins
 			if k.Status().Err == nil {
@@ -225,23 +227,24 @@ func TestDeadLetters_AreRetriedUntilDeadLetterTopicAcceptsThem(t *testing.T) {
 			return nil
 		}
 		tries++
-		return consumer.Failed(batch[i], errAway)
+		return consumer.Failed(batch[i], errIndexDown)
 	})
 
 	consumertest.Run(t, cfg, h, func(k *consumertest.Kafka) {
 		k.FailDeadLetters(errors.New("it is full"))
-		k.Publish(inOne(1), inOne(2), inOne(3))
+		k.Publish(changeInPartition1(1), changeInPartition1(2), changeInPartition1(3))
 		k.PublishRecord("products", 1, nil, []byte("by hand"))
 		k.Pass(10 * time.Minute)
 		k.WantCommitted("products", 1, 1)
-		k.WantFailing("products", 1, errAway)
+		k.WantFailing("products", 1, errIndexDown)
 
 		k.FailDeadLetters(nil)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 4)
 
 		dead := k.DeadLetters()
-		if len(dead) != 2 || string(dead[0].Key) != "2" || dead[0].Headers["dead-offset"] != "1" || string(dead[1].Value) != "by hand" {
+		if len(dead) != 2 || string(dead[0].Key) != "2" || dead[0].Headers["dead-offset"] != "1" ||
+			string(dead[1].Value) != "by hand" {
 			t.Fatalf("got %v, want the failed message and the undecodable record", dead)
 		}
 		if got := dead[0].Headers["dead-attempts"]; got != fmt.Sprint(tries) || tries < 4 {
@@ -252,9 +255,11 @@ func TestDeadLetters_AreRetriedUntilDeadLetterTopicAcceptsThem(t *testing.T) {
 
 func accept(context.Context, []kafkasync.Message) error { return nil }
 
-// loseTwo deletes two messages of partition 1 before the consumer has read them, and leaves two.
-func loseTwo(k *consumertest.Kafka) {
-	k.Publish(inOne(1), inOne(2), inOne(3), inOne(4), inOne(5))
+// deleteTwoUnread deletes two messages of partition 1 before the consumer has read them, and leaves
+// two.
+func deleteTwoUnread(k *consumertest.Kafka) {
+	k.Publish(changeInPartition1(1), changeInPartition1(2), changeInPartition1(3),
+		changeInPartition1(4), changeInPartition1(5))
 	k.Pass(time.Second)
 	k.Commit("products", 1, 1) // as if the messages from offset 1 on had not been handled
 	k.DeleteBefore("products", 1, 3)
@@ -272,7 +277,7 @@ func TestConsumer_StopsWithErrorIfUnreadMessagesWereDeleted(t *testing.T) {
 	for want, cfg := range configs {
 		t.Run(want, func(t *testing.T) {
 			consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
-				loseTwo(k)
+				deleteTwoUnread(k)
 				if err := k.WantError(); !strings.Contains(err.Error(), want) {
 					t.Errorf("got %v, want an error that says %q", err, want)
 				}
@@ -285,7 +290,7 @@ func TestConsumer_StopsWithErrorIfUnreadMessagesWereDeleted(t *testing.T) {
 func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 	consumertest.Run(t, config(), consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		truncate := kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}
-		k.Publish(truncate, inOne(1), inOne(2), inOne(3))
+		k.Publish(truncate, changeInPartition1(1), changeInPartition1(2), changeInPartition1(3))
 		k.Pass(time.Second)
 
 		for p, end := range []int64{1, 3} {
@@ -296,7 +301,8 @@ func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 		k.Assign("products", 1)
 
 		var fault *kafkasync.Fault
-		if err := k.WantError(); !errors.As(err, &fault) || !strings.Contains(fault.Risk, "4 messages") || !strings.Contains(fault.Fix, "--topic products --reset-offsets") {
+		if err := k.WantError(); !errors.As(err, &fault) || !strings.Contains(fault.Risk, "4 messages") ||
+			!strings.Contains(fault.Fix, "--topic products --reset-offsets") {
 			t.Errorf("got %v, want one command for the 4 messages of both partitions", err)
 		}
 	})
@@ -304,17 +310,18 @@ func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 
 // OnGap may refresh the store before it returns.
 func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
-	asked := 0
+	gapCalls := 0
 	cfg := config()
 	cfg.OnGap = func(context.Context, consumer.Gap) error {
-		asked++
+		gapCalls++
 		<-time.After(time.Hour)
 		return nil
 	}
 
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
-		loseTwo(k)
-		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}) // to partition 0
+		deleteTwoUnread(k)
+		// To partition 0.
+		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Pass(time.Second)
 		k.WantCommitted("products", 0, 1)
 
@@ -324,8 +331,8 @@ func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 		k.WantCommitted("products", 1, 5)
 	})
 
-	if asked != 1 {
-		t.Errorf("got %d calls of OnGap, want 1", asked)
+	if gapCalls != 1 {
+		t.Errorf("got %d calls of OnGap, want 1", gapCalls)
 	}
 }
 
@@ -384,8 +391,9 @@ func TestSkipForeign_SkipsOnlyRecordsOfOtherProducers(t *testing.T) {
 
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "trace"})
-		k.Publish(inOne(1))
-		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "pipeline", Value: []byte("shop")})
+		k.Publish(changeInPartition1(1))
+		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`),
+			kafkasync.Header{Key: "pipeline", Value: []byte("shop")})
 
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 2)

@@ -56,7 +56,12 @@ func TestExpiredOffsets_WarnIfMessagesMayBeSkipped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var logged strings.Builder
 			var got offsetRecorder
-			cfg := consumer.Config{Topics: []string{"products"}, Name: "indexer", Start: c.start, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+			cfg := consumer.Config{
+				Topics: []string{"products"},
+				Name:   "indexer",
+				Start:  c.start,
+				Logger: slog.New(slog.NewTextHandler(&logged, nil)),
+			}
 
 			Run(t, cfg, &got, func(k *Kafka) {
 				k.expireWhileStopped(c.deleteBefore)
@@ -69,7 +74,8 @@ func TestExpiredOffsets_WarnIfMessagesMayBeSkipped(t *testing.T) {
 			}
 
 			log := logged.String()
-			if strings.Count(log, "level=WARN") != c.warnings || strings.Count(log, "kafkasync consumer rebuild indexer") != c.warnings {
+			if strings.Count(log, "level=WARN") != c.warnings ||
+				strings.Count(log, "kafkasync consumer rebuild indexer") != c.warnings {
 				t.Errorf("got the log %q, want %d warnings that name the backfill", log, c.warnings)
 			}
 		})
@@ -90,7 +96,11 @@ func TestExpiredOffsets_AreNoticedByProcessThatStayedUp(t *testing.T) {
 		k.Assign("products", 1)
 		k.Pass(time.Second)
 	}
-	cfg := consumer.Config{Topics: []string{"products"}, Start: consumer.Latest(), Logger: slog.New(slog.DiscardHandler)}
+	cfg := consumer.Config{
+		Topics: []string{"products"},
+		Start:  consumer.Latest(),
+		Logger: slog.New(slog.DiscardHandler),
+	}
 
 	var got offsetRecorder
 	Run(t, cfg, &got, func(k *Kafka) { cutOff(k, 3) })
@@ -100,7 +110,8 @@ func TestExpiredOffsets_AreNoticedByProcessThatStayedUp(t *testing.T) {
 
 	Run(t, cfg, &got, func(k *Kafka) {
 		cutOff(k, 5)
-		if err := k.WantError(); err == nil || !strings.Contains(err.Error(), "2 messages that this consumer has not read") {
+		if err := k.WantError(); err == nil ||
+			!strings.Contains(err.Error(), "2 messages that this consumer has not read") {
 			t.Errorf("got %v, want the number of lost messages", err)
 		}
 	})

@@ -14,13 +14,13 @@ import (
 	"github.com/kafkasync/kafkasync/consumer/consumertest"
 )
 
-// variable is set when the test binary is to run an assertion that fails.
-const variable = "CONSUMERTEST_FAILS"
+// failingCaseEnv is set when the test binary is to run an assertion that fails.
+const failingCaseEnv = "CONSUMERTEST_FAILS"
 
 // Every assertion of the package can fail: each of these does, in a process of its own.
 func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
-	done := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
-	deaf := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
+	succeeds := consumer.HandlerFunc(accept)
+	ignoresContext := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		<-time.After(time.Hour)
 		return nil
 	})
@@ -30,24 +30,27 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 		script func(k *consumertest.Kafka)
 		want   string
 	}{
-		"committed": {done, func(k *consumertest.Kafka) {
-			k.Publish(inOne(1))
+		"committed": {succeeds, func(k *consumertest.Kafka) {
+			k.Publish(changeInPartition1(1))
 			k.Pass(time.Second)
 			k.WantCommitted("products", 1, 0)
 		}, "the committed offset is 1, but the test expects 0"},
-		"not failing": {done, func(k *consumertest.Kafka) {
-			k.Publish(inOne(1))
-			k.WantFailing("products", 1, errAway)
-		}, "the current batch's error is <nil>, but the test expects the index is away"},
-		"no error":     {done, func(k *consumertest.Kafka) { _ = k.WantError() }, "but the test expects an error"},
+		"not failing": {succeeds, func(k *consumertest.Kafka) {
+			k.Publish(changeInPartition1(1))
+			k.WantFailing("products", 1, errIndexDown)
+		}, "the current batch's error is <nil>, but the test expects the index is down"},
+		"no error":     {succeeds, func(k *consumertest.Kafka) { _ = k.WantError() }, "but the test expects an error"},
 		"ended before": {consumer.Sync[int64, string]{}, func(*consumertest.Kafka) {}, "did not shut down cleanly"},
-		"did not end":  {deaf, func(k *consumertest.Kafka) { k.Publish(inOne(1)) }, consumer.ErrDrain.Error()},
-		"no such partition": {done, func(k *consumertest.Kafka) {
+		"did not end": {
+			ignoresContext, func(k *consumertest.Kafka) { k.Publish(changeInPartition1(1)) },
+			consumer.ErrDrain.Error(),
+		},
+		"no such partition": {succeeds, func(k *consumertest.Kafka) {
 			k.Publish(kafkasync.Message{Topic: "orders"})
 		}, "there is no partition 0 of topic orders"},
 	}
 
-	if name := os.Getenv(variable); name != "" {
+	if name := os.Getenv(failingCaseEnv); name != "" {
 		consumertest.Run(t, config(), failing[name].h, failing[name].script)
 		return
 	}
@@ -59,13 +62,14 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			cmd := exec.CommandContext(t.Context(), executable, "-test.run=^TestAssertionHelpers_FailTestOnUnmetExpectation$")
-			cmd.Env = append(os.Environ(), variable+"="+name)
+			cmd := exec.CommandContext(t.Context(), executable,
+				"-test.run=^TestAssertionHelpers_FailTestOnUnmetExpectation$")
+			cmd.Env = append(os.Environ(), failingCaseEnv+"="+name)
 			out, err := cmd.CombinedOutput()
 
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || !strings.Contains(string(out), tt.want) {
-				t.Errorf("got %v and this, want a failure that says %q:\n%s", err, tt.want, out)
+				t.Errorf("got %v, want a failure that says %q; output:\n%s", err, tt.want, out)
 			}
 		})
 	}

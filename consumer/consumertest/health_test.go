@@ -16,21 +16,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// wantHealth checks the health check's answer: "ok", or part of a reason.
-func (k *Kafka) wantHealth(want string) {
+// assertHealth checks the health check's response: "ok", or part of a reason.
+func (k *Kafka) assertHealth(want string) {
 	k.t.Helper()
 
-	answer := httptest.NewRecorder()
-	k.consumer.HealthHandler().ServeHTTP(answer, nil)
-	if got := answer.Body.String(); !strings.Contains(got, want) || (answer.Code == http.StatusOK) != (want == "ok") {
-		k.t.Errorf("got %d %q, want %q", answer.Code, got, want)
+	response := httptest.NewRecorder()
+	k.consumer.HealthHandler().ServeHTTP(response, nil)
+	got := response.Body.String()
+	if !strings.Contains(got, want) || (response.Code == http.StatusOK) != (want == "ok") {
+		k.t.Errorf("got %d %q, want %q", response.Code, got, want)
 	}
 }
 
-// byKey is a handler that takes as long as a message's key says, or fails if it is no duration.
-type byKey struct{ handled atomic.Int64 }
+// sleepingHandler takes as long as a message's key says, or fails if it is no duration.
+type sleepingHandler struct{ handled atomic.Int64 }
 
-func (h *byKey) Handle(ctx context.Context, batch []kafkasync.Message) error {
+func (h *sleepingHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	for i := range batch {
 		d, err := time.ParseDuration(string(batch[i].Key))
 		if err != nil {
@@ -44,51 +45,51 @@ func (h *byKey) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
-// taking returns a message for byKey, in partition 1.
-func taking(topic, duration string) kafkasync.Message {
+// slowMessage returns a message for sleepingHandler, in partition 1.
+func slowMessage(topic, duration string) kafkasync.Message {
 	m := Change(topic, "t", duration)
 	m.Partition = 1
 	return m
 }
 
 func TestHealth_IsGoodOnlyWhileMessagesCanFlow(t *testing.T) {
-	Run(t, consumer.Config{Topics: []string{"a", "b"}}, new(byKey), func(k *Kafka) {
-		k.wantHealth("ok")
+	Run(t, consumer.Config{Topics: []string{"a", "b"}}, new(sleepingHandler), func(k *Kafka) {
+		k.assertHealth("ok")
 
 		k.broker.DeleteTopic("b")
 		k.Pass(time.Minute)
-		k.Publish(taking("a", "0s")) // a commit must not clear the error
+		k.Publish(slowMessage("a", "0s")) // a commit must not clear the error
 		k.Pass(time.Second)
-		k.wantHealth("there is no topic b")
+		k.assertHealth("there is no topic b")
 
 		k.broker.CreateTopic("b", Partitions, false)
 		k.Pass(time.Minute)
-		k.wantHealth("ok")
+		k.assertHealth("ok")
 
-		k.Publish(taking("a", "2m"), taking("b", "1ms"))
+		k.Publish(slowMessage("a", "2m"), slowMessage("b", "1ms"))
 		k.Pass(90 * time.Second)
-		k.wantHealth("stuck")
+		k.assertHealth("stuck")
 
-		k.Publish(taking("b", "no duration"))
+		k.Publish(slowMessage("b", "no duration"))
 		k.Pass(50 * time.Second)
-		k.wantHealth("ok")
+		k.assertHealth("ok")
 
 		k.Pass(20 * time.Second)
-		k.wantHealth("keeps failing")
+		k.assertHealth("keeps failing")
 		if s := k.Status(); s.Handled != 3 || s.CallTime != 2*time.Minute+time.Millisecond || s.Partitions[3].Lag != 1 {
 			t.Errorf("got %+v, want three messages in two minutes, and one that waits", s)
 		}
 
 		k.Stop()
-		k.wantHealth("not a member")
+		k.assertHealth("not a member")
 	})
 }
 
 func TestStatus_KeepsErrorOfRun(t *testing.T) {
-	Run(t, consumer.Config{Topics: []string{"a"}}, new(byKey), func(k *Kafka) {
+	Run(t, consumer.Config{Topics: []string{"a"}}, new(sleepingHandler), func(k *Kafka) {
 		refused := errors.New("refused")
 		k.FailCommits(refused)
-		k.Publish(taking("a", "0s"))
+		k.Publish(slowMessage("a", "0s"))
 		k.Pass(time.Minute)
 
 		if err := k.WantError(); !errors.Is(err, refused) || !errors.Is(k.Status().Err, refused) {
@@ -98,12 +99,12 @@ func TestStatus_KeepsErrorOfRun(t *testing.T) {
 }
 
 func TestUnownedPartition_MakesGroupRebalance(t *testing.T) {
-	Run(t, consumer.Config{Topics: []string{"a"}}, new(byKey), func(k *Kafka) {
+	Run(t, consumer.Config{Topics: []string{"a"}}, new(sleepingHandler), func(k *Kafka) {
 		k.Revoke("a", 1)
 		k.Pass(time.Second)
-		k.Publish(taking("a", "0s"))
+		k.Publish(slowMessage("a", "0s"))
 		k.Pass(3 * time.Minute) // its owner makes no progress
-		k.wantHealth("ok")
+		k.assertHealth("ok")
 
 		k.broker.group().Orphan(rdkafka.KeyOf("a", 1))
 		k.Pass(40 * time.Second) // its owner may still be draining it
@@ -111,6 +112,6 @@ func TestUnownedPartition_MakesGroupRebalance(t *testing.T) {
 
 		k.Pass(30 * time.Second)
 		k.WantCommitted("a", 1, 1)
-		k.wantHealth("ok")
+		k.assertHealth("ok")
 	})
 }

@@ -83,12 +83,14 @@ func TestIsolate_BadRowsBecomeDeadLetters(t *testing.T) {
 			cfg.DeadLetters = "dead"
 
 			consumertest.Run(t, cfg, rows.sync(), func(k *consumertest.Kafka) {
-				k.Publish(bulk(1010)...)
+				k.Publish(bulkChange(1010)...)
 				k.Pass(4 * time.Minute)
 
 				k.WantCommitted("products", 1, 1010)
-				if dead := k.DeadLetters(); len(dead) != len(tt.ids) || len(rows.written) != 1010-len(tt.ids) || rows.written[tt.ids[0]] {
-					t.Errorf("got %d dead letters and %d rows, want all rows but %v", len(dead), len(rows.written), tt.ids)
+				if dead := k.DeadLetters(); len(dead) != len(tt.ids) || len(rows.written) != 1010-len(tt.ids) ||
+					rows.written[tt.ids[0]] {
+					t.Errorf("got %d dead letters and %d rows, want all rows but %v",
+						len(dead), len(rows.written), tt.ids)
 				}
 			})
 		})
@@ -122,17 +124,20 @@ func TestIsolate_OutageFailsNoRow(t *testing.T) {
 
 			consumertest.Run(t, cfg, rows.sync(), func(k *consumertest.Kafka) {
 				for id := range tt.before {
-					k.Publish(inOne(id))
+					k.Publish(changeInPartition1(id))
 				}
 
-				down, rows.loads = true, 0
+				down = true
+				rows.loads = 0
 				k.Pass(time.Second)
-				k.Publish(bulk(tt.during)...)
+				k.Publish(bulkChange(tt.during)...)
 				k.Pass(4 * time.Minute)
 
 				k.WantFailing("products", 1, errDown)
-				if attempts := k.Status().Partitions[1].Attempts; len(k.DeadLetters()) > 0 || rows.loads > attempts*tt.maxLoads {
-					t.Errorf("got %d dead letters and %d loads in %d attempts, want no dead letter and few loads", len(k.DeadLetters()), rows.loads, attempts)
+				attempts := k.Status().Partitions[1].Attempts
+				if len(k.DeadLetters()) > 0 || rows.loads > attempts*tt.maxLoads {
+					t.Errorf("got %d dead letters and %d loads in %d attempts, want no dead letter and few loads",
+						len(k.DeadLetters()), rows.loads, attempts)
 				}
 
 				down = false

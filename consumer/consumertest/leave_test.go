@@ -15,26 +15,26 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// remote is a broker that takes time to leave, as Kafka does. An error sent to pollErrs is
-// returned by one Poll.
-type remote struct {
+// slowLeavingBroker is a broker that takes time to leave, as Kafka does. An error sent to pollErrs
+// is returned by one Poll.
+type slowLeavingBroker struct {
 	*inMemoryBroker
 
 	pollErrs chan error
 }
 
-func (r *remote) Join(ctx context.Context) (group.Client, []string, error) {
+func (r *slowLeavingBroker) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := r.inMemoryBroker.Join(ctx)
-	return &remoteMember{joined, r.pollErrs}, missing, err
+	return &slowLeavingMember{joined, r.pollErrs}, missing, err
 }
 
-type remoteMember struct {
+type slowLeavingMember struct {
 	group.Client
 
 	pollErrs chan error
 }
 
-func (m *remoteMember) Poll(limit time.Duration) (any, error) {
+func (m *slowLeavingMember) Poll(limit time.Duration) (any, error) {
 	select {
 	case err := <-m.pollErrs:
 		return nil, err
@@ -43,7 +43,7 @@ func (m *remoteMember) Poll(limit time.Duration) (any, error) {
 	}
 }
 
-func (m *remoteMember) Close() {
+func (m *slowLeavingMember) Close() {
 	<-time.After(10 * time.Millisecond)
 	m.Client.Close()
 }
@@ -63,9 +63,12 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 		took     time.Duration
 		overruns bool
 	}{
-		"shutdown":                     {shutdown, 0, 30 * time.Second, true},
-		"shutdown, slow rollback":      {shutdown, time.Minute, 30 * time.Second, true},
-		"permanent error":              {func(_ *Kafka, pollErrs chan<- error) { pollErrs <- errors.New("refused") }, 0, 30 * time.Second, true},
+		"shutdown":                {shutdown, 0, 30 * time.Second, true},
+		"shutdown, slow rollback": {shutdown, time.Minute, 30 * time.Second, true},
+		"permanent error": {
+			func(_ *Kafka, pollErrs chan<- error) { pollErrs <- errors.New("refused") }, 0, 30 * time.Second,
+			true,
+		},
 		"client fails in the shutdown": {failedShutdown, 2 * time.Second, 3 * time.Second, false},
 		"client fails, slow rollback":  {failedShutdown, time.Minute, 30 * time.Second, true},
 		"shutdown before a rejoin": {func(k *Kafka, pollErrs chan<- error) {
@@ -79,7 +82,7 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				k := newKafka(t, consumer.Config{Topics: []string{"a"}, Name: "test"})
-				b := &remote{k.broker, make(chan error, 1)}
+				b := &slowLeavingBroker{k.broker, make(chan error, 1)}
 				k.startConsumerOnBroker(b, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
 					<-ctx.Done()
 					wait.For(t.Context(), tt.rollback)
@@ -92,7 +95,8 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 				tt.end(k, b.pollErrs)
 				<-k.done
 
-				if took := time.Since(began); errors.Is(k.err, consumer.ErrDrain) != tt.overruns || (took-tt.took).Abs() > time.Second/2 {
+				took := time.Since(began)
+				if errors.Is(k.err, consumer.ErrDrain) != tt.overruns || (took-tt.took).Abs() > time.Second/2 {
 					t.Errorf("got %v after %s, want ErrDrain to be %t after %s", k.err, took, tt.overruns, tt.took)
 				}
 			})
@@ -102,23 +106,26 @@ func TestRun_ReturnsErrDrainOnlyIfHandlerOutlastsLastDrain(t *testing.T) {
 
 func TestShutdown_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 	for slow, overruns := range map[time.Duration]bool{20 * time.Second: false, time.Hour: true} {
-		h := new(byKey)
+		h := new(sleepingHandler)
 		Run(t, consumer.Config{Topics: []string{"a", "b", "c"}, Concurrency: 2}, h, func(k *Kafka) {
-			k.Publish(taking("a", slow.String()), taking("b", "500ms"))
-			k.Publish(taking("c", "0s")) // waits for a slot when the shutdown begins
+			k.Publish(slowMessage("a", slow.String()), slowMessage("b", "500ms"))
+			k.Publish(slowMessage("c", "0s")) // waits for a slot when the shutdown begins
 
 			began := time.Now()
 			k.cancel()
 			k.Pass(5 * time.Second)
 
-			k.Publish(taking("a", "0s"), taking("b", "0s"))
+			k.Publish(slowMessage("a", "0s"), slowMessage("b", "0s"))
 			k.Pass(time.Second)
 			k.WantCommitted("b", 1, 2)
 			k.WantCommitted("c", 1, 1)
 
 			err := k.cancelAndWait()
-			if took := time.Since(began); errors.Is(err, consumer.ErrDrain) != overruns || (took-min(slow, 30*time.Second)).Abs() > 100*time.Millisecond {
-				t.Errorf("a batch of %s: got %v after %s, want an end with the batch, or ErrDrain after 30 s", slow, err, took)
+			took := time.Since(began)
+			if errors.Is(err, consumer.ErrDrain) != overruns ||
+				(took-min(slow, 30*time.Second)).Abs() > 100*time.Millisecond {
+				t.Errorf("a batch of %s: got %v after %s, want an end with the batch, or ErrDrain after 30 s",
+					slow, err, took)
 			}
 			if !overruns {
 				k.WantCommitted("a", 1, 1)

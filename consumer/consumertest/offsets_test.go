@@ -29,7 +29,7 @@ type ledger struct {
 	fault func() (stall time.Duration, before, after error)
 }
 
-func (l *ledger) change(f func()) {
+func (l *ledger) withLock(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f()
@@ -39,9 +39,9 @@ func (l *ledger) config() consumer.Config {
 	cfg := config()
 	cfg.Logger, cfg.BatchSize = slog.New(slog.DiscardHandler), 3
 	cfg.LoadOffset = func(_ context.Context, _ string, partition int32) (stored consumer.StoredOffset, err error) {
-		l.change(func() {
+		l.withLock(func() {
 			if l.down {
-				err = errAway
+				err = errIndexDown
 			} else if partition == 1 {
 				stored = l.stored
 			}
@@ -54,7 +54,7 @@ func (l *ledger) config() consumer.Config {
 func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	var stall time.Duration
 	var before, after error
-	l.change(func() {
+	l.withLock(func() {
 		if l.fault != nil {
 			stall, before, after = l.fault()
 		}
@@ -79,16 +79,16 @@ func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	return after
 }
 
-// want fails the test unless exactly the offsets in [from, to) were handled, each once and in
-// order, and the stored offset is to.
-func (l *ledger) want(t *testing.T, from, to int64) {
+// assertHandled fails the test unless exactly the offsets in [from, to) were handled, each once and
+// in order, and the stored offset is to.
+func (l *ledger) assertHandled(t *testing.T, from, to int64) {
 	t.Helper()
 	var want []int64
 	for offset := from; offset < to; offset++ {
 		want = append(want, offset)
 	}
 
-	l.change(func() {
+	l.withLock(func() {
 		if !slices.Equal(l.handled, want) || l.stored.Offset != to {
 			t.Errorf("got %v handled and offset %d stored, want %v and %d", l.handled, l.stored.Offset, want, to)
 		}
@@ -101,9 +101,9 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 		l := &ledger{fault: func() (stall time.Duration, before, after error) {
 			switch faults.IntN(6) {
 			case 0:
-				before = errAway
+				before = errIndexDown
 			case 1:
-				after = errAway // the answer to COMMIT is lost
+				after = errIndexDown // the answer to COMMIT is lost
 			case 2:
 				stall = 3 * time.Second
 			}
@@ -113,7 +113,8 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 			const rounds = 25
 			for range rounds {
-				k.Publish(inOne(1), inOne(1), inOne(2), inOne(1)) // messages of one row must not be merged
+				// Messages of one row must not be merged.
+				k.Publish(changeInPartition1(1), changeInPartition1(1), changeInPartition1(2), changeInPartition1(1))
 				switch random.IntN(5) {
 				case 0:
 					k.Restart()
@@ -131,7 +132,7 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 			}
 
 			k.Pass(time.Minute)
-			l.want(t, 0, 4*rounds)
+			l.assertHandled(t, 0, 4*rounds)
 			k.WantCommitted("products", 1, 4*rounds)
 		})
 	}
@@ -140,66 +141,74 @@ func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 func TestLoadOffset_ResumesAtStoredOffset(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
-		k.Publish(inOne(0), inOne(1), inOne(2))
+		k.Publish(changeInPartition1(0), changeInPartition1(1), changeInPartition1(2))
 
-		l.change(func() { l.stored.Offset, l.handled = 1, l.handled[:1] }) // the database is restored from a backup
-		k.Publish(inOne(3))
+		// The database is restored from a backup.
+		l.withLock(func() {
+			l.stored.Offset = 1
+			l.handled = l.handled[:1]
+		})
+		k.Publish(changeInPartition1(3))
 		k.Pass(time.Second)
-		l.want(t, 0, 4)
+		l.assertHandled(t, 0, 4)
 
-		l.change(func() { l.stored.Offset, l.handled = 5, append(l.handled, 4) }) // a former owner commits after the partition has moved
-		k.Publish(inOne(4), inOne(5))
+		// A former owner commits after the partition has moved.
+		l.withLock(func() {
+			l.stored.Offset = 5
+			l.handled = append(l.handled, 4)
+		})
+		k.Publish(changeInPartition1(4), changeInPartition1(5))
 		k.Pass(time.Second)
-		l.want(t, 0, 6)
+		l.assertHandled(t, 0, 6)
 	})
 }
 
 func TestLoadOffset_ErrorBlocksPartition(t *testing.T) {
 	l := &ledger{down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
-		k.Publish(inOne(0))
+		k.Publish(changeInPartition1(0))
 		k.Pass(10 * time.Second)
-		l.want(t, 0, 0)
-		if err := k.Status().Err; !errors.Is(err, errAway) {
+		l.assertHandled(t, 0, 0)
+		if err := k.Status().Err; !errors.Is(err, errIndexDown) {
 			t.Errorf("got the status %v, want the error of LoadOffset", err)
 		}
 
-		l.change(func() { l.down = false })
+		l.withLock(func() { l.down = false })
 		k.Pass(10 * time.Second)
-		l.want(t, 0, 1)
+		l.assertHandled(t, 0, 1)
 	})
 }
 
 func TestLoadOffset_SkipsNoMessagesAfterTopicIsRecreated(t *testing.T) {
 	l := &ledger{stored: consumer.StoredOffset{TopicID: "deleted", Offset: 1}, down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
-		k.Publish(inOne(0), inOne(1))
+		k.Publish(changeInPartition1(0), changeInPartition1(1))
 
-		l.change(func() { l.down = false })
+		l.withLock(func() { l.down = false })
 		k.Pass(10 * time.Second)
-		l.want(t, 0, 2)
+		l.assertHandled(t, 0, 2)
 	})
 }
 
 func TestStoredOffset_StopsAtUndecodableRecord(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
-		private := inOne(0)
+		private := changeInPartition1(0)
 		private.For = "another"
 		k.Publish(private)
-		l.want(t, 1, 1)
+		l.assertHandled(t, 1, 1)
 
 		k.Revoke("products", 1) // so that the next three records are one batch
 		k.Pass(time.Second)
-		k.Publish(inOne(1))
+		k.Publish(changeInPartition1(1))
 		k.PublishRecord("products", 1, nil, []byte("no message"))
-		k.Publish(inOne(3))
+		k.Publish(changeInPartition1(3))
 		k.Assign("products", 1)
 		k.Pass(10 * time.Second)
 
 		k.Restart()
 		k.Pass(10 * time.Second)
-		l.want(t, 1, 2)
+		l.assertHandled(t, 1, 2)
 		k.WantCommitted("products", 1, 2)
 	})
 }
@@ -208,14 +217,15 @@ func TestStoredOffset_StopsConsumerIfOutOfRange(t *testing.T) {
 	for _, offset := range []int64{1, 9} { // deleted by the retention; after an end that Kafka has lost
 		l := &ledger{}
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
-			k.Publish(inOne(0), inOne(1), inOne(2))
+			k.Publish(changeInPartition1(0), changeInPartition1(1), changeInPartition1(2))
 			k.DeleteBefore("products", 1, 2)
 
-			l.change(func() { l.stored.Offset = offset })
+			l.withLock(func() { l.stored.Offset = offset })
 			k.Restart()
 			k.Pass(time.Second)
 
-			if err := k.WantError(); !strings.Contains(err.Error(), fmt.Sprintf("cannot be read at offset %d, the stored offset", offset)) {
+			want := fmt.Sprintf("cannot be read at offset %d, the stored offset", offset)
+			if err := k.WantError(); !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want the gap at the stored offset %d", err, offset)
 			}
 		})
@@ -225,7 +235,8 @@ func TestStoredOffset_StopsConsumerIfOutOfRange(t *testing.T) {
 // A former owner stores an offset after the new owner has fetched the partition's end offset, but
 // before it loads the stored offset.
 func TestLoadOffset_AcceptsOffsetJustStoredByPreviousOwner(t *testing.T) {
-	l, loading := &ledger{}, time.Second
+	const loading = time.Second
+	l := &ledger{}
 	cfg := l.config()
 	load := cfg.LoadOffset
 	cfg.LoadOffset = func(ctx context.Context, topic string, partition int32) (consumer.StoredOffset, error) {
@@ -234,10 +245,10 @@ func TestLoadOffset_AcceptsOffsetJustStoredByPreviousOwner(t *testing.T) {
 	}
 
 	consumertest.Run(t, cfg, l, func(k *consumertest.Kafka) {
-		k.Publish(inOne(0), inOne(1))
-		l.change(func() { l.stored.Offset = 1 })
+		k.Publish(changeInPartition1(0), changeInPartition1(1))
+		l.withLock(func() { l.stored.Offset = 1 })
 		k.Pass(2 * consumertest.Partitions * loading)
-		l.want(t, 1, 2)
+		l.assertHandled(t, 1, 2)
 	})
 }
 

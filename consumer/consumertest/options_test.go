@@ -17,26 +17,27 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// calls is a handler that takes a millisecond for each message, and records its calls.
-type calls struct {
+// callRecorder is a handler that takes a millisecond for each message, and records its calls.
+type callRecorder struct {
 	fail func([]kafkasync.Message) error // may be nil
 
-	mu       sync.Mutex
-	running  []*[]kafkasync.Message
-	most     int            // calls at once
-	overlaps int            // calls beside one of the same partition with the same row, or a truncate
-	times    map[string]int // how often each key was handled
+	mu        sync.Mutex
+	running   []*[]kafkasync.Message
+	maxAtOnce int            // calls at once
+	overlaps  int            // calls beside one of the same partition with the same row, or a truncate
+	times     map[string]int // how often each key was handled
 }
 
-func (c *calls) Handle(ctx context.Context, batch []kafkasync.Message) error {
+func (c *callRecorder) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	c.mu.Lock()
 	for _, other := range c.running {
-		if (*other)[0].Topic == batch[0].Topic && (*other)[0].Partition == batch[0].Partition && conflict(*other, batch) {
+		if (*other)[0].Topic == batch[0].Topic && (*other)[0].Partition == batch[0].Partition &&
+			conflict(*other, batch) {
 			c.overlaps++
 		}
 	}
 	c.running = append(c.running, &batch)
-	c.most = max(c.most, len(c.running))
+	c.maxAtOnce = max(c.maxAtOnce, len(c.running))
 	c.mu.Unlock()
 
 	wait.For(ctx, time.Duration(len(batch))*time.Millisecond)
@@ -58,6 +59,7 @@ func (c *calls) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
+// conflict reports whether two batches share a row, or one of them has a truncate.
 func conflict(a, b []kafkasync.Message) bool {
 	for _, x := range a {
 		if slices.ContainsFunc(b, func(y kafkasync.Message) bool {
@@ -69,16 +71,16 @@ func conflict(a, b []kafkasync.Message) bool {
 	return false
 }
 
-func (c *calls) of(id int) int {
+func (c *callRecorder) timesHandled(id int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.times[fmt.Sprint(id)]
 }
 
-// bulk returns the changes of the rows from 0 to n, in partition 1.
-func bulk(n int) (all []kafkasync.Message) {
+// bulkChange returns the changes of the rows from 0 to n, in partition 1.
+func bulkChange(n int) (all []kafkasync.Message) {
 	for id := range n {
-		all = append(all, inOne(id))
+		all = append(all, changeInPartition1(id))
 	}
 	return all
 }
@@ -90,7 +92,7 @@ func withCommit(m kafkasync.Message, xid uint32) kafkasync.Message {
 
 func TestConcurrency_BoundsHandlerCallsAndQueries(t *testing.T) {
 	for limit, want := range map[int]int{0: 6, 2: 2} {
-		var h calls
+		var h callRecorder
 		cfg := consumer.Config{Topics: []string{"a", "b", "c"}, Concurrency: limit}
 		cfg.Primary = func(ctx context.Context, query string) (bool, error) {
 			return true, h.Handle(ctx, slices.Repeat([]kafkasync.Message{{Topic: query}}, 50))
@@ -104,15 +106,16 @@ func TestConcurrency_BoundsHandlerCallsAndQueries(t *testing.T) {
 
 			k.Publish(all...)
 			k.Pass(time.Minute)
-			if h.most != want || k.Status().Handled != 300 {
-				t.Errorf("Concurrency %d: got %d calls at once and %d messages, want %d and 300", limit, h.most, k.Status().Handled, want)
+			if h.maxAtOnce != want || k.Status().Handled != 300 {
+				t.Errorf("Concurrency %d: got %d calls at once and %d messages, want %d and 300",
+					limit, h.maxAtOnce, k.Status().Handled, want)
 			}
 		})
 	}
 }
 
 func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
-	var h calls
+	var h callRecorder
 	var visible atomic.Bool
 	cfg := config()
 	cfg.Concurrency = 1
@@ -121,7 +124,8 @@ func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
 	}
 
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
-		k.Publish(withCommit(inOne(1), 4711), withCommit(inOne(1), 4712)) // deduplication drops the first
+		// Deduplication drops the first.
+		k.Publish(withCommit(changeInPartition1(1), 4711), withCommit(changeInPartition1(1), 4712))
 		other := 2
 		for consumertest.PartitionOf(change(other).Key) != 0 {
 			other++
@@ -129,7 +133,8 @@ func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
 		k.Publish(withCommit(change(other), 4713))
 
 		k.Pass(70 * time.Second)
-		if failing := k.Status().Partitions[1].Failing; h.of(1) > 0 || h.of(other) != 1 || failing == nil {
+		failing := k.Status().Partitions[1].Failing
+		if h.timesHandled(1) > 0 || h.timesHandled(other) != 1 || failing == nil {
 			t.Errorf("got %v and the error %v, want only the visible row, and the wait in the status", h.times, failing)
 		}
 
@@ -138,21 +143,21 @@ func TestPrimary_BatchWaitsForItsCommitsWithoutHoldingSlot(t *testing.T) {
 		k.WantCommitted("products", 1, 2)
 
 		visible.Store(false)
-		k.Publish(withCommit(inOne(1), 4711)) // does not hold up the shutdown
+		k.Publish(withCommit(changeInPartition1(1), 4711)) // does not hold up the shutdown
 	})
 }
 
 func TestPrimary_GivesUpOnUnknownCommitsOnce(t *testing.T) {
-	var h calls
+	var h callRecorder
 	cfg := config()
 	cfg.Primary = func(_ context.Context, query string) (bool, error) {
 		return strings.Contains(query, "hidden AND known"), nil
 	}
 
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
-		older := withCommit(inOne(2), 8)
+		older := withCommit(changeInPartition1(2), 8)
 		older.Committed = time.Now().Add(-time.Second)
-		k.Publish(withCommit(inOne(1), 7))
+		k.Publish(withCommit(changeInPartition1(1), 7))
 		k.Publish(older)
 
 		k.Pass(14 * time.Second)
@@ -168,8 +173,10 @@ func TestPrimary_IsNotAskedAboutUnusablePositions(t *testing.T) {
 	cfg.Primary = func(_ context.Context, query string) (bool, error) { return false, errors.New(query) }
 
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
-		for i, pos := range []string{"", "0-1-100", "binlog.000003:157", "0/1'", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1'"} {
-			m := withCommit(inOne(i), 7)
+		for i, pos := range []string{
+			"", "0-1-100", "binlog.000003:157", "0/1'", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1'",
+		} {
+			m := withCommit(changeInPartition1(i), 7)
 			m.Pos = pos
 			k.Publish(m)
 		}
@@ -181,26 +188,27 @@ func TestPrimary_IsNotAskedAboutUnusablePositions(t *testing.T) {
 
 func TestOvertake_EditIsHandledEarlyAndAgainInOrder(t *testing.T) {
 	for overtake, early := range map[bool]int{true: 1, false: 0} {
-		var h calls
+		var h callRecorder
 		cfg := config()
 		cfg.Overtake, cfg.Concurrency = overtake, 1
 
 		consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
-			k.Publish(bulk(5000)...)
-			foreign := inOne(9001)
+			k.Publish(bulkChange(5000)...)
+			foreign := changeInPartition1(9001)
 			foreign.For = "another group"
-			k.Publish(inOne(9000), foreign)
+			k.Publish(changeInPartition1(9000), foreign)
 
 			k.Pass(100 * time.Millisecond)
-			if h.of(9000) != early || h.of(4999) > 0 {
-				t.Errorf("Overtake %t: got the edit %d times and the end of the bulk change %d times, want %d and 0", overtake, h.of(9000), h.of(4999), early)
+			if h.timesHandled(9000) != early || h.timesHandled(4999) > 0 {
+				t.Errorf("Overtake %t: got the edit %d times and the end of the bulk change %d times, want %d and 0",
+					overtake, h.timesHandled(9000), h.timesHandled(4999), early)
 			}
 			k.WantCommitted("products", 1, 0)
 
 			k.Pass(time.Minute)
-			if h.of(9000) != early+1 || h.of(9001) > 0 || h.most != early+1 {
+			if h.timesHandled(9000) != early+1 || h.timesHandled(9001) > 0 || h.maxAtOnce != early+1 {
 				t.Errorf("Overtake %t: got the edit %d times and %d calls at once, want %d of each",
-					overtake, h.of(9000), h.most, early+1)
+					overtake, h.timesHandled(9000), h.maxAtOnce, early+1)
 			}
 			k.WantCommitted("products", 1, 5002)
 		})
@@ -208,29 +216,34 @@ func TestOvertake_EditIsHandledEarlyAndAgainInOrder(t *testing.T) {
 }
 
 func TestOvertake_NeverRunsBesideSameRowOrTruncate(t *testing.T) {
-	var h calls
+	var h callRecorder
 	cfg := config()
 	cfg.Overtake = true
 
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
-		backlog := bulk(5000)
-		backlog[1500] = kafkasync.Message{Topic: "products", Partition: 1, Table: "public.products", Op: kafkasync.Truncated}
+		backlog := bulkChange(5000)
+		backlog[1500] = kafkasync.Message{
+			Topic:     "products",
+			Partition: 1,
+			Table:     "public.products",
+			Op:        kafkasync.Truncated,
+		}
 		k.Publish(backlog...)
 
 		for i := range 100 {
-			k.Publish(inOne(i * 977 % 5000))
+			k.Publish(changeInPartition1(i * 977 % 5000))
 			k.Pass(20 * time.Millisecond)
 		}
 
 		k.Pass(time.Minute)
-		if h.overlaps > 0 || h.most != 2 {
-			t.Errorf("got %d overlaps and %d calls at once, want none and 2", h.overlaps, h.most)
+		if h.overlaps > 0 || h.maxAtOnce != 2 {
+			t.Errorf("got %d overlaps and %d calls at once, want none and 2", h.overlaps, h.maxAtOnce)
 		}
 	})
 }
 
 func TestOvertake_EarlyCallWaitsForCommitAndIsNotRetried(t *testing.T) {
-	h := calls{fail: func(batch []kafkasync.Message) error {
+	h := callRecorder{fail: func(batch []kafkasync.Message) error {
 		if len(batch) == 1 {
 			return consumer.Failed(batch[0], errors.New("rejected"))
 		}
@@ -243,35 +256,40 @@ func TestOvertake_EarlyCallWaitsForCommitAndIsNotRetried(t *testing.T) {
 	cfg.Primary = func(context.Context, string) (bool, error) { return visible.Load(), nil }
 
 	consumertest.Run(t, cfg, &h, func(k *consumertest.Kafka) {
-		k.Publish(bulk(5500)...)
-		k.Publish(withCommit(inOne(9000), 7))
+		k.Publish(bulkChange(5500)...)
+		k.Publish(withCommit(changeInPartition1(9000), 7))
 		k.Pass(300 * time.Millisecond)
-		if h.of(9000) > 0 {
+		if h.timesHandled(9000) > 0 {
 			t.Error("got the edit handled, want it to wait until its commit is visible")
 		}
 
 		visible.Store(true)
 		k.Pass(4 * time.Second)
-		if h.of(9000) != 1 || len(k.DeadLetters()) > 0 || k.Status().Partitions[1].Failing != nil {
-			t.Errorf("got %d calls, %d dead letters and %+v, want one call without consequences", h.of(9000), len(k.DeadLetters()), k.Status())
+		if h.timesHandled(9000) != 1 || len(k.DeadLetters()) > 0 || k.Status().Partitions[1].Failing != nil {
+			t.Errorf("got %d calls, %d dead letters and %+v, want one call without consequences",
+				h.timesHandled(9000), len(k.DeadLetters()), k.Status())
 		}
 	})
 }
 
 func TestTables_PassesEachMessageToHandlerOfItsTable(t *testing.T) {
-	var products, brands calls
+	var products, brands callRecorder
 	cfg := config()
 	cfg.DeadLetters = "dead"
 
-	consumertest.Run(t, cfg, consumer.Tables{"public.products": &products, "public.brands": &brands}, func(k *consumertest.Kafka) {
-		all := bulk(4)
+	tables := consumer.Tables{"public.products": &products, "public.brands": &brands}
+
+	consumertest.Run(t, cfg, tables, func(k *consumertest.Kafka) {
+		all := bulkChange(4)
 		all[1].Table, all[2].Table = "public.brands", "public.other"
 		k.Publish(all...)
 		k.Pass(3 * time.Minute)
 
 		got := fmt.Sprint(products.times, brands.times)
-		if dead := k.DeadLetters(); got != "map[0:1 3:1] map[1:1]" || len(dead) != 1 || !strings.Contains(dead[0].Headers["dead-error"], "public.other") {
-			t.Errorf("got %s and the dead letters %v, want each row once, and the unknown table's as a dead letter", got, dead)
+		if dead := k.DeadLetters(); got != "map[0:1 3:1] map[1:1]" || len(dead) != 1 ||
+			!strings.Contains(dead[0].Headers["dead-error"], "public.other") {
+			t.Errorf("got %s and the dead letters %v, want each row once, and the unknown table's as a dead letter",
+				got, dead)
 		}
 	})
 }

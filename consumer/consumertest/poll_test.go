@@ -22,14 +22,14 @@ import (
 // acceptAll is a handler that succeeds without doing anything.
 var acceptAll = consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
 
-// recreate replaces a topic, as if it had been deleted and created again.
-func (k *Kafka) recreate(topic string) {
+// recreateTopic replaces a topic, as if it had been deleted and created again.
+func (k *Kafka) recreateTopic(topic string) {
 	k.broker.DeleteTopic(topic)
 	k.broker.CreateTopic(topic, Partitions, false)
 }
 
-// say makes Kafka report an error to the consumer.
-func (k *Kafka) say(err error) {
+// injectError makes Kafka report an error to the consumer.
+func (k *Kafka) injectError(err error) {
 	k.broker.group().Broadcast(err)
 	k.Pass(time.Second)
 }
@@ -51,14 +51,14 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 		loss   func(k *Kafka) // of more than was handled
 		offset int64          // after the messages that are written then
 	}{
-		"another topic of the same name": {func(k *Kafka) { k.recreate("products") }, 5},
+		"another topic of the same name": {func(k *Kafka) { k.recreateTopic("products") }, 5},
 		"another topic while its partitions are taken away": {func(k *Kafka) {
 			k.Lose("products", 1)
-			k.recreate("products")
+			k.recreateTopic("products")
 			k.Publish(changes(5)...) // more than the old topic had: the offset after its last message is there
 			k.Assign("products", 1)
 		}, 10},
-		"an end that is cut off": {func(k *Kafka) {
+		"a truncated log": {func(k *Kafka) {
 			k.Stop()
 			k.broker.TruncateLog("products", 1, 1)
 			k.stopped = false
@@ -67,12 +67,16 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 	}
 
 	for name, tt := range tests {
-		for _, asks := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, with OnGap: %t", name, asks), func(t *testing.T) {
+		for _, hasOnGap := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, with OnGap: %t", name, hasOnGap), func(t *testing.T) {
 				var logged strings.Builder
 				var gaps []consumer.Gap
-				cfg := consumer.Config{Topics: []string{"products"}, Start: consumer.Latest(), Logger: slog.New(slog.NewTextHandler(&logged, nil))}
-				if asks {
+				cfg := consumer.Config{
+					Topics: []string{"products"},
+					Start:  consumer.Latest(),
+					Logger: slog.New(slog.NewTextHandler(&logged, nil)),
+				}
+				if hasOnGap {
 					cfg.OnGap = func(_ context.Context, g consumer.Gap) error {
 						gaps = append(gaps, g)
 						return nil
@@ -105,18 +109,20 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 				}
 
 				reported := slices.ContainsFunc(gaps, func(g consumer.Gap) bool { return g.Partition == 1 })
-				if reported != asks || !strings.Contains(logged.String(), "level=WARN") {
-					t.Errorf("got the gaps %+v and the log %q, want a warning, and one gap of partition 1 if OnGap is set", gaps, logged.String())
+				if reported != hasOnGap || !strings.Contains(logged.String(), "level=WARN") {
+					t.Errorf("got the gaps %+v and the log %q, want a warning, "+
+						"and one gap of partition 1 if OnGap is set",
+						gaps, logged.String())
 				}
 			})
 		}
 	}
 }
 
-// shared is a broker whose group has given partition 1 to another process.
-type shared struct{ *inMemoryBroker }
+// sharedBroker is a broker whose group has given partition 1 to another process.
+type sharedBroker struct{ *inMemoryBroker }
 
-func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
+func (s *sharedBroker) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := s.inMemoryBroker.Join(ctx)
 	s.group().AssignToOtherProcess(rdkafka.KeyOf("products", 1), false)
 	return joined, missing, err
@@ -140,12 +146,12 @@ func TestRecreatedTopic_IsDetectedOnNewlyAssignedPartition(t *testing.T) {
 		k := newKafka(t, cfg)
 		metadata := group.FormatMetadata("id-1", Partitions, 0)
 		k.broker.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: metadata})
-		k.startConsumerOnBroker(&shared{k.broker}, h)
+		k.startConsumerOnBroker(&sharedBroker{k.broker}, h)
 
 		k.Pass(time.Minute)
 
 		k.Lose("products", 0)
-		k.recreate("products")
+		k.recreateTopic("products")
 		k.Publish(changes(5)...)
 		k.Assign("products", 1)
 		k.Pass(time.Minute)
@@ -161,7 +167,7 @@ func TestRecreatedTopic_IsDetectedOnNewlyAssignedPartition(t *testing.T) {
 
 func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, acceptAll, func(k *Kafka) {
-		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
+		k.injectError(ck.NewError(ck.ErrAllBrokersDown, "", false))
 		if k.Status().Err == nil {
 			t.Error("got no error in the status, want the outage")
 		}
@@ -171,7 +177,7 @@ func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
 			t.Errorf("got %v, want no error once Kafka answers", err)
 		}
 
-		k.say(ck.NewError(ck.ErrGroupAuthorizationFailed, "", false))
+		k.injectError(ck.NewError(ck.ErrGroupAuthorizationFailed, "", false))
 		k.Pass(time.Minute)
 		if k.Status().Err == nil {
 			t.Error("got no error in the status, want the authorization failure to remain")
@@ -179,14 +185,14 @@ func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
 	})
 }
 
-// stuck is a broker whose first member gets no records of partition 1, and no error either.
-type stuck struct {
+// stuckBroker is a broker whose first member gets no records of partition 1, and no error either.
+type stuckBroker struct {
 	*inMemoryBroker
 
 	members int
 }
 
-func (s *stuck) Join(ctx context.Context) (group.Client, []string, error) {
+func (s *stuckBroker) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := s.inMemoryBroker.Join(ctx)
 	s.members++
 	if s.members == 1 {
@@ -212,7 +218,7 @@ func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.PartitionReader
 func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		b := &stuck{inMemoryBroker: k.broker}
+		b := &stuckBroker{inMemoryBroker: k.broker}
 		k.startConsumerOnBroker(b, acceptAll)
 
 		k.Pass(2 * time.Minute)
@@ -249,9 +255,10 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 			running--
 			return nil
 		})
-		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.broker}, h)
+		k.startConsumerOnBroker(&stuckBroker{inMemoryBroker: k.broker}, h)
 
-		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}) // to partition 0
+		// To partition 0.
+		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Publish(changes(3)...)
 		k.Pass(5 * time.Minute)
 		k.WantCommitted("products", 1, 3) // by the second member
@@ -320,7 +327,7 @@ func TestStaticMember_RejoinsIfFencedAfterSessionExpired(t *testing.T) {
 	Run(t, cfg, h, func(k *Kafka) {
 		k.Lose("products", 0)
 		k.Lose("products", 1)
-		k.say(fenced)
+		k.injectError(fenced)
 		k.Pass(time.Minute)
 
 		k.Publish(changes(3)...)
@@ -329,21 +336,21 @@ func TestStaticMember_RejoinsIfFencedAfterSessionExpired(t *testing.T) {
 			t.Errorf("got %d messages handled after the session had ended, want 3", n)
 		}
 
-		k.say(fenced)
+		k.injectError(fenced)
 		if err := k.WantError(); !strings.Contains(err.Error(), "another process has joined the consumer group") {
 			t.Errorf("got %v, want an error that names the other process", err)
 		}
 	})
 }
 
-// moved is a broker whose first member keeps using the coordinator's old address.
-type moved struct {
+// movedBroker is a broker whose first member keeps using the coordinator's old address.
+type movedBroker struct {
 	*inMemoryBroker
 
 	members int
 }
 
-func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
+func (m *movedBroker) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := m.inMemoryBroker.Join(ctx)
 	m.members++
 	joined.(*grouptest.Member).Deaf = m.members == 1
@@ -353,7 +360,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 func TestConsumer_RejoinsGroupAfterLosingContactWithBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startConsumerOnBroker(&moved{inMemoryBroker: k.broker}, acceptAll)
+		k.startConsumerOnBroker(&movedBroker{inMemoryBroker: k.broker}, acceptAll)
 
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
@@ -391,8 +398,8 @@ func TestStatus_ReportsStuckHandler(t *testing.T) {
 // After an authentication failure, librdkafka reports that all brokers are down.
 func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, acceptAll, func(k *Kafka) {
-		k.say(ck.NewError(ck.ErrAuthentication, "", false))
-		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
+		k.injectError(ck.NewError(ck.ErrAuthentication, "", false))
+		k.injectError(ck.NewError(ck.ErrAllBrokersDown, "", false))
 		if err := k.Status().Err; err == nil || !strings.Contains(err.Error(), "rejects the credentials") {
 			t.Errorf("got %v, want an authentication error", err)
 		}

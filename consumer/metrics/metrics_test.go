@@ -22,7 +22,8 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 	}
 	t.Cleanup(cluster.Close)
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +32,13 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 	for partition, n := range map[int32]int{0: 3, 1: 1} {
 		for range n {
 			r := &kgo.Record{Topic: "products", Partition: partition, Key: []byte("1"), Value: []byte(`{"id":1}`)}
-			for name, value := range map[string]string{"op": "u", "pipeline": "shop", "table": "public.products", "seq": "1", "ts": "1763721000250"} {
+			for name, value := range map[string]string{
+				"op":       "u",
+				"pipeline": "shop",
+				"table":    "public.products",
+				"seq":      "1",
+				"ts":       "1763721000250",
+			} {
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 			}
 			if err := client.ProduceSync(t.Context(), r).FirstErr(); err != nil {
@@ -40,7 +47,13 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		}
 	}
 
-	c, err := consumer.New(consumer.Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", RetryMin: time.Millisecond, RetryMax: 10 * time.Millisecond})
+	c, err := consumer.New(consumer.Config{
+		Brokers:  cluster.ListenAddrs(),
+		Topics:   []string{"products"},
+		Name:     "indexer",
+		RetryMin: time.Millisecond,
+		RetryMax: 10 * time.Millisecond,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +88,8 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 				for _, l := range m.GetLabel() {
 					labels[l.GetName()] = l.GetValue()
 				}
-				if family.GetName() == "kafkasync_consumer_"+what && labels["partition"] == partition && labels["consumer"] == "indexer" {
+				if family.GetName() == "kafkasync_consumer_"+what && labels["partition"] == partition &&
+					labels["consumer"] == "indexer" {
 					return m.GetGauge().GetValue() + m.GetCounter().GetValue() + m.GetSummary().GetSampleSum()
 				}
 			}
