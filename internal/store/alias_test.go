@@ -23,7 +23,10 @@ func (a *contestedAlias) Watch(context.Context, string, string) error {
 	}
 	return target.AliasConflictError{
 		Fault: &kafkasync.Fault{What: "held"}, Effect: a.holder, Displaced: a.displaced,
-		Resolve: func(context.Context) error { a.holder = ""; return nil },
+		Resolve: func(context.Context) error {
+			a.holder = ""
+			return nil
+		},
 	}
 }
 
@@ -31,6 +34,7 @@ func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
 	for _, displaced := range []bool{false, true} {
 		e, alias := newFakeSearchEngine(t, 0), &contestedAlias{displaced: displaced}
 		e.generation.target.Switch = alias
+
 		for i, c := range []struct{ consent, holder, want string }{
 			{"", "a", "a"},
 			{"a", "b", "b"}, // another index has taken the alias since
@@ -40,12 +44,17 @@ func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
 			e.Record.Served.AdoptAlias, alias.holder = c.consent, c.holder
 			err := e.run(t.Context(), (&monitor{gen: e.generation}).checkAlias)
 			if left := e.Record.Served.AdoptAlias; alias.holder != c.want || left != "" {
-				t.Errorf("step %d: got the holder %q and the consent %q, want %q and none", i, alias.holder, left, c.want)
+				t.Errorf("step %d: got the holder %q and the consent %q, want %q and none",
+					i, alias.holder, left, c.want)
 			}
+
 			var r record.Report
 			e.generation.store.populateStatusReport(&r)
-			if held := c.want != ""; (err != nil) != (held && displaced) || (len(r.Warnings) > 0) != (held && !displaced) {
-				t.Errorf("step %d, displaced %t: got the error %v and the warnings %v", i, displaced, err, r.Warnings)
+			held := c.want != ""
+			if (err != nil) != (held && displaced) || (len(r.Warnings) > 0) != (held && !displaced) {
+				t.Errorf("step %d, displaced %t: got the error %v and the warnings %v, "+
+					"want a report only of a held alias",
+					i, displaced, err, r.Warnings)
 			}
 		}
 	}

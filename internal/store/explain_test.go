@@ -11,7 +11,11 @@ import (
 func TestPreview_MissingRowShowsFormOfIDs(t *testing.T) {
 	const missing = "The table has no row with this id: "
 	id := source.ResultColumn{Name: "id", Key: true, KeyOrder: 1}
-	payment := []source.ResultColumn{{Name: "id", Key: true, KeyOrder: 2}, {Name: "amount"}, {Name: "paid_on", Key: true, KeyOrder: 1}}
+	payment := []source.ResultColumn{
+		{Name: "id", Key: true, KeyOrder: 2},
+		{Name: "amount"},
+		{Name: "paid_on", Key: true, KeyOrder: 1},
+	}
 
 	for _, test := range []struct {
 		columns []source.ResultColumn
@@ -27,7 +31,9 @@ func TestPreview_MissingRowShowsFormOfIDs(t *testing.T) {
 				f.Rows[test.row] = "old"
 			}
 			s := f.generation.store
-			s.cfg.Columns = func(context.Context, source.Query) ([]source.ResultColumn, error) { return test.columns, nil }
+			s.cfg.Columns = func(context.Context, source.Query) ([]source.ResultColumn, error) {
+				return test.columns, nil
+			}
 
 			found, err := s.Preview(t.Context(), "7")
 			if got := found.Summary(); err != nil || found.Reason != record.ReasonNoRow || got != missing+test.want {

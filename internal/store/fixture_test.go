@@ -28,7 +28,12 @@ func newFixture(t *testing.T, rows int) *fixture {
 		Definition: r.Record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
 		Target: target.Target{Writer: r, Reader: r}, Report: r.Report, Logger: slog.New(slog.DiscardHandler),
 	})
-	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
+
+	s.queryErr = nil
+	s.cfg.Client.Barrier = func(context.Context, consumer.Config) error {
+		r.barrier()
+		return nil
+	}
 	r.generation = newGeneration(s, r.Record.Served, func() {})
 	// Without partitions, a generation falls back to the barrier.
 	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }

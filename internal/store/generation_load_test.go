@@ -39,7 +39,8 @@ func TestSwitch_ToleratesOneRejectionInThousand(t *testing.T) {
 		"the live index has as many too": {approved, 1000, false},
 	} {
 		err := (&filler{gen: s.generation}).checkSwitchIsSafe(t.Context(), s.record.Next, test.former, test.documents)
-		if held := condition.Of("", err).OfKind(condition.HeldSwitch) != nil; held != test.wantHold || !held && err != nil {
+		held := condition.Of("", err).OfKind(condition.HeldSwitch) != nil
+		if held != test.wantHold || !held && err != nil {
 			t.Errorf("%s: got %v, want a hold: %t", name, err, test.wantHold)
 		}
 	}

@@ -48,12 +48,18 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
-	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.Record.Served, Next: &record.Generation{Name: "next"}}}
-	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
-		t.Errorf("got %v for a fill that is not served, want no error", err)
+	answer := &record.Answer{
+		InCharge: true,
+		Record:   record.Record{Served: e.Record.Served, Next: &record.Generation{Name: "next"}},
 	}
-	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
-		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
+
+	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
+		t.Errorf("got %v for an index that is not live, want no error", err)
+	}
+
+	err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Served)
+	if !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
+		t.Errorf("got %v after watching %q, want the error for the live index", err, e.watched)
 	}
 }
 
@@ -63,10 +69,13 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
 			err := e.run(t.Context(), (&monitor{gen: e.generation}).checkMappingFitsQuery)
+
 			var r record.Report
-			if e.generation.store.populateStatusReport(&r); err != nil || len(r.Warnings) != len(found) {
+			e.generation.store.populateStatusReport(&r)
+			if err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
 			}
+
 			wait.For(t.Context(), checkQueryInterval+time.Second)
 		}
 	})
@@ -104,16 +113,23 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 				s.targetOK, s.queryErr = true, nil
 				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
 				s.leader.answer.Store(&record.Answer{Record: record.Record{Served: served}})
+
 				var status record.Report
 				s.populateStatusReport(&status)
 				s.leader.reported.Store(&status)
 				if test.writes > 0 {
-					time.AfterFunc(test.writes, func() { s.written.Add(1); s.leader.wakeTasks.Broadcast() })
+					time.AfterFunc(test.writes, func() {
+						s.written.Add(1)
+						s.leader.wakeTasks.Broadcast()
+					})
 				}
-				watch, began := &monitor{gen: &generation{store: s}}, time.Now()
+
+				watch := &monitor{gen: &generation{store: s}}
+				began := time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := watch.delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
-						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
+					err := watch.delayChecksWhileIdle(t.Context(), nil, nil)
+					if err != nil || time.Since(began) != want {
+						t.Errorf("got %v after %s, want a pause of %s", err, time.Since(began), want)
 					}
 				}
 			})

@@ -10,7 +10,9 @@ import (
 func TestRewriteDocuments_WaitsForInvisibleCommit(t *testing.T) {
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
 		r.barrier = func() { r.SetRows(0, 1, "new") } // the consumer waits until the commit is visible
-		if err := r.generation.rewriteDocuments(t.Context(), []string{memtest.Key(0)}); err != nil || string(r.Docs[memtest.Key(0)].Body) != string(memtest.Body("new")) {
+
+		err := r.generation.rewriteDocuments(t.Context(), []string{memtest.Key(0)})
+		if err != nil || string(r.Docs[memtest.Key(0)].Body) != string(memtest.Body("new")) {
 			t.Errorf("got %s and %v, want the committed row", r.Docs[memtest.Key(0)].Body, err)
 		}
 	})
@@ -18,8 +20,13 @@ func TestRewriteDocuments_WaitsForInvisibleCommit(t *testing.T) {
 
 func TestFailingDocument_IsRetriedBeforeOtherRejectedOnes(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", "2": "two"})
-	s.record.Next.Refused = []record.Rejection{{ID: "1", Why: "every write of the document fails: 500"}, {ID: "2", Why: "ugly"}}
-	if err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{}, s.record.Next); err != nil {
+	s.record.Next.Refused = []record.Rejection{
+		{ID: "1", Why: "every write of the document fails: 500"},
+		{ID: "2", Why: "ugly"},
+	}
+
+	err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{}, s.record.Next)
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.requireDocuments(t, `1={"name":"one"}@200`)

@@ -41,37 +41,56 @@ func (c *claimedTarget) Remove(_ context.Context, generation string) error {
 // archive.
 func plannedGeneration(claims ...target.Ownership) (*generation, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
-	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: target.Target{Marker: c, Switch: c, Owners: c}})
-	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}}}
+	s := New(Config{
+		Name:     "search",
+		Siblings: []string{"search", "archive"},
+		Target:   target.Target{Marker: c, Switch: c, Owners: c},
+	})
+	answer := &record.Answer{
+		Installation: "ours",
+		Record:       record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}},
+	}
 	return &generation{store: s, name: "5", target: s.cfg.Target}, c, answer
 }
 
 func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
-	other, ephemeral := target.Owner{Installation: "theirs", Store: "search"}, target.Owner{Installation: "theirs", Ephemeral: true}
+	other := target.Owner{Installation: "theirs", Store: "search"}
+	ephemeral := target.Owner{Installation: "theirs", Ephemeral: true}
+	ours := func(store string) target.Owner { return target.Owner{Installation: "ours", Store: store} }
 	created := []string{"create 5"}
+
+	// loading and live return a claim on index 1.
+	loading := func(owner target.Owner) target.Ownership { return target.Ownership{Generation: "1", Owner: owner} }
+	live := func(owner target.Owner) target.Ownership {
+		return target.Ownership{Generation: "1", Owner: owner, Served: true}
+	}
+
 	for name, c := range map[string]struct {
 		claim  target.Ownership
 		answer func(*record.Answer)
 		want   []string // nil: the store waits
 	}{
-		"dropped and added again":   {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "search"}, Served: true}, want: created},
-		"renamed":                   {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "old"}, Served: true}, want: created},
-		"another store of the file": {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "archive"}, Served: true}},
-		"unmarked, in the record":   {claim: target.Ownership{Generation: "4", Owner: target.Owner{}, Served: true}, want: created},
-		"unmarked, unknown":         {claim: target.Ownership{Generation: "1", Owner: target.Owner{}, Served: true}},
-		"another installation":      {claim: target.Ownership{Generation: "1", Owner: other, Served: true}},
-		"its initial load":          {claim: target.Ownership{Generation: "1", Owner: other}},
-		"adopted":                   {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.TakeOver = true }, created},
-		"rebuilt, not adopted":      {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
-		"left behind by a takeover": {target.Ownership{Generation: "1", Owner: other}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
-		"under an old leader":       {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.Installation = "" }, created},
-		"an ephemeral run":          {claim: target.Ownership{Generation: "1", Owner: ephemeral, Served: true}, want: created},
-		"a killed ephemeral run":    {claim: target.Ownership{Generation: "1", Owner: ephemeral}, want: []string{"remove 1", "create 5"}},
+		"dropped and added again":   {claim: live(ours("search")), want: created},
+		"renamed":                   {claim: live(ours("old")), want: created},
+		"another store of the file": {claim: live(ours("archive"))},
+		"unmarked, in the record":   {claim: target.Ownership{Generation: "4", Served: true}, want: created},
+		"unmarked, unknown":         {claim: live(target.Owner{})},
+		"another installation":      {claim: live(other)},
+		"its initial load":          {claim: loading(other)},
+		"adopted":                   {live(other), func(a *record.Answer) { a.TakeOver = true }, created},
+		"rebuilt, not adopted":      {live(other), func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
+		"left behind by a takeover": {
+			loading(other), func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created,
+		},
+		"under an old leader":    {live(other), func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":       {claim: live(ephemeral), want: created},
+		"a killed ephemeral run": {claim: loading(ephemeral), want: []string{"remove 1", "create 5"}},
 	} {
 		gen, dest, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
+
 		err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
 		if waits := isForeign(err); waits != (c.want == nil) || !slices.Equal(dest.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, dest.did, c.want)
@@ -81,9 +100,15 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 
 func isForeign(err error) bool { return condition.Of("", err).OfKind(condition.ForeignTarget) != nil }
 
+// foreignClaim is another installation's claim on a live index.
+func foreignClaim(generation string) target.Ownership {
+	return target.Ownership{Generation: generation, Owner: target.Owner{Installation: "theirs"}, Served: true}
+}
+
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
-	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "1", Owner: target.Owner{Installation: "theirs"}, Served: true})
+	gen, dest, answer := plannedGeneration(foreignClaim("1"))
 	fill := &filler{gen: gen}
+
 	first := fill.createIfTargetIsOurs(t.Context(), answer)
 	dest.claims = nil
 	if err := fill.createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
@@ -92,19 +117,25 @@ func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 }
 
 func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
-	gen, _, answer := plannedGeneration(target.Ownership{Generation: "6", Owner: target.Owner{Installation: "theirs"}, Served: true})
-	gen.def.InPlace, answer.TakeOver = true, true
+	gen, _, answer := plannedGeneration(foreignClaim("6"))
+	gen.def.InPlace = true
+	answer.TakeOver = true
+
 	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
 }
 
 func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
-	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "4", Owner: target.Owner{Installation: "theirs"}, Served: true})
+	gen, dest, answer := plannedGeneration(foreignClaim("4"))
 	if !isForeign((&filler{gen: gen}).moveAliasIfTargetIsOurs(t.Context(), answer)) {
 		t.Error("got the alias moved, want the store to wait")
 	}
-	err := errors.Join(gen.store.removeOwnGeneration(t.Context(), answer, "4"), gen.store.removeOwnGeneration(t.Context(), answer, "3"))
+
+	err := errors.Join(
+		gen.store.removeOwnGeneration(t.Context(), answer, "4"),
+		gen.store.removeOwnGeneration(t.Context(), answer, "3"),
+	)
 	if err != nil || !slices.Equal(dest.did, []string{"remove 3"}) {
 		t.Errorf("got %v and %q, want only the store's own index removed", err, dest.did)
 	}

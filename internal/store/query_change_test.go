@@ -37,31 +37,44 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, 3000, func(t *testing.T, r *fixture) {
-				changed, s := newFixture(t, 3000), r.generation.store
+				changed := newFixture(t, 3000)
+				s := r.generation.store
 				r.SetRows(0, 3000-test.before, "hidden")
 				// The documents are at the end of the table, where sampling would miss them.
 				changed.SetRows(0, 3000-test.after, "hidden")
-				r.Record.Rows, s.targetOK = 3000, true
+
+				r.Record.Rows = 3000
+				s.targetOK = true
 				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
 				r.Record.Served.Definition.Hash = "former"
-				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*fixture{"": r, "new": changed}[q.SQL] }
+				s.cfg.Documents = func(q source.Query) source.Documents {
+					return map[string]*fixture{"": r, "new": changed}[q.SQL]
+				}
 				if test.http {
 					s.cfg.Target.Reader = nil
 				}
+
 				var first record.Report
-				if s.populateStatusReport(&first); first.Ready || r.nextReport().Ready {
-					t.Fatal("got a process that is ready before the trial")
+				s.populateStatusReport(&first)
+				if first.Ready || r.nextReport().Ready {
+					t.Fatal("got a ready process, want it not ready before the trial")
 				}
+
 				err := s.blockDestructiveQueryChange(t.Context())
-				if got := r.nextReport(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
+				got := r.nextReport()
+				suggestsAdopt := strings.Contains(fmt.Sprint(err), "store adopt")
+				if got.Ready == test.held || got.Shrinks != test.held || suggestsAdopt != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
+
 				r.Record.Adopted = "new"
 				if got := r.nextReport(); !got.Ready || s.blockDestructiveQueryChange(t.Context()) != nil {
-					t.Errorf("got %+v after the order, want a process that is ready", got)
+					t.Errorf("got %+v after the adoption, want a ready process", got)
 				}
-				if r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now()); r.Record.Adopted != "" || !r.Record.Next.Adopt {
-					t.Errorf("got %+v, want that the order counts for one fill", r.Record)
+
+				r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
+				if r.Record.Adopted != "" || !r.Record.Next.Adopt {
+					t.Errorf("got %+v, want the adoption used up by one reindex", r.Record)
 				}
 			})
 		})
@@ -70,7 +83,8 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 
 func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
-		r, migrated := newFixture(t, 0), false
+		r := newFixture(t, 0)
+		migrated := false
 		s := r.generation.store
 		s.cfg.Columns = func(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 			switch {
@@ -82,16 +96,21 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 			}
 			return []source.ResultColumn{{Name: "id"}, {Name: "name"}}, nil
 		}
+
 		step := func(want string) {
 			t.Helper()
-			if err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery); err != nil || r.Record.Served.Definition.Query != want {
+			err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery)
+			if err != nil || r.Record.Served.Definition.Query != want {
 				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.Record.Served, want)
 			}
 		}
+
 		step("")
+
 		s.cfg.Definition.Query, s.cfg.Definition.Hash = "new", "new"
 		r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
 		step("")
+
 		migrated = true
 		step(want)
 	}

@@ -25,11 +25,15 @@ func (pendingVectors) Counts() record.EmbedCounts { return record.EmbedCounts{} 
 
 func (pendingVectors) CanEmbedNow(target.Leader, []record.Embed) bool { return true }
 
-func (p pendingVectors) EmbedAndWrite(ctx context.Context, _ target.Leader, generation string, _ []record.Embed, docs []target.Document) (map[string]error, error) {
+func (p pendingVectors) EmbedAndWrite(
+	ctx context.Context, _ target.Leader, generation string, _ []record.Embed, docs []target.Document,
+) (map[string]error, error) {
 	return p.Write(ctx, generation, docs)
 }
 
-func (p pendingVectors) ListDocsAwaitingEmbedding(_ context.Context, _ string, limit int) (ids []string, total int64, _ error) {
+func (p pendingVectors) ListDocsAwaitingEmbedding(
+	_ context.Context, _ string, limit int,
+) (ids []string, total int64, _ error) {
 	for i := range len(p.Docs) {
 		if p.Docs[memtest.Key(i)].VectorState == target.VectorsPending {
 			ids = append(ids, memtest.Key(i))
@@ -44,17 +48,27 @@ func TestPendingVectors_AwaitBacklogOnlyForNewVersion(t *testing.T) {
 		for id := range r.Docs {
 			r.Docs[id] = target.Document{ID: id, Version: 2, VectorState: target.VectorsPending}
 		}
-		waits, s, dest := 0, r.generation.store, pendingVectors{fixture: r}
+
+		waits := 0
+		s := r.generation.store
+		dest := pendingVectors{fixture: r}
 		r.barrier = func() {
-			if waits++; waits == 1 { // a change after the reservation
+			waits++
+			if waits == 1 { // a change after the reservation
 				r.Docs[memtest.Key(4999)] = target.Document{Version: 2*r.Seq + 1, VectorState: target.VectorsPending}
 			}
 		}
-		s.cfg.Target.Reader, s.cfg.Target.Embedder, s.cfg.Definition.Embeds = dest, dest, []record.Embed{{}}
+
+		s.cfg.Target.Reader = dest
+		s.cfg.Target.Embedder = dest
+		s.cfg.Definition.Embeds = []record.Embed{{}}
 		gen := newGeneration(s, r.Record.Served, func() {})
 		gen.vectors.pendingVectors.Store(5000)
-		if err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent}); err != nil || waits != 2 || r.CountDifferences() > 0 {
-			t.Errorf("got %v, %d waits and %d pending documents, want all done after 2", err, waits, r.CountDifferences())
+
+		err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent})
+		if err != nil || waits != 2 || r.CountDifferences() > 0 {
+			t.Errorf("got %v, %d waits and %d pending documents, want all done after 2",
+				err, waits, r.CountDifferences())
 		}
 	})
 }
@@ -82,10 +96,13 @@ func TestPendingVectors_OfFailingTenantHoldUpNoOthers(t *testing.T) {
 		dest.ids = append(dest.ids, `["b",1]`)
 
 		s := r.generation.store
-		s.cfg.Target.Reader, s.cfg.Target.Embedder, s.cfg.Definition.Embeds = dest, dest, []record.Embed{{}}
+		s.cfg.Target.Reader = dest
+		s.cfg.Target.Embedder = dest
+		s.cfg.Definition.Embeds = []record.Embed{{}}
 		v := newGeneration(s, r.Record.Served, func() {}).vectors
 
-		if ids, err := v.listDocsAwaitingEmbedding(t.Context(), 1000); err != nil || !slices.Equal(ids, dest.ids[2000:]) || v.pendingVectors.Load() != 1 {
+		ids, err := v.listDocsAwaitingEmbedding(t.Context(), 1000)
+		if err != nil || !slices.Equal(ids, dest.ids[2000:]) || v.pendingVectors.Load() != 1 {
 			t.Errorf("got %d IDs of %d, and %v, want only that of the tenant b", len(ids), v.pendingVectors.Load(), err)
 		}
 
@@ -120,9 +137,11 @@ func (x *pendingIndex) MakeLive(context.Context, string, bool) error {
 
 func TestMakeLive_SparesTargetWhileVectorsArePending(t *testing.T) {
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
-		s, x := r.generation.store, &pendingIndex{pendingVectors: pendingVectors{fixture: r}}
+		s := r.generation.store
+		x := &pendingIndex{pendingVectors: pendingVectors{fixture: r}}
 		s.cfg.Target.Reader, s.cfg.Target.Embedder, s.cfg.Target.Switch = x, x, x
-		s.cfg.Definition.Hash, s.cfg.Definition.Embeds = "new", []record.Embed{{}}
+		s.cfg.Definition.Hash = "new"
+		s.cfg.Definition.Embeds = []record.Embed{{}}
 		r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
 		r.Record.Next.Stage = record.Sent
 		gen := newGeneration(s, r.Record.Next, func() {})
@@ -139,6 +158,7 @@ func TestMakeLive_SparesTargetWhileVectorsArePending(t *testing.T) {
 				return nil
 			})
 		})
+
 		const outage = time.Minute + checkInterval/2
 		done := time.Now().Add(outage)
 		for time.Now().Before(done.Add(checkInterval)) {
@@ -150,11 +170,12 @@ func TestMakeLive_SparesTargetWhileVectorsArePending(t *testing.T) {
 		}
 		cancel()
 		running.Wait()
+
 		if most := 2 * int(outage/checkInterval+2); x.counts > most { // each attempt counts both indexes
 			t.Errorf("got %d counts, want at most %d", x.counts, most)
 		}
 		if late := x.live.Sub(done); late < 0 || late > 2*loadReportInterval {
-			t.Errorf("the index went live %s after its last vector, want at most two reports later", late)
+			t.Errorf("got the index live %s after its last vector, want at most two reports later", late)
 		}
 	})
 }

@@ -45,8 +45,10 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	s := &writeFixture{rows: rows, docs: map[string]target.Document{}}
 	d := record.Definition{Pipeline: "shop", Table: "public.t"}
 	s.record.StartReindexIfNeeded(d, time.Now())
+
 	store := New(Config{
-		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: target.Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
+		Definition: d, Documents: func(source.Query) source.Documents { return s },
+		Target: target.Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.leaderErr == nil {
 				s.record.ApplyStoreEvent(r.Event, time.Now())
@@ -54,9 +56,12 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 			return record.Answer{Record: s.record, Seq: 100}, s.leaderErr
 		},
 	})
+
 	store.leader.answer.Store(&record.Answer{Record: s.record})
 	store.queryErr = nil
-	store.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
+	store.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) {
+		return nil, nil
+	}
 	store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 	s.generation = newGeneration(store, s.record.Next, func() {})
 	return s
@@ -75,11 +80,13 @@ func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, [
 		if !exists {
 			continue
 		}
+
 		// As in package documents, each halving of the keys costs a timeout, and five consecutive
 		// slow rows are a fault.
 		if row == "slow" {
 			wait.For(ctx, 5*time.Second*time.Duration(bits.Len(uint(len(keys)))))
-			if slow++; slow == 5 {
+			slow++
+			if slow == 5 {
 				return errors.New("the query is slow")
 			}
 			if err := each(i, nil, errors.New("slow")); err != nil {
@@ -87,6 +94,7 @@ func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, [
 			}
 			continue
 		}
+
 		slow = 0
 		if row == "panic" {
 			panic("index out of range")
@@ -112,6 +120,7 @@ func (s *writeFixture) Write(_ context.Context, _ string, docs []target.Document
 	if s.failing != nil {
 		return nil, s.failing
 	}
+
 	rejected, size := map[string]error{}, 0
 	for _, d := range docs {
 		size += len(d.Body)
@@ -124,6 +133,7 @@ func (s *writeFixture) Write(_ context.Context, _ string, docs []target.Document
 			s.docs[d.ID] = d
 		}
 	}
+
 	s.largest = max(s.largest, size)
 	return rejected, nil
 }
@@ -144,10 +154,12 @@ func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 
 func (s *writeFixture) requireDocuments(t *testing.T, want string) {
 	t.Helper()
+
 	var all []string
 	for _, id := range slices.Sorted(maps.Keys(s.docs)) {
 		all = append(all, fmt.Sprintf("%s=%s@%d", id, s.docs[id].Body, s.docs[id].Version))
 	}
+
 	if got := strings.Join(all, " "); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -156,23 +168,35 @@ func (s *writeFixture) requireDocuments(t *testing.T, want string) {
 func TestHandleMessages_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
 	s.docs["5"] = target.Document{ID: "5", Version: 2, Body: []byte("{}")}
-	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
-	delayed.Delayed, otherTable.Table, otherPipeline.Pipeline = time.Minute, "public.other", "other"
-	s.handle(t, delayed, message("1", 'u', 9), message(`["a",2]`, 'c', 11), message("5", 'u', 14), otherTable, otherPipeline)
+
+	delayed := message("1", 'd', 10)
+	delayed.Delayed = time.Minute
+	otherTable := message("8", 'u', 15)
+	otherTable.Table = "public.other"
+	otherPipeline := message("9", 'u', 16)
+	otherPipeline.Pipeline = "other"
+
+	s.handle(t, delayed, message("1", 'u', 9), message(`["a",2]`, 'c', 11), message("5", 'u', 14),
+		otherTable, otherPipeline)
 	s.requireDocuments(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
 }
 
 func TestHandleMessages_TruncateKeepsRowsWrittenAfterIt(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "again", "3": "new"})
 	s.docs["9"] = target.Document{ID: "9", Version: 2, Body: []byte("{}")}
-	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
+
+	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12),
+		message("1", 'c', 13), message("3", 'c', 14))
 	s.requireDocuments(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
 
 func TestHandleMessages_WaitsOnceForEachTransactionToBecomeVisible(t *testing.T) {
 	s := newWriteFixture(nil)
 	batch := []kafkasync.Message{message("1", 'u', 1), message("2", 'u', 2), message("3", 'r', 3), message("4", 'u', 4)}
-	batch[0].Pos, batch[0].Xid, batch[1].Pos, batch[1].Xid, batch[3].Pos, batch[3].Xid = "0/1", 7, "0/1", 7, "0/2", 8
+	batch[0].Pos, batch[0].Xid = "0/1", 7
+	batch[1].Pos, batch[1].Xid = "0/1", 7
+	batch[3].Pos, batch[3].Xid = "0/2", 8
+
 	s.handle(t, batch...)
 	if want := []source.Commit{{Pos: "0/1", Xid: 7}, {Pos: "0/2", Xid: 8}}; !slices.Equal(s.awaited, want) {
 		t.Errorf("got %v, want %v", s.awaited, want)
@@ -186,16 +210,20 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 	for id := range 5 {
 		batch = append(batch, message(strconv.Itoa(id+1), 'u', 10))
 	}
+
 	s.handle(t, batch...)
 	s.requireDocuments(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
-	if got, want := fmt.Sprint(s.record.Next.Refused), "[{2 several rows} {3 ugly} {4 kafkasync cannot process the document because of a bug: index out of range}]"; got != want {
+	want := "[{2 several rows} {3 ugly} " +
+		"{4 kafkasync cannot process the document because of a bug: index out of range}]"
+	if got := fmt.Sprint(s.record.Next.Refused); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
+
 	s.rows["2"] = "two"
 	delete(s.rows, "3")
 	s.handle(t, batch...)
 	if got := s.record.Next.Refused; len(got) != 1 || got[0].ID != "4" {
-		t.Errorf("got %v, want only 4 still refused", got)
+		t.Errorf("got %v, want only 4 still rejected", got)
 	}
 }
 
@@ -203,16 +231,19 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
+
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
 		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
 		s.leaderErr = errors.New("no node answers")
+
 		if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
 			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
+
 		s.leaderErr = nil
 		s.handle(t, m)
 		if gen := s.record.Next; gen.Sweep != m.Sweep || len(gen.Refused) == 0 == (m.Sweep == 0) {
-			t.Errorf("%s: got %+v, want it noted", name, gen)
+			t.Errorf("%s: got %+v, want the sweep or the rejection recorded", name, gen)
 		}
 	}
 }
@@ -224,14 +255,17 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 		s.rows[strconv.Itoa(id)] = strings.Repeat("x", 100_000)
 		batch = append(batch, message(strconv.Itoa(id), 'r', 10))
 	}
+
 	s.handle(t, batch...)
 	if len(s.docs) != len(batch) || s.largest > write.MaxBytes {
-		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, write.MaxBytes)
+		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most",
+			len(s.docs), s.largest, write.MaxBytes)
 	}
+
 	s.rows["7"] = strings.Repeat("x", 2*write.MaxBytes)
 	s.handle(t, batch...)
 	if len(s.docs["7"].Body) < 2*write.MaxBytes {
-		t.Errorf("got %d bytes, want a document that is larger than the limit to be written alone", len(s.docs["7"].Body))
+		t.Errorf("got %d bytes, want the oversized document written alone", len(s.docs["7"].Body))
 	}
 }
 
@@ -239,8 +273,9 @@ func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = target.MaxLoadToWriteDelay + time.Second
+
 		if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
-			t.Error("got no error, want that the batch comes again")
+			t.Error("got no error, want one, so that the batch is retried")
 		}
 		s.requireDocuments(t, "")
 	})
@@ -251,18 +286,27 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 		s := newWriteFixture(map[string]string{})
 		var batch []kafkasync.Message
 		for id := range 1000 {
-			s.rows[strconv.Itoa(id)] = map[bool]string{true: "slow", false: "row"}[id%150 == 0]
+			row := "row"
+			if id%150 == 0 {
+				row = "slow"
+			}
+			s.rows[strconv.Itoa(id)] = row
 			batch = append(batch, message(strconv.Itoa(id), 'r', 10))
 		}
 		s.rows["999"] = "ugly"
+
 		s.handle(t, batch...)
 		if rejected := s.record.Next.Refused; len(s.docs) != 992 || len(rejected) != 8 {
-			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), rejected)
+			t.Fatalf("got %d documents and the rejections %v, want all but seven slow ones and an ugly one",
+				len(s.docs), rejected)
 		}
+
 		s.rows["999"] = "row"
 		s.generation = newGeneration(s.generation.store, s.record.Next, func() {}) // loads large parts again
-		if err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
-			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
+		later := &record.Answer{Now: time.Now().Add(retryInterval)}
+		err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), later, s.record.Next)
+		if err != nil || len(s.docs) != 993 {
+			t.Errorf("got %v and %d documents, want 993, with the corrected one", err, len(s.docs))
 		}
 	})
 }
@@ -273,27 +317,34 @@ func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	var batch []kafkasync.Message
 	for n := range record.MaxListedRejections + 1 {
 		id := strconv.Itoa(n)
-		s.rows[id], s.docs[id] = "twice", target.Document{ID: id, Version: 2, Body: []byte("{}")}
+		s.rows[id] = "twice"
+		s.docs[id] = target.Document{ID: id, Version: 2, Body: []byte("{}")}
 		batch = append(batch, message(id, 'r', 10))
 	}
+
 	s.handle(t, batch...)
-	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
-		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
+	err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20)
+	if kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+		t.Errorf("got %v and %d documents, want a waiting sweep and all documents", err, len(s.docs))
 	}
+
 	// The leader does this when it resends the rows.
 	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
-	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
-		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
+	err = (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20)
+	if err != nil || len(s.docs) != len(batch) {
+		t.Errorf("got %v and %d documents, want all of them kept until they are resent", err, len(s.docs))
 	}
+
 	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
 	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
-		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
+		t.Errorf("got %v and %d documents in a reindex that an operator has ordered, want none", err, len(s.docs))
 	}
 }
 
 func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cut := newWriteFixture(nil), atomic.Bool{}
+		s := newWriteFixture(nil)
+		cut := atomic.Bool{}
 		store := s.generation.store
 		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
 		store.leader.exchange = func(context.Context, *record.Report) (record.Answer, error) {
@@ -302,6 +353,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 			}
 			return record.Answer{Record: s.record}, nil
 		}
+
 		go func() { _ = store.Run(t.Context()) }()
 		generationsAfter := func(d time.Duration) int {
 			wait.For(t.Context(), d)
@@ -309,12 +361,14 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 			store.populateStatusReport(&r)
 			return len(r.Generations)
 		}
+
 		got := []int{generationsAfter(time.Minute)}
 		cut.Store(true)
 		got = append(got, generationsAfter(record.ProcessTimeout/2), generationsAfter(record.ProcessTimeout))
 		cut.Store(false)
-		if got = append(got, generationsAfter(time.Minute)); !slices.Equal(got, []int{1, 1, 0, 1}) {
-			t.Errorf("got %v fills, want one but while the nodes have not answered for long", got)
+		got = append(got, generationsAfter(time.Minute))
+		if !slices.Equal(got, []int{1, 1, 0, 1}) {
+			t.Errorf("got %v running generations, want [1 1 0 1]: none only after the timeout", got)
 		}
 	})
 }
@@ -322,27 +376,37 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", target.ErrDataLost)
-	if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
-		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
+
+	err := s.generation.handleAlone(t.Context(), []kafkasync.Message{message("1", 'u', 10)})
+	if err == nil || s.record.Next.Outdated == "" {
+		t.Errorf("got %v and %+v, want an error and an outdated generation", err, s.record.Next)
 	}
 }
 
 func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
-	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
+	found := []kafkasync.Finding{
+		{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"},
+		{Severity: kafkasync.SeverityWarning, What: "now()"},
+	}
 	store := s.generation.store
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+
+	err := errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch))
+	if err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
+
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
-		t.Errorf("got %v while the database does not answer, want the reason from before", err)
+	err = errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch))
+	if err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+		t.Errorf("got %v while the database does not answer, want the earlier reason", err)
 	}
 	s.requireDocuments(t, "")
+
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
 	if err := store.checkQuery(t.Context()); err != nil || len(store.queryWarnings) != 1 {
 		t.Errorf("got %v and the warnings %v, want one warning", err, store.queryWarnings)
@@ -354,6 +418,7 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.ReconciliationRun{Request: record.Request{Pos: "0/1", Xid: 7}}
+
 	s.handle(t, message("1", 'r', 1))
 	if want := []source.Commit{{Pos: "0/1", Xid: 7}}; !slices.Equal(s.awaited, want) {
 		t.Errorf("got %v, want %v", s.awaited, want)
@@ -366,8 +431,13 @@ func TestSweep_WaitsForRunningReconciliation(t *testing.T) {
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
 		gen := s.record.Served
-		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.ReconciliationRun{ID: 1}
-		if err := (&filler{gen: s.generation}).sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
+		gen.Stage = record.Sent
+		gen.Sweep = 5
+		gen.Resending = resending
+		gen.Passes.Current = &record.ReconciliationRun{ID: 1}
+
+		err := (&filler{gen: s.generation}).sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen)
+		if err != nil || gen.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, gen.Swept, want)
 		}
 	}
@@ -379,6 +449,7 @@ func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		back := time.Now().Add(20 * time.Second)
 		s.repeatTask(ctx, taskKey{name: "count"}, time.Second, func(context.Context) error {
 			if time.Now().Before(back) {
@@ -386,6 +457,7 @@ func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 			}
 			return nil
 		})
+
 		if got := strings.Count(log.String(), "no longer waiting"); got != 1 {
 			t.Errorf("got %s, want the end of the outage once", &log)
 		}

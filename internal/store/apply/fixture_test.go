@@ -27,7 +27,8 @@ func newFixture(t *testing.T, rows int) *fixture {
 	c := w.WriteConfig()
 	loader := write.NewLoader(c, w)
 	return &fixture{World: w, t: t, writing: c, handler: New(Config{
-		Generation: c.Generation, Definition: c.Definition, Loader: loader, Writer: write.NewWriter(c, loader), Leader: w,
+		Generation: c.Generation, Definition: c.Definition, Loader: loader,
+		Writer: write.NewWriter(c, loader), Leader: w,
 		Slots: c.Slots, SmallSlot: make(write.Slots, 1), Memory: &write.Pool{}, Meter: c.Meter, Clock: &source.Clock{},
 		OnLag: func() {}, Logger: c.Logger,
 	})}

@@ -40,18 +40,35 @@ func (q *recordingQueue) DeleteBelowVersion(_ context.Context, _ string, version
 }
 
 func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.T) {
-	s, q := newFixture(t, 0), &recordingQueue{}
-	s.writing.Target, s.handler.cfg.Queue, s.handler.cfg.Loader = target.Target{Writer: q, Queue: q}, true, nil
+	s := newFixture(t, 0)
+	q := &recordingQueue{}
+	s.writing.Target = target.Target{Writer: q, Queue: q}
+	s.handler.cfg.Queue = true
+	s.handler.cfg.Loader = nil
 	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {
 		m := message(key, op, 5)
 		m.Value = []byte(value)
 		return m
 	}
-	other, delayed, sweep := with("9", kafkasync.Updated, `{"id":9}`), with("1", kafkasync.Updated, `{"id":1,"shop":8}`), with("3", kafkasync.Updated, `{"id":3}`)
-	other.Table, delayed.Delayed, sweep.Sweep = "public.other", time.Minute, 4
+
+	other := with("9", kafkasync.Updated, `{"id":9}`)
+	other.Table = "public.other"
+	delayed := with("1", kafkasync.Updated, `{"id":1,"shop":8}`)
+	delayed.Delayed = time.Minute
+	sweep := with("3", kafkasync.Updated, `{"id":3}`)
+	sweep.Sweep = 4
 	tombstone := message("2", kafkasync.Deleted, 5)
-	s.handle(with("", kafkasync.Truncated, `{"id":null}`), with("1", kafkasync.Updated, `{"id":1,"shop":7}`), other, with("2", kafkasync.Deleted, `{"id":2}`), tombstone, delayed, sweep)
-	if want := []string{"truncate@10", `1={"id":1,"shop":7}`, `2={"id":2}`, `1={"id":1,"shop":8}`, `3={"id":3}`}; !slices.Equal(q.got, want) {
+
+	s.handle(
+		with("", kafkasync.Truncated, `{"id":null}`),
+		with("1", kafkasync.Updated, `{"id":1,"shop":7}`),
+		other,
+		with("2", kafkasync.Deleted, `{"id":2}`),
+		tombstone, delayed, sweep,
+	)
+
+	want := []string{"truncate@10", `1={"id":1,"shop":7}`, `2={"id":2}`, `1={"id":1,"shop":8}`, `3={"id":3}`}
+	if !slices.Equal(q.got, want) {
 		t.Errorf("got %q, want %q", q.got, want)
 	}
 	if got := s.Record.Served.Sweep; got != 0 {
@@ -60,17 +77,23 @@ func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.
 }
 
 func TestHandleMessages_RetryAppendsNoQueueEntryTwice(t *testing.T) {
-	s, q := newFixture(t, 0), &recordingQueue{maxLength: write.MaxKeys}
-	s.writing.Target, s.handler.cfg.Queue = target.Target{Writer: q, Queue: q}, true
-	batch, want := make([]kafkasync.Message, write.MaxKeys+10), make([]string, write.MaxKeys+10)
+	s := newFixture(t, 0)
+	q := &recordingQueue{maxLength: write.MaxKeys}
+	s.writing.Target = target.Target{Writer: q, Queue: q}
+	s.handler.cfg.Queue = true
+	batch := make([]kafkasync.Message, write.MaxKeys+10)
+	want := make([]string, write.MaxKeys+10)
 	for i := range batch {
-		batch[i], want[i] = message(memtest.Key(i), kafkasync.Updated, 5), memtest.Key(i)+"={}"
+		batch[i] = message(memtest.Key(i), kafkasync.Updated, 5)
+		want[i] = memtest.Key(i) + "={}"
 		batch[i].Value = []byte("{}")
 	}
+
 	cursor := &group.Cursor{}
 	if err := s.handler.Apply(t.Context(), cursor, batch); err == nil {
-		t.Fatal("got no error from a full stream")
+		t.Fatal("got no error from a full stream, want one")
 	}
+
 	q.maxLength = 0
 	if err := s.handler.Apply(t.Context(), cursor, batch); err != nil || !slices.Equal(q.got, want) {
 		t.Errorf("got %v and %d entries, want each of %d once, in order", err, len(q.got), len(want))

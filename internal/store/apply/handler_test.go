@@ -35,21 +35,31 @@ type consumerFixture struct {
 
 func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
 	r := &consumerFixture{respond: func([]target.Document) error { return nil }}
-	cfg := consumer.Config{Topics: []string{"t"}, BatchSize: 200, RetryMax: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}
+	cfg := consumer.Config{
+		Topics:    []string{"t"},
+		BatchSize: 200,
+		RetryMax:  5 * time.Second,
+		Logger:    slog.New(slog.DiscardHandler),
+	}
 	handle := func(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
 		return r.handler.Apply(ctx, cursor, batch)
 	}
+
 	consumertest.Run(t, cfg.WithDelivery(group.Delivery{Handle: handle}), nil, func(k *consumertest.Kafka) {
-		r.fixture, r.kafka = newFixture(t, rows), k
+		r.fixture = newFixture(t, rows)
+		r.kafka = k
 		r.writing.Target.Writer = r
 		test(r)
 	})
 }
 
-func (r *consumerFixture) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+func (r *consumerFixture) Write(
+	ctx context.Context, generation string, docs []target.Document,
+) (map[string]error, error) {
 	r.respondMu.Lock()
 	respond := r.respond
 	r.respondMu.Unlock()
+
 	if err := respond(docs); err != nil {
 		return nil, err
 	}
@@ -89,11 +99,13 @@ func (r *consumerFixture) whileStopped(publish func()) {
 	r.kafka.Restart()
 }
 
-func (r *consumerFixture) wantCurrent() {
+func (r *consumerFixture) requireCaughtUp() {
 	r.t.Helper()
 	ids, documents := r.handler.cfg.Memory.Used(), r.writing.Memory.Used()
-	if r.kafka.WantCommitted("t", 1, r.messages); r.CountDifferences() > 0 || ids != 0 || documents != 0 {
-		r.t.Errorf("got %d stale documents, and %d and %d bytes in use; want none", r.CountDifferences(), ids, documents)
+	r.kafka.WantCommitted("t", 1, r.messages)
+	if r.CountDifferences() > 0 || ids != 0 || documents != 0 {
+		r.t.Errorf("got %d stale documents, and %d and %d bytes in use; want none",
+			r.CountDifferences(), ids, documents)
 	}
 }
 
@@ -103,7 +115,11 @@ func (r *consumerFixture) requestSize() (n int) {
 	previous := r.respond
 	r.respondMu.Unlock()
 	defer r.respondWith(previous)
-	r.respondWith(func(docs []target.Document) error { n = len(docs); return target.ErrDataLost })
+
+	r.respondWith(func(docs []target.Document) error {
+		n = len(docs)
+		return target.ErrDataLost
+	})
 	_, _ = r.handler.cfg.Writer.Append(context.Background(), make([]target.Document, write.MaxKeys)) // fails on purpose
 	return n
 }
@@ -116,8 +132,11 @@ func TestBacklog_WritesEachDocumentOnceAndAwaitsAllCommits(t *testing.T) {
 	withConsumer(t, 12500, func(r *consumerFixture) {
 		r.whileStopped(func() { r.update(0, 12500, "a", "b", "c") })
 		r.kafka.Pass(time.Second)
-		if r.wantCurrent(); r.Writes != 12500 || len(r.Awaited) != 3*12500 || r.Docs[memtest.Key(0)].Version != 2*(10+2*12500) {
-			t.Errorf("got %d writes, %d awaited commits and the version %d", r.Writes, len(r.Awaited), r.Docs[memtest.Key(0)].Version)
+
+		r.requireCaughtUp()
+		if r.Writes != 12500 || len(r.Awaited) != 3*12500 || r.Docs[memtest.Key(0)].Version != 2*(10+2*12500) {
+			t.Errorf("got %d writes, %d awaited commits and the version %d, want 12500, %d and %d",
+				r.Writes, len(r.Awaited), r.Docs[memtest.Key(0)].Version, 3*12500, 2*(10+2*12500))
 		}
 	})
 }
@@ -134,12 +153,14 @@ func TestBacklog_CommitsOnlyWhatIsWritten(t *testing.T) {
 				if want == 0 {
 					all[0].Op, all[0].Key = kafkasync.Truncated, nil
 				}
+
 				r.whileStopped(func() { r.kafka.Publish(all...) })
 				r.kafka.Pass(1500 * time.Millisecond)
 				r.kafka.Restart()
 				r.kafka.WantCommitted("t", 1, want)
+
 				r.kafka.Pass(time.Minute)
-				r.wantCurrent()
+				r.requireCaughtUp()
 			})
 		})
 	}
@@ -149,6 +170,7 @@ func TestProgress_ForgetsBatchThatAnotherProcessHasFinished(t *testing.T) {
 	withConsumer(t, 10, func(r *consumerFixture) {
 		r.update(0, 5, "written")
 		r.kafka.Pass(time.Second)
+
 		r.respondWith(func([]target.Document) error { return errors.New("the target is down") })
 		r.update(5, 10, "failing")
 		r.kafka.Pass(time.Second)
@@ -156,7 +178,8 @@ func TestProgress_ForgetsBatchThatAnotherProcessHasFinished(t *testing.T) {
 		if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 5}}); got.Unfinished == 0 {
 			t.Errorf("while the batch fails: got %+v, want an unfinished message", got)
 		}
-		if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 10}}); got.Unfinished != 0 || got.Behind != 0 {
+		got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 10}})
+		if got.Unfinished != 0 || got.Behind != 0 {
 			t.Errorf("once the partition is past the batch: got %+v, want no lag", got)
 		}
 	})
@@ -175,7 +198,8 @@ func TestProgress_AllowsForTurnOfDelayMessage(t *testing.T) {
 			r.kafka.Publish(m)
 			r.kafka.Pass(time.Second)
 
-			if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1}}).Behind; got.Round(time.Second) != want {
+			got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1}}).Behind
+			if got.Round(time.Second) != want {
 				t.Errorf("%s late: got a lag of %s, want %s", late, got, want)
 			}
 		})
@@ -188,20 +212,25 @@ func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 			var accepted, refused time.Time
 			r.respondWith(func([]target.Document) error {
 				if time.Since(refused) < every {
-					t.Errorf("got a request %s after a Retry-After of %s", time.Since(refused), every)
+					t.Errorf("got a request %s after a 429, want none within the Retry-After of %s",
+						time.Since(refused), every)
 				}
 				if time.Since(accepted) >= every {
 					accepted = time.Now()
 					return nil
 				}
 				refused = time.Now()
-				return target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}})
+				header := http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}}
+				return target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, header)
 			})
+
 			r.update(0, 1, "edit")
 			r.update(1, 3, "edit")
 			r.update(3, 5000, "new")
 			r.kafka.Pass(8 * every)
-			if r.wantCurrent(); r.Writes != 5000 {
+
+			r.requireCaughtUp()
+			if r.Writes != 5000 {
 				t.Errorf("got %d writes, want each of 5000 documents once", r.Writes)
 			}
 		})
@@ -216,31 +245,41 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 			}
 			return nil
 		})
+
 		r.whileStopped(func() { r.update(0, 3000, "new") })
 		r.kafka.Pass(time.Minute)
 		r.kafka.WantCommitted("t", 1, 400)
-		if status := fmt.Sprint(r.kafka.Status().Partitions); r.CountDifferences() != 1 || !strings.Contains(status, memtest.Key(442)) {
+		status := fmt.Sprint(r.kafka.Status().Partitions)
+		if r.CountDifferences() != 1 || !strings.Contains(status, memtest.Key(442)) {
 			t.Errorf("got %d stale documents and %s, want one, which is named", r.CountDifferences(), status)
 		}
+
 		for i := range write.MaxStrikes {
 			r.update(i, i+1, "edit")
 			r.kafka.Pass(6 * time.Second)
 		}
 		r.kafka.WantCommitted("t", 1, r.messages)
-		if got := r.handler.cfg.state().Refused; len(got) != 1 || got[0].ID != memtest.Key(442) || r.requestSize() < write.MaxKeys/2 {
+		got := r.handler.cfg.state().Refused
+		if len(got) != 1 || got[0].ID != memtest.Key(442) || r.requestSize() < write.MaxKeys/2 {
 			t.Errorf("got %v and requests of %d, want the document rejected, and large requests", got, r.requestSize())
 		}
+
 		r.respondWith(func([]target.Document) error { return nil })
-		err := r.handler.cfg.Writer.Write(context.Background(), target.NewDocuments(write.FailingIDs(r.handler.cfg.state()), 1<<20))
-		if r.wantCurrent(); err != nil || len(r.handler.cfg.state().Refused) > 0 {
-			t.Errorf("got %v and %v after the cause has ended", err, r.handler.cfg.state().Refused)
+		failing := target.NewDocuments(write.FailingIDs(r.handler.cfg.state()), 1<<20)
+		err := r.handler.cfg.Writer.Write(context.Background(), failing)
+		r.requireCaughtUp()
+		if err != nil || len(r.handler.cfg.state().Refused) > 0 {
+			t.Errorf("after the cause has ended: got %v and the rejections %v, want none",
+				err, r.handler.cfg.state().Refused)
 		}
 	})
 }
 
 func TestOutage_NamesNoDocument(t *testing.T) {
 	withConsumer(t, 10, func(r *consumerFixture) {
-		r.respondWith(func([]target.Document) error { return target.OutageError{Err: errors.New("the index is closed")} })
+		r.respondWith(func([]target.Document) error {
+			return target.OutageError{Err: errors.New("the index is closed")}
+		})
 		r.update(7, 8, "new")
 		r.kafka.Pass(time.Minute)
 
@@ -251,7 +290,7 @@ func TestOutage_NamesNoDocument(t *testing.T) {
 
 		r.respondWith(func([]target.Document) error { return nil })
 		r.kafka.Pass(time.Minute)
-		r.wantCurrent()
+		r.requireCaughtUp()
 	})
 }
 
@@ -271,12 +310,15 @@ func TestOutage_RejectsNothing(t *testing.T) {
 				for i := range 10 {
 					r.update(i, i+1, "new")
 					r.kafka.Pass(20 * time.Second)
-					_ = r.handler.cfg.Writer.Write(context.Background(), []target.Document{{ID: memtest.Key(9), Version: 2}}) // another partition
+					// A write for another partition.
+					_ = r.handler.cfg.Writer.Write(context.Background(),
+						[]target.Document{{ID: memtest.Key(9), Version: 2}})
 				}
 				r.kafka.WantCommitted("t", 1, 0)
+
 				r.respondWith(func([]target.Document) error { return nil })
 				r.kafka.Pass(10 * time.Second)
-				r.wantCurrent()
+				r.requireCaughtUp()
 			})
 		})
 	}
@@ -290,11 +332,13 @@ func TestLockedRow_DelaysNoEdit(t *testing.T) {
 			}
 			return nil
 		})
+
 		r.update(0, 1, "new")
 		for i := 1; i < 20; i++ {
 			r.handler.smallTxns.Add(&r.kafka.Publish(r.change(i, "edit"))[0])
-			if r.kafka.Pass(2 * time.Second); r.CountDifferences() != 1 {
-				t.Errorf("edit %d waits for the locked row", i)
+			r.kafka.Pass(2 * time.Second)
+			if r.CountDifferences() != 1 {
+				t.Errorf("edit %d: got %d stale documents, want only the locked one", i, r.CountDifferences())
 			}
 		}
 	})

@@ -43,7 +43,8 @@ func withTenants(t *testing.T, test func(*testing.T, *tenantsFixture)) {
 		cfg.Loader = write.NewLoader(r.writing, r)
 		cfg.Definition.Tenants = &source.Tenants{Match: "tenant_*"}
 		cfg.Definition.Table = "tenant_*.t"
-		if err := r.Send(t.Context(), record.Event{Generation: cfg.Generation, Trace: &source.Trace{KeyForm: source.KeyNumber}}); err != nil {
+		traced := record.Event{Generation: cfg.Generation, Trace: &source.Trace{KeyForm: source.KeyNumber}}
+		if err := r.Send(t.Context(), traced); err != nil {
 			t.Fatal(err)
 		}
 
@@ -73,7 +74,9 @@ func (r *tenantsFixture) Load(ctx context.Context, ids []string, each func(int, 
 
 var errRefused = errors.New("refused")
 
-func (r *tenantsFixture) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+func (r *tenantsFixture) Write(
+	ctx context.Context, generation string, docs []target.Document,
+) (map[string]error, error) {
 	for _, d := range docs {
 		if d.ID == r.refused {
 			return nil, errRefused

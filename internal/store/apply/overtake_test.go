@@ -21,7 +21,8 @@ import (
 
 func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing.T) {
 	withFixture(t, 1000, func(t *testing.T, r *fixture) {
-		topicEnd, reading := make(chan kafkasync.Message), true
+		topicEnd := make(chan kafkasync.Message)
+		reading := true
 		read := func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
 			for {
 				select {
@@ -33,9 +34,11 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 				}
 			}
 		}
+
 		r.occupyWriters()
 		r.handler.cfg.SmallSlot <- struct{}{} // until the bulk is known to be large
 		r.SetRows(0, 1000, "new")
+
 		at := func(i int, op kafkasync.Op, pos string) kafkasync.Message {
 			m := message(memtest.Key(i), op, int64(10+i))
 			m.Offset, m.Pos = int64(i), pos
@@ -45,6 +48,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		for i := range overtake.MinBacklog {
 			backlog = append(backlog, at(i, 'u', "bulk"))
 		}
+
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
@@ -55,17 +59,23 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		for i := overtake.MinBacklog; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
-		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
+		for _, m := range []kafkasync.Message{
+			at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit"),
+		} {
 			topicEnd <- m
 		}
+
 		<-r.handler.cfg.SmallSlot
 		synctest.Wait()
-		if edit := r.Docs[memtest.Key(904)]; string(edit.Body) != string(memtest.Body("new")) || edit.Version != 2*914 || r.Writes != 1 {
+		edit := r.Docs[memtest.Key(904)]
+		if string(edit.Body) != string(memtest.Body("new")) || edit.Version != 2*914 || r.Writes != 1 {
 			t.Errorf("got %+v and %d writes, want only the edit while the backlog waits", edit, r.Writes)
 		}
+
 		<-r.handler.cfg.Slots
 		wait.For(t.Context(), overtake.TailDuration+2*time.Second)
-		if tasks.Wait(); reading || r.Writes != 1+overtake.MinBacklog {
+		tasks.Wait()
+		if reading || r.Writes != 1+overtake.MinBacklog {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.Writes)
 		}
 	})
@@ -101,7 +111,10 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 		edit  kafkasync.Message
 	}{
 		"the batch has the same document": {bulkMessages(overtake.MinBacklog), singleRowMessage(7, 5000)},
-		"the edit is part of the batch":   {append(bulkMessages(overtake.MinBacklog), singleRowMessage(900, overtake.MinBacklog)), singleRowMessage(900, overtake.MinBacklog)},
+		"the edit is part of the batch": {
+			append(bulkMessages(overtake.MinBacklog), singleRowMessage(900, overtake.MinBacklog)),
+			singleRowMessage(900, overtake.MinBacklog),
+		},
 		"the batch is the backlog's last": {bulkMessages(pace.Small + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -110,13 +123,16 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 				r.occupyWriters()
 				r.handler.smallTxns.MarkLagging()
 				r.SetRows(0, 1000, "new")
+
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
 				r.handler.smallTxns.Add(&tt.edit)
 				synctest.Wait()
-				if got := r.Docs[string(tt.edit.Key)]; string(got.Body) != string(memtest.Body("new")) || r.Writes != 1 {
+				got := r.Docs[string(tt.edit.Key)]
+				if string(got.Body) != string(memtest.Body("new")) || r.Writes != 1 {
 					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.Writes)
 				}
+
 				<-writers
 				worker.Wait()
 			})
@@ -128,6 +144,7 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 	withFixture(t, 3000, func(t *testing.T, r *fixture) {
 		topic := bulkMessages(3000)
 		topic[1500] = singleRowMessage(1500, 1500)
+
 		read := func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
 			if got := o.Start(0, 3, 1e6); got != 1e6-overtake.MaxRewind/3 {
 				t.Errorf("got the start %d in a backlog of a million, want one near its end", got)
@@ -139,17 +156,21 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
+
 		r.occupyWriters()
 		r.handler.cfg.SmallSlot <- struct{}{} // until the bulk is known to be large
 		r.SetRows(0, 3000, "new")
+
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(topic[:overtake.MinBacklog]...) })
 		synctest.Wait()
 		tasks.Go(func() { r.handler.Tail(t.Context(), read, tail.Options{}, "group") })
 		synctest.Wait()
+
 		if got := r.Docs[memtest.Key(1500)]; string(got.Body) != string(memtest.Body("new")) || r.Writes != 1 {
 			t.Errorf("got %+v and %d writes, want only the edit while the backlog waits", got, r.Writes)
 		}
+
 		<-r.handler.cfg.Slots
 		tasks.Wait()
 	})
@@ -158,20 +179,26 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 // A target without versions keeps the write that arrives last, so two loads of one document must
 // not overlap.
 func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
-	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
+	for name, editAfter := range map[string]time.Duration{
+		"the edit is first":  0,
+		"the batch is first": 2 * time.Second,
+	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, 1000, func(t *testing.T, r *fixture) {
 				writers := r.handler.cfg.Slots
 				r.occupyWriters()
 				var loaded []time.Time
-				r.Loading, r.AfterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
+				r.Loading = 10 * time.Second
+				r.AfterLoad = func() { loaded = append(loaded, time.Now()) }
+
 				time.AfterFunc(time.Second, func() { <-writers })
 				time.AfterFunc(editAfter, func() { r.handler.smallTxns.Add(new(singleRowMessage(7, 5000))) })
 				r.handle(bulkMessages(overtake.MinBacklog)...)
 				r.handle(singleRowMessage(7, 5000))
+
 				for i := range len(loaded) - 1 {
 					if apart := loaded[i+1].Sub(loaded[i]); apart < r.Loading {
-						t.Errorf("two loads of %s each ended %s apart, want one after the other", r.Loading, apart)
+						t.Errorf("got two loads of %s that ended %s apart, want one after the other", r.Loading, apart)
 					}
 				}
 			})
@@ -183,6 +210,7 @@ func TestSmallBatches_ShareOneLoad(t *testing.T) {
 	withFixture(t, 12, func(t *testing.T, r *fixture) {
 		r.SetRows(0, 12, "new")
 		r.Loading = 20 * time.Millisecond
+
 		var partitions sync.WaitGroup
 		began := time.Now()
 		for i := range 12 {
@@ -190,8 +218,11 @@ func TestSmallBatches_ShareOneLoad(t *testing.T) {
 			m.Partition = int32(i)
 			partitions.Go(func() { r.handle(m) })
 		}
-		if partitions.Wait(); time.Since(began) > 2*r.Loading || r.CountDifferences() > 0 || len(r.Awaited) != 12 {
-			t.Errorf("got %d stale documents and %d commits after %s, want all done after two loads", r.CountDifferences(), len(r.Awaited), time.Since(began))
+
+		partitions.Wait()
+		if time.Since(began) > 2*r.Loading || r.CountDifferences() > 0 || len(r.Awaited) != 12 {
+			t.Errorf("got %d stale documents and %d commits after %s, want all done after two loads",
+				r.CountDifferences(), len(r.Awaited), time.Since(began))
 		}
 	})
 }
@@ -201,6 +232,7 @@ func TestCombinedWrite_EndsWhenAnyPartitionIsRevoked(t *testing.T) {
 		withFixture(t, 2, func(t *testing.T, r *fixture) {
 			r.Loading = time.Second
 			r.handler.cfg.SmallSlot <- struct{}{}
+
 			var partitions sync.WaitGroup
 			for i := range 2 {
 				ctx, revoke := context.WithCancel(t.Context())
@@ -218,9 +250,11 @@ func TestCombinedWrite_EndsWhenAnyPartitionIsRevoked(t *testing.T) {
 				})
 				synctest.Wait()
 			}
+
 			<-r.handler.cfg.SmallSlot
-			if partitions.Wait(); r.Writes > 0 {
-				t.Errorf("got %d writes after the revocation", r.Writes)
+			partitions.Wait()
+			if r.Writes > 0 {
+				t.Errorf("got %d writes after the revocation, want none", r.Writes)
 			}
 		})
 	}
@@ -230,7 +264,9 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
 		r.occupyWriters()
 		r.SetRows(0, 1, "new")
-		if r.handle(message(memtest.Key(0), 'u', 10)); r.CountDifferences() > 0 {
+
+		r.handle(message(memtest.Key(0), 'u', 10))
+		if r.CountDifferences() > 0 {
 			t.Errorf("got %+v, want the edit", r.Docs)
 		}
 	})

@@ -13,7 +13,9 @@ func TestRepeats_AreLoadedWithinBudgetAndDelayNoEdit(t *testing.T) {
 			withConsumer(t, 3001, func(r *consumerFixture) {
 				r.handler.cfg.Repeats = pace.NewBudget(0.05)
 				statements := 0
-				r.Loading, r.AfterLoad = 50*time.Millisecond, func() { statements++ }
+				r.Loading = 50 * time.Millisecond
+				r.AfterLoad = func() { statements++ }
+
 				for i := range 3000 {
 					if delayed {
 						r.kafka.Publish(asDelayMessage(r.change(i, "old")))
@@ -22,14 +24,19 @@ func TestRepeats_AreLoadedWithinBudgetAndDelayNoEdit(t *testing.T) {
 					}
 					r.kafka.Pass(10 * time.Millisecond) // publishing takes as long
 				}
+
 				r.update(3000, 3001, "edit")
-				if r.kafka.Pass(3 * r.Loading); r.CountDifferences() > 0 {
-					t.Error("an edit waits for the pause")
+				r.kafka.Pass(3 * r.Loading)
+				if r.CountDifferences() > 0 {
+					t.Errorf("got %d stale documents, want the edit written without a pause", r.CountDifferences())
 				}
-				if r.kafka.Pass(time.Minute); statements < 55 || statements > 75 {
+
+				r.kafka.Pass(time.Minute)
+				if statements < 55 || statements > 75 {
 					t.Errorf("got %d statements in a minute, want those of 5%% of the time and the burst", statements)
 				}
-				r.wantCurrent()
+
+				r.requireCaughtUp()
 			})
 		})
 	}

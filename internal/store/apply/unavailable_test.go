@@ -35,10 +35,12 @@ func TestUnavailableShard_DelaysOnlyItsOwnDocuments(t *testing.T) {
 		r.respondWith(shard.respond)
 		wantStale := func(want int) {
 			t.Helper()
-			if r.kafka.Pass(6 * time.Second); r.CountDifferences() != want {
+			r.kafka.Pass(6 * time.Second)
+			if r.CountDifferences() != want {
 				t.Errorf("got %d stale documents, want the %d of the shard", r.CountDifferences(), want)
 			}
 		}
+
 		r.update(0, 4, "edit")
 		wantStale(1)
 		r.update(4, 4000, "bulk")
@@ -47,13 +49,15 @@ func TestUnavailableShard_DelaysOnlyItsOwnDocuments(t *testing.T) {
 			r.update(i, i+1, "again")
 			wantStale(1000)
 		}
+
 		r.kafka.WantCommitted("t", 1, 0)
 		if got, size := r.handler.cfg.state().Refused, r.requestSize(); len(got) > 0 || size < write.MaxKeys {
 			t.Errorf("got the rejections %v and requests of %d, want none, and large requests", got, size)
 		}
+
 		r.respondWith(func([]target.Document) error { return nil })
 		wantStale(0)
-		r.wantCurrent()
+		r.requireCaughtUp()
 	})
 }
 
@@ -61,7 +65,9 @@ func TestDelayMessage_IsWrittenIfLookupFails(t *testing.T) {
 	r := newFixture(t, 1)
 	r.writing.Target.Reader = redShard{r}
 	r.SetRows(0, 1, "new")
-	if r.handle(asDelayMessage(message(memtest.Key(0), 'u', 10))); r.CountDifferences() != 0 {
+
+	r.handle(asDelayMessage(message(memtest.Key(0), 'u', 10)))
+	if r.CountDifferences() != 0 {
 		t.Error("got a stale document, want it written")
 	}
 }

@@ -34,7 +34,8 @@ func TestRestore_LoadsOnlyMissingDocuments(t *testing.T) {
 			t.Fatalf("got %+v and %d differences, want a fifth of the documents restored", got, r.CountDifferences())
 		}
 		if r.Loads != rows/5 || r.Probes != 0 || r.Counts != 1 {
-			t.Errorf("got %d loads, %d probes and %d counts, want %d, none and one", r.Loads, r.Probes, r.Counts, rows/5)
+			t.Errorf("got %d loads, %d probes and %d counts, want %d, none and one",
+				r.Loads, r.Probes, r.Counts, rows/5)
 		}
 	})
 }
@@ -48,7 +49,8 @@ func TestRestore_TakesNoLongerThanLoad(t *testing.T) {
 		r.Loading = 500 * time.Millisecond // reconcile_share would allow a page every ten seconds
 
 		r.deleteEveryFifth(rows)
-		r.Record.ApplyStoreEvent(&record.Event{Generation: r.cfg.Generation, Damage: &record.Finding{Missing: 13}}, time.Now())
+		damage := &record.Event{Generation: r.cfg.Generation, Damage: &record.Finding{Missing: 13}}
+		r.Record.ApplyStoreEvent(damage, time.Now())
 		r.Record.RepairDamage(time.Now(), false)
 		r.reconcile()
 
@@ -97,7 +99,8 @@ func TestReconcile_SpeedsUpInMidPauseForWait(t *testing.T) {
 		})
 
 		if got := r.reconcile(); got.Ended.Sub(got.Began) > 13*time.Second || r.Loads != 2*write.MaxKeys {
-			t.Errorf("got %+v and %d loads, want the end soon after the wait began, and each row loaded once", got, r.Loads)
+			t.Errorf("got %+v and %d loads, want the end soon after the wait began, and each row loaded once",
+				got, r.Loads)
 		}
 	})
 }
@@ -121,7 +124,8 @@ func TestReconcile_CountsTargetOnlyIfGuardNeedsIt(t *testing.T) {
 			r.reconcile()
 
 			if left := len(r.ExistingIDs()); r.Counts != test.wantCounts || left != test.wantLeft {
-				t.Errorf("%s: got %d counts and %d documents, want %d and %d", name, r.Counts, left, test.wantCounts, test.wantLeft)
+				t.Errorf("%s: got %d counts and %d documents, want %d and %d",
+					name, r.Counts, left, test.wantCounts, test.wantLeft)
 			}
 		})
 	}
@@ -145,7 +149,8 @@ func TestDeleteGuard_HoldsIfTableIsSwappedInMidScan(t *testing.T) {
 				r.swapAfter(loads, rows, kept)
 				r.Record.Served.RequestReconciliation("a test", source.Commit{})
 				if got := r.reconcile(); got.Deleted != 0 || got.Held != int64(rows-kept) {
-					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld", kept, loads, got.PassProgress)
+					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld",
+						kept, loads, got.PassProgress)
 				}
 			})
 
@@ -153,7 +158,8 @@ func TestDeleteGuard_HoldsIfTableIsSwappedInMidScan(t *testing.T) {
 				r.swapAfter(loads, rows, kept)
 				r.verifyWeekly()
 				if got := r.reconcile(); len(r.ExistingIDs()) != rows || got.Held != int64(rows-kept) {
-					t.Errorf("%d rows left after %d loads of a verification: got %d documents and %+v, want all deletes withheld",
+					t.Errorf("%d rows left after %d loads of a verification: "+
+						"got %d documents and %+v, want all deletes withheld",
 						kept, loads, len(r.ExistingIDs()), got.PassProgress)
 				}
 			})
@@ -169,7 +175,8 @@ func TestDeleteGuard_KeepsHalfIfRowsAndFilterBothChangeInMidScan(t *testing.T) {
 		r.Record.Served.RequestReconciliation("a test", source.Commit{})
 
 		if got := r.reconcile(); len(r.ExistingIDs()) < rows/2 || got.Held == 0 {
-			t.Errorf("got %d documents and %+v, want at least half of them kept", len(r.ExistingIDs()), got.PassProgress)
+			t.Errorf("got %d documents and %+v, want at least half of them kept",
+				len(r.ExistingIDs()), got.PassProgress)
 		}
 	})
 }
@@ -216,7 +223,8 @@ func (r *fixture) requireLittleRepeated(kills int) {
 
 	repeated := r.Loads + r.Probes - 2*slowScanRows
 	if kills < 4 || repeated > kills*5*write.MaxKeys || r.CountDifferences() != 0 {
-		r.t.Errorf("got %d rows read again after %d kills, and %d differences, want at most five pages a kill, and none",
+		r.t.Errorf("got %d rows read again after %d kills, and %d differences, "+
+			"want at most five pages a kill, and none",
 			repeated, kills, r.CountDifferences())
 	}
 }
@@ -249,8 +257,9 @@ func TestWeeklyVerification_LeavesForgottenDeletesToPass(t *testing.T) {
 
 		task := func(ctx context.Context) error { return r.run(ctx, r.verifier.RunDue) }
 		r.runWithKills(random, task, func() bool { return !r.Record.Verification.IsRunning() })
-		if r.reconcile(); r.CountDifferences() != 0 {
-			t.Errorf("got %d differences, want that a pass follows the verification", r.CountDifferences())
+		r.reconcile()
+		if r.CountDifferences() != 0 {
+			t.Errorf("got %d differences, want none after the pass that follows the verification", r.CountDifferences())
 		}
 	})
 }

@@ -20,7 +20,8 @@ import (
 func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 	t.Helper()
 	withFixture(t, rows, func(t *testing.T, r *fixture) {
-		r.backgroundShare, r.catchUp = 0.01, func() error { return nil }
+		r.backgroundShare = 0.01
+		r.catchUp = func() error { return nil }
 		r.restart()
 		test(t, r)
 	})
@@ -30,10 +31,14 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *fixture
 func (r *fixture) awaitNextPass() record.ReconciliationRun {
 	r.t.Helper()
 	passes := &r.Record.Served.Passes
-	for id, began := passes.CurrentOrNextRunID(), time.Now(); passes.CurrentOrNextRunID() == id; wait.For(r.t.Context(), time.Second) {
+
+	id := passes.CurrentOrNextRunID()
+	began := time.Now()
+	for passes.CurrentOrNextRunID() == id {
 		if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
+		wait.For(r.t.Context(), time.Second)
 	}
 	return *passes.Last
 }
@@ -44,12 +49,17 @@ func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 		r.SetRows(1, 3, "new")
 		r.SetRows(3, 4, "")
 		r.SetRows(1000, 1001, "inserted")
+
 		r.awaitNextPass()
+
 		got, want := r.Record.Served.Drift, []string{memtest.Key(1), memtest.Key(2), memtest.Key(3), memtest.Key(1000)}
-		if got.Documents != 4 || got.Unrepaired != 0 || r.CountDifferences() != 0 || time.Since(began) > 90*time.Second {
-			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired", got, r.CountDifferences(), time.Since(began))
+		if got.Documents != 4 || got.Unrepaired != 0 || r.CountDifferences() != 0 ||
+			time.Since(began) > 90*time.Second {
+			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired",
+				got, r.CountDifferences(), time.Since(began))
 		}
-		if slices.Sort(got.Examples); !slices.Equal(got.Examples, want) || !slices.Equal(got.Fields, []string{"name"}) {
+		slices.Sort(got.Examples)
+		if !slices.Equal(got.Examples, want) || !slices.Equal(got.Fields, []string{"name"}) {
 			t.Errorf("got %+v, want the IDs %q and the field name", got, want)
 		}
 	})
@@ -61,19 +71,25 @@ func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
 			for before, end := r.awaitNextPass(), time.Now().Add(d); time.Now().Before(end); {
 				next := r.awaitNextPass()
-				if last, before = next.Began.Sub(before.Ended).Truncate(time.Second), next; first == 0 {
+				last = next.Began.Sub(before.Ended).Truncate(time.Second)
+				before = next
+				if first == 0 {
 					first = last
 				}
 			}
 			return first, last
 		}
+
 		if first, last := gapsFor(2 * time.Hour); first != time.Minute || last != 10*time.Minute {
 			t.Errorf("got pauses from %s to %s, want from 1 to 10 minutes", first, last)
 		}
+
 		r.SetRows(0, 1, "new")
-		if first, last := gapsFor(59 * time.Minute); first != record.MinReconciliationPause || last != record.MinReconciliationPause {
+		first, last := gapsFor(59 * time.Minute)
+		if first != record.MinReconciliationPause || last != record.MinReconciliationPause {
 			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.MinReconciliationPause)
 		}
+
 		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.Record.Served.DriftedRecently(time.Now()) {
 			t.Errorf("got a pause of %s after a clean hour, want ten minutes and no alarm", last)
 		}
@@ -84,11 +100,13 @@ func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	withBackgroundPasses(t, 20*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 100 * time.Millisecond
+
 		var work time.Duration
 		began := r.awaitNextPass().Ended
 		for range 5 {
 			work += r.awaitNextPass().Work
 		}
+
 		if total := time.Since(began); work != 10*time.Second || work > total/100 {
 			t.Errorf("got %s of work in %s, want 10 s and at most 1%%", work, total)
 		}
@@ -97,10 +115,18 @@ func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
 
 func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *testing.T) {
 	for name, prepare := range map[string]func(*fixture){
-		"a change in flight":   func(r *fixture) { r.catchUp = func() error { r.deliverMessage(0); return nil } },
+		"a change in flight": func(r *fixture) {
+			r.catchUp = func() error {
+				r.deliverMessage(0)
+				return nil
+			}
+		},
 		"a pipeline that lags": func(r *fixture) { r.catchUp = func() error { return errors.New("timeout") } },
 		"DDL that the wait notices": func(r *fixture) {
-			r.catchUp = func() error { r.Record.Served.RequestReconciliation("DDL", source.Commit{}); return nil }
+			r.catchUp = func() error {
+				r.Record.Served.RequestReconciliation("DDL", source.Commit{})
+				return nil
+			}
 		},
 		"a reconciled table": func(r *fixture) { r.Record.Served.Passes.Regular = "now()" },
 		"a row that flips back and forth": func(r *fixture) {
@@ -117,8 +143,11 @@ func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *tes
 			withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 				r.SetRows(0, 1, "new")
 				prepare(r)
-				if r.awaitNextPass(); r.Record.Served.Drift.Documents != 0 || r.CountDifferences() != 0 {
-					t.Errorf("got %+v and %d differences, want a repair without drift", r.Record.Served.Drift, r.CountDifferences())
+
+				r.awaitNextPass()
+				if r.Record.Served.Drift.Documents != 0 || r.CountDifferences() != 0 {
+					t.Errorf("got %+v and %d differences, want a repair without drift",
+						r.Record.Served.Drift, r.CountDifferences())
 				}
 			})
 		})
@@ -131,8 +160,10 @@ func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
 		for _, id := range []string{memtest.Key(0), "added"} {
 			r.Docs[id] = target.Document{ID: id, Version: 3, Body: []byte(memtest.ForeignBody)}
 		}
+
 		r.awaitNextPass()
-		if got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body); got != memtest.ForeignBody+memtest.ForeignBody || r.Record.Served.Drift.Documents != 0 {
+		got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body)
+		if got != memtest.ForeignBody+memtest.ForeignBody || r.Record.Served.Drift.Documents != 0 {
 			t.Errorf("got %s and %+v, want both documents kept, and no drift", got, r.Record.Served.Drift)
 		}
 	})
@@ -144,8 +175,10 @@ func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.
 		for _, id := range []string{memtest.Key(0), "added"} {
 			r.Docs[id] = target.Document{ID: id, Version: 3, Body: []byte(memtest.ForeignBody)}
 		}
+
 		r.awaitNextPass()
-		if got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body); got != string(memtest.Body("old")) || r.Record.Served.Drift.Documents != 0 {
+		got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body)
+		if got != string(memtest.Body("old")) || r.Record.Served.Drift.Documents != 0 {
 			t.Errorf("got %s and %+v, want both documents repaired, and no drift", got, r.Record.Served.Drift)
 		}
 	})
@@ -153,9 +186,15 @@ func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.
 
 func TestBackgroundReconcile_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
-		r.Docs[memtest.Key(0)] = target.Document{ID: memtest.Key(0), Version: 1 << 50, Body: memtest.Body("from the future")}
+		r.Docs[memtest.Key(0)] = target.Document{
+			ID:      memtest.Key(0),
+			Version: 1 << 50,
+			Body:    memtest.Body("from the future"),
+		}
+
 		r.awaitNextPass()
-		if gen := r.Record.Served; gen.Drift.Unrepaired != 1 || !gen.DriftedRecently(time.Now()) || gen.RepairedStaleDocsRecently(time.Now()) {
+		gen := r.Record.Served
+		if gen.Drift.Unrepaired != 1 || !gen.DriftedRecently(time.Now()) || gen.RepairedStaleDocsRecently(time.Now()) {
 			t.Errorf("got %+v, want an alarm, and no extra passes", gen.Drift)
 		}
 	})
@@ -165,16 +204,20 @@ func TestBackgroundReconcile_IsAbortedBySchemaChange(t *testing.T) {
 	withBackgroundPasses(t, 10*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)
+
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
 		time.AfterFunc(30*time.Second, func() {
 			// Never fails.
 			_ = r.Send(ctx, record.Event{Generation: r.cfg.Generation, RequestPass: "DDL"})
 		})
+
 		if err := r.run(ctx, r.reconciler.RunDue); err != nil || r.Loads != write.MaxKeys {
 			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.Loads)
 		}
-		if got := r.awaitNextPass(); got.Why != "DDL" || got.Checked != 10*write.MaxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
+
+		got := r.awaitNextPass()
+		if got.Why != "DDL" || got.Checked != 10*write.MaxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
 			t.Errorf("got %+v, want a whole pass at reconcile_share", got)
 		}
 	})
@@ -184,9 +227,11 @@ func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
 	withBackgroundPasses(t, 1000, func(t *testing.T, r *fixture) {
 		r.catchUp = func() error { return errors.New("timeout") }
 		r.SetRows(0, 900, "")
+
 		if got := r.awaitNextPass(); got.Deleted != 0 || got.Held != 0 {
 			t.Errorf("got %+v, want neither deletes nor a hold", got)
 		}
+
 		r.catchUp = func() error { return nil }
 		if got := r.awaitNextPass(); got.Held != 900 {
 			t.Errorf("got %+v once no message can explain the missing rows, want a hold", got)
@@ -196,12 +241,16 @@ func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
 
 func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
-		blocked, cleared := errors.New("not analyzed"), false
-		r.cfg.MayRun, r.cfg.OnRetry = func() error { return blocked }, func() { cleared = true }
+		blocked := errors.New("not analyzed")
+		cleared := false
+		r.cfg.MayRun = func() error { return blocked }
+		r.cfg.OnRetry = func() { cleared = true }
 		r.Record.Served.Passes.Current = &record.ReconciliationRun{ID: 1}
+
 		if err := r.run(t.Context(), r.reconciler.RunDue); err != nil || r.Loads > 0 {
-			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
+			t.Errorf("got %v right after a restart, want a pass that waits for the analysis", err)
 		}
+
 		blocked = nil
 		r.AfterLoad = func() {
 			if !cleared {
@@ -224,7 +273,9 @@ func (d distantReader) DocumentHashes(ctx context.Context, generation string, id
 	return d.Reader.DocumentHashes(ctx, generation, ids)
 }
 
-func (d distantReader) List(ctx context.Context, generation string, below int64, after string) ([]string, string, error) {
+func (d distantReader) List(
+	ctx context.Context, generation string, below int64, after string,
+) ([]string, string, error) {
 	wait.For(ctx, d.roundTrip)
 	return d.Reader.List(ctx, generation, below, after)
 }
@@ -232,7 +283,9 @@ func (d distantReader) List(ctx context.Context, generation string, below int64,
 func TestBackgroundReconcile_PaysForTargetsWorkButNotItsDistance(t *testing.T) {
 	for _, roundTrip := range []time.Duration{0, 200 * time.Millisecond} {
 		withBackgroundPasses(t, 5*write.MaxKeys, func(t *testing.T, r *fixture) {
-			r.cfg.Target.Reader, r.cfg.Target.ReadBatchSize = distantReader{r, roundTrip}, 250
+			r.cfg.Target.Reader = distantReader{r, roundTrip}
+			r.cfg.Target.ReadBatchSize = 250
+
 			began := r.awaitNextPass().Began
 			paid := time.Since(began) + r.cfg.Pacers.routine.account.Pause(0)
 			if paid < 245*time.Second || paid > 255*time.Second {

@@ -43,13 +43,27 @@ func (r *fixture) restart() {
 	sample := NewSample(r.Record.Served, r)
 	c.OnWritten = sample.RecordWrites
 	loader := write.NewLoader(c, r.World)
+
 	r.cfg = &Config{
-		Generation: c.Generation, Target: c.Target, Loader: loader, Writer: write.NewWriter(c, loader), Leader: r, Backlog: r,
-		Pacers: NewBudgets(r.backgroundShare, 0).NewPacers(record.DefaultReconcileShare), Meter: c.Meter, MayRun: c.MayRun,
-		CatchUp: func(context.Context) error { return r.catchUp() }, LossDelay: 6 * time.Second, OnRetry: func() {}, Logger: c.Logger,
-		Sample: sample, OnMissing: func() {}, Wake: func() {},
+		Generation: c.Generation,
+		Target:     c.Target,
+		Loader:     loader,
+		Writer:     write.NewWriter(c, loader),
+		Leader:     r,
+		Backlog:    r,
+		Pacers:     NewBudgets(r.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
+		Meter:      c.Meter,
+		MayRun:     c.MayRun,
+		CatchUp:    func(context.Context) error { return r.catchUp() },
+		LossDelay:  6 * time.Second,
+		OnRetry:    func() {},
+		Logger:     c.Logger,
+		Sample:     sample,
+		OnMissing:  func() {},
+		Wake:       func() {},
 	}
-	r.reconciler, r.verifier = NewReconciler(r.cfg), NewVerifier(r.cfg)
+	r.reconciler = NewReconciler(r.cfg)
+	r.verifier = NewVerifier(r.cfg)
 }
 
 func (r *fixture) AwaitHandled(context.Context) error   { r.barrier(); return nil }

@@ -64,7 +64,8 @@ func TestOrphans_AreNotDeletedWhileKeyProbeFails(t *testing.T) {
 				// The scan has not skipped the page either.
 				db.err = nil
 				if err := resume(); err != nil || len(r.ExistingIDs()) != rows-orphans || r.CountDifferences() != 0 {
-					t.Errorf("got %v and %d documents, want only the %d orphans deleted", err, len(r.ExistingIDs()), orphans)
+					t.Errorf("got %v and %d documents, want only the %d orphans deleted",
+						err, len(r.ExistingIDs()), orphans)
 				}
 			})
 		})

@@ -28,6 +28,7 @@ func runPaced(ctx context.Context, p *pacer, takes time.Duration, failure error)
 func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.Duration) []time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), total)
 	defer cancel()
+
 	work := make([]time.Duration, len(steps))
 	var scans sync.WaitGroup
 	for i, step := range steps {
@@ -39,6 +40,7 @@ func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.D
 			}
 		})
 	}
+
 	scans.Wait()
 	return work
 }
@@ -50,6 +52,7 @@ func TestPacer_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) {
 		for range 4 {
 			steps = append(steps, 20*time.Millisecond)
 		}
+
 		for i, got := range keepBusy(t, pace.NewBudget(0.01), total, steps...) {
 			if want := total / 100 / 5; got < want*95/100 || got > want*101/100 {
 				t.Errorf("store %d: got %s of work, want about %s", i, got, want)
@@ -78,7 +81,8 @@ func TestPacer_DoesNotCountOutageAsScanTime(t *testing.T) {
 
 func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, began := NewBudgets(0, 0).waits, time.Now()
+		p := NewBudgets(0, 0).waits
+		began := time.Now()
 		for n := 1; n <= 600; n++ {
 			if _, err := runPaced(t.Context(), p, time.Second, nil); err != nil {
 				t.Fatal(err)
@@ -87,6 +91,7 @@ func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 				t.Errorf("got %s for the first five seconds of work, want no pause", time.Since(began))
 			}
 		}
+
 		if got := time.Since(began); got < 19*time.Minute {
 			t.Errorf("got %s for ten minutes of work, want half of the time in pauses", got)
 		}

@@ -24,6 +24,7 @@ func (r *fixture) reconcile() record.ReconciliationRun {
 	if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil {
 		r.t.Fatal(err)
 	}
+
 	if last := r.Record.Served.Passes.Last; last != nil {
 		return *last
 	}
@@ -45,10 +46,18 @@ func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 		r.SetRows(10, 11, "changed")
 		r.SetRows(2*write.MaxKeys, 2*write.MaxKeys+1, "hidden")
 		delete(r.Docs, memtest.Key(4*write.MaxKeys))
+
 		r.Record.Served.RequestReconciliation("a test", source.Commit{})
-		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 5*write.MaxKeys - 1, Written: 2, Deleted: 1}
-		if got := r.reconcile(); !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || dest.Detailed > 10 {
-			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.CountDifferences(), dest.Detailed, want)
+		want := record.PassProgress{
+			ScanPosition: record.ScanPosition{Walked: true},
+			Checked:      5*write.MaxKeys - 1,
+			Written:      2,
+			Deleted:      1,
+		}
+		got := r.reconcile()
+		if !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || dest.Detailed > 10 {
+			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few",
+				got, r.CountDifferences(), dest.Detailed, want)
 		}
 	})
 }
@@ -60,6 +69,7 @@ func TestReconcile_FindsMissingDocumentEvenIfAnotherHasTheSameContent(t *testing
 			r.SetRows(i+1, i+2, memtest.Key(i))
 			delete(r.Docs, memtest.Key(i+1))
 		}
+
 		r.Record.Served.RequestReconciliation("a test", source.Commit{})
 		if got := r.reconcile(); got.Written != 20 || r.CountDifferences() != 0 {
 			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.CountDifferences())
@@ -76,15 +86,25 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 		if got := r.reconcile(); got.ID != 0 {
 			t.Fatalf("got %+v, want no pass without a request", got)
 		}
+
 		commit := source.Commit{Pos: "0/1", Xid: 7}
 		r.Record.Served.RequestReconciliation("public.tags has changed", commit)
-		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 2499, Written: 8, Deleted: 6}
-		if got := r.reconcile(); !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || r.Writes != 14 {
-			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.CountDifferences(), r.Writes, want)
+		want := record.PassProgress{
+			ScanPosition: record.ScanPosition{Walked: true},
+			Checked:      2499,
+			Written:      8,
+			Deleted:      6,
+		}
+		got := r.reconcile()
+		if !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || r.Writes != 14 {
+			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14",
+				got, r.CountDifferences(), r.Writes, want)
 		}
 		if r.Loads > 2550 || !slices.Equal(r.Awaited, []source.Commit{commit}) {
-			t.Errorf("got %d loads after waiting for %v, want about one for each row, after %v", r.Loads, r.Awaited, commit)
+			t.Errorf("got %d loads after waiting for %v, want about one for each row, after %v",
+				r.Loads, r.Awaited, commit)
 		}
+
 		if got := r.reconcile(); got.ID != 1 {
 			t.Errorf("got %+v, want one pass for one request", got)
 		}
@@ -99,9 +119,11 @@ func TestReconcile_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
 			r.SetRows(0, 1, "new")
 			r.Record.Served.RequestReconciliation("second", source.Commit{})
 		}
+
 		r.reconcile()
 		if got := r.reconcile(); got.Why != "second" || r.CountDifferences() != 0 {
-			t.Errorf("got %+v and %d differences, want that the second pass brings the change", got, r.CountDifferences())
+			t.Errorf("got %+v and %d differences, want the change written by the second pass",
+				got, r.CountDifferences())
 		}
 	})
 }
@@ -118,7 +140,9 @@ func TestReconcile_DoesNotOverwriteConcurrentChanges(t *testing.T) {
 				r.deliverMessage(1)
 			}
 		}
-		if r.reconcile(); r.CountDifferences() != 0 {
+
+		r.reconcile()
+		if r.CountDifferences() != 0 {
 			t.Errorf("got %s and %s, want both changes", r.Docs[memtest.Key(0)].Body, r.Docs[memtest.Key(1)].Body)
 		}
 	})
@@ -130,14 +154,18 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		r.SetRows(0, 1, "new")
 		r.SetRows(9999, 10000, "new")
 		r.Record.Served.Passes.Regular = "now()"
+
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
-		if err := r.run(ctx, r.reconciler.RunDue); err == nil || r.Loads > 8*write.MaxKeys+1 || r.Loads < 6*write.MaxKeys {
+		err := r.run(ctx, r.reconciler.RunDue)
+		if err == nil || r.Loads > 8*write.MaxKeys+1 || r.Loads < 6*write.MaxKeys {
 			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.Loads)
 		}
+
 		r.restart()
 		r.Loads = 0
-		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*write.MaxKeys || got.Written != 2 || r.CountDifferences() != 0 {
+		got := r.reconcile()
+		if got.ID != 1 || got.Checked != 10*write.MaxKeys || got.Written != 2 || r.CountDifferences() != 0 {
 			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.CountDifferences())
 		}
 	})
@@ -147,26 +175,33 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 	for name, row := range map[string]string{"the query": "hidden", "the table": ""} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, 4000, func(t *testing.T, r *fixture) {
-				r.Loading, r.Record.Served.Passes.Regular = time.Second, "a materialized view"
+				r.Loading = time.Second
+				r.Record.Served.Passes.Regular = "a materialized view"
 				r.SetRows(0, 1600, row)
 				if got := r.reconcile(); got.Deleted != 1600 || got.Held != 0 {
 					t.Fatalf("got %+v, want 40%% deleted", got)
 				}
+
 				r.restart()
 				r.SetRows(1600, 2600, row) // less than half of the rest
 				r.SetRows(3999, 4000, "new")
 				for range 2 {
-					if got := r.reconcile(); len(r.ExistingIDs()) < 2000 || got.Held != int64(r.CountDifferences()) || got.Held == 0 {
-						t.Fatalf("got %+v and %d documents, want half of them kept, and all else current", got, len(r.ExistingIDs()))
+					got := r.reconcile()
+					if len(r.ExistingIDs()) < 2000 || got.Held != int64(r.CountDifferences()) || got.Held == 0 {
+						t.Fatalf("got %+v and %d documents, want half of them kept, and all else current",
+							got, len(r.ExistingIDs()))
 					}
 					wait.For(t.Context(), 25*time.Hour)
 				}
-				if r.verify(true); r.CountDifferences() != 0 || r.Record.Served.Passes.DeletesAwaitingApproval() != 0 {
+
+				r.verify(true)
+				if r.CountDifferences() != 0 || r.Record.Served.Passes.DeletesAwaitingApproval() != 0 {
 					t.Fatalf("got %d differences after an operator's repair, want none", r.CountDifferences())
 				}
+
 				r.SetRows(2600, 2610, row)
 				if got := r.reconcile(); got.Deleted != 10 {
-					t.Errorf("got %+v, want that passes delete again", got)
+					t.Errorf("got %+v, want 10 deletes after the repair", got)
 				}
 			})
 		})
@@ -182,6 +217,7 @@ func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 				r.deliverMessage(i)
 			}
 		})
+
 		if got := r.reconcile(); got.Deleted != 1 || got.Held != 0 || r.CountDifferences() != 0 {
 			t.Errorf("got %+v and %d differences, want the one remaining document deleted", got, r.CountDifferences())
 		}
@@ -206,10 +242,13 @@ func TestReconcile_ReportsNondeterministicFieldAndRewritesItOnlyHourly(t *testin
 		r.Record.Served.Passes.Regular = "random()"
 		r.SetRows(0, 10, "random")
 		r.reconcile()
+
 		r.SetRows(10, 11, "new")
-		if got := r.reconcile(); got.Unstable != 10 || got.UnstableField != "name" || got.Written != 1 || r.Writes != 11 {
-			t.Errorf("got %+v and %d writes, want that the second pass writes only the stable change", got, r.Writes)
+		got := r.reconcile()
+		if got.Unstable != 10 || got.UnstableField != "name" || got.Written != 1 || r.Writes != 11 {
+			t.Errorf("got %+v and %d writes, want only the stable change written by the second pass", got, r.Writes)
 		}
+
 		wait.For(t.Context(), record.RewriteEvery)
 		if got := r.reconcile(); got.Written != 10 {
 			t.Errorf("got %+v after an hour, want the unstable documents written", got)
@@ -222,6 +261,7 @@ func TestVerify_LoadsEachRowOnce(t *testing.T) {
 		if got := r.verify(false); got.Checked != 3000 || got.Differences() != 0 || r.Loads != 3000 {
 			t.Errorf("got %+v and %d loads, want 3000 equal documents, each loaded once", got, r.Loads)
 		}
+
 		r.SetRows(0, 1, "new")
 		r.SetRows(1, 3, "hidden")
 		r.SetRows(3, 4, "")
@@ -236,11 +276,17 @@ func TestReconcile_WaitsForPendingWritesBeforeComparingTargetWithDatabase(t *tes
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
 		r.Record.Served.RequestReconciliation("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() {
-			r.Docs[memtest.Key(0)] = target.Document{ID: memtest.Key(0), Version: 4, Body: memtest.Body("loaded in between")}
+			r.Docs[memtest.Key(0)] = target.Document{
+				ID:      memtest.Key(0),
+				Version: 4,
+				Body:    memtest.Body("loaded in between"),
+			}
 		})
 		r.barrier = land
+
 		r.reconcile()
-		if land(); r.CountDifferences() != 0 {
+		land()
+		if r.CountDifferences() != 0 {
 			t.Errorf("got %s, want the document of the query", r.Docs[memtest.Key(0)].Body)
 		}
 	})

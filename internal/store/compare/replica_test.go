@@ -48,7 +48,10 @@ func (r *replicaFixture) scansByName() map[string]func() {
 		"weekly verification":    func() { r.verifyWeekly() },
 		"requested pass":         func() { r.runRequestedPass() },
 		"requested verification": func() { r.verify(true) },
-		"regular pass":           func() { r.Record.Served.Passes.Regular = "the clock"; r.reconcile() },
+		"regular pass": func() {
+			r.Record.Served.Passes.Regular = "the clock"
+			r.reconcile()
+		},
 	}
 }
 
@@ -66,8 +69,11 @@ func TestReplica_ScanReadsOnlyMismatchesFromPrimary(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.SetRows(0, 1, "new")
 		r.SetRows(1, 2, "")
-		if scan(); r.CountDifferences() != 0 || r.Replica.Loads < 2999 || r.Loads == 0 || r.Loads > 20 {
-			t.Errorf("got %d differences, %d loads from the replica and %d from the primary, want only the suspects from the primary",
+
+		scan()
+		if r.CountDifferences() != 0 || r.Replica.Loads < 2999 || r.Loads == 0 || r.Loads > 20 {
+			t.Errorf("got %d differences, %d loads from the replica and %d from the primary, "+
+				"want only the suspects from the primary",
 				r.CountDifferences(), r.Replica.Loads, r.Loads)
 		}
 	})
@@ -83,11 +89,15 @@ func TestReplica_LagIsNotMistakenForStaleDocuments(t *testing.T) {
 				r.deliverMessage(i)
 				r.deliverMessage(3000 + i/2)
 			}
-			r.AfterReplay, r.Writes = func() {}, 0
+			r.AfterReplay = func() {}
+			r.Writes = 0
 		}
+
 		scan()
-		if v := r.Record.Verification; r.Writes != 0 || r.Record.Served.Drift.Documents != 0 || v != nil && v.Missing+v.Different+v.Extra != 0 {
-			t.Errorf("got %d writes, the drift %+v and the verification %+v, want no finding", r.Writes, r.Record.Served.Drift, v)
+		v := r.Record.Verification
+		if r.Writes != 0 || r.Record.Served.Drift.Documents != 0 || v != nil && v.Missing+v.Different+v.Extra != 0 {
+			t.Errorf("got %d writes, the drift %+v and the verification %+v, want no finding",
+				r.Writes, r.Record.Served.Drift, v)
 		}
 	})
 }
@@ -97,17 +107,23 @@ func TestReplica_OutageDelaysOnlyBackgroundScans(t *testing.T) {
 		r.SetRows(2999, 3000, "new")
 		warned := make(chan string, 1)
 		r.Replica.AfterLoad = func() { // after the first page
-			r.UpAt, r.Replica.AfterLoad = time.Now().Add(time.Hour), func() {}
+			r.UpAt = time.Now().Add(time.Hour)
+			r.Replica.AfterLoad = func() {}
 			time.AfterFunc(time.Minute, func() { warned <- r.warnings() })
 		}
+
 		scan()
-		if waited := !time.Now().Before(r.UpAt); waited != waits || (r.Loads < 20) != waits || r.CountDifferences() != 0 {
-			t.Errorf("got a wait: %t, %d loads from the primary and %d differences, want a wait: %t", waited, r.Loads, r.CountDifferences(), waits)
+		waited := !time.Now().Before(r.UpAt)
+		if waited != waits || (r.Loads < 20) != waits || r.CountDifferences() != 0 {
+			t.Errorf("got a wait: %t, %d loads from the primary and %d differences, want a wait: %t",
+				waited, r.Loads, r.CountDifferences(), waits)
 		}
 		if got := <-warned; !strings.Contains(got, "the replica is down") {
 			t.Errorf("got the warnings %q during the outage, want the replica's error", got)
 		}
-		if wait.For(t.Context(), write.ReplicaWarningTTL); r.warnings() != "" {
+
+		wait.For(t.Context(), write.ReplicaWarningTTL)
+		if r.warnings() != "" {
 			t.Errorf("got the warnings %q after the scan, want none", r.warnings())
 		}
 	})
@@ -118,24 +134,33 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 		withReplica(t, 10, func(t *testing.T, r *replicaFixture) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+
 			pace := newScanPacer(1)
-			s := scan{cfg: r.cfg, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
+			s := scan{
+				cfg:     r.cfg,
+				pacer:   func() *pacer { return pace },
+				replica: replicaScan{mayWait: func() bool { return true }},
+			}
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0
 			err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (int, error) {
 				if from == r.cfg.Loader {
-					if primaryQueries++; worksOnPrimary {
+					primaryQueries++
+					if worksOnPrimary {
 						return 1, nil
 					}
 				}
 				return 0, invalid
 			})
+
 			want := invalid
 			if worksOnPrimary {
 				want = context.DeadlineExceeded // the scan waits for the replica
 			}
-			if blamed := strings.Contains(r.warnings(), "read replica"); !errors.Is(err, want) || blamed != worksOnPrimary || primaryQueries != 1 {
-				t.Errorf("works on the primary: %t: got %v, the warnings %q and %d queries on the primary, want %v and one query",
+			blamed := strings.Contains(r.warnings(), "read replica")
+			if !errors.Is(err, want) || blamed != worksOnPrimary || primaryQueries != 1 {
+				t.Errorf("works on the primary: %t: got %v, the warnings %q and %d queries on the primary, "+
+					"want %v and one query",
 					worksOnPrimary, err, r.warnings(), primaryQueries, want)
 			}
 		})
@@ -145,7 +170,8 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 	withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
 		r.Replica.Loading = 5 * time.Second
-		if r.runRequestedPass(); r.Replays < 2 {
+		r.runRequestedPass()
+		if r.Replays < 2 {
 			t.Errorf("got %d positions for a pass of several minutes, want more", r.Replays)
 		}
 	})
@@ -161,9 +187,11 @@ func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 				r.deliverMessage(i)
 			}
 		}
+
 		if got := r.runRequestedPass(); got.Held != 0 || got.Deleted != 1 {
 			t.Errorf("got %+v, want one delete and no hold", got)
 		}
+
 		r.AfterReplay = func() {}
 		r.SetRows(0, 1000, "")
 		if got := r.runRequestedPass(); got.Held != 999 {
@@ -177,7 +205,8 @@ func TestCountDocuments_ReadsPrimaryEvenIfReplicaIsConfigured(t *testing.T) {
 	withReplica(t, 30, func(t *testing.T, r *replicaFixture) {
 		n, err := Count(t.Context(), r.cfg.Loader, r.World, 100)
 		if n != 30 || err != nil || r.Replica.Loads != 0 {
-			t.Errorf("got %d documents, %v, and %d loads from the replica, want 30 from the primary", n, err, r.Replica.Loads)
+			t.Errorf("got %d documents, %v, and %d loads from the replica, want 30 from the primary",
+				n, err, r.Replica.Loads)
 		}
 	})
 }
@@ -186,8 +215,11 @@ func TestReplica_LastingOutageDoesNotSuspendScans(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, waits bool, scan func()) {
 		r.UpAt = time.Now().Add(9 * 24 * time.Hour)
 		r.SetRows(0, 1, "new")
-		if scan(); r.CountDifferences() != 0 || r.Replays != 0 {
-			t.Errorf("got %d differences and %d uses of the replica, want a scan of the primary", r.CountDifferences(), r.Replays)
+
+		scan()
+		if r.CountDifferences() != 0 || r.Replays != 0 {
+			t.Errorf("got %d differences and %d uses of the replica, want a scan of the primary",
+				r.CountDifferences(), r.Replays)
 		}
 		if got := r.warnings(); strings.Contains(got, "all passes read the primary") != waits {
 			t.Errorf("got the warnings %q, want a lasting outage: %t", got, waits)

@@ -16,7 +16,8 @@ import (
 // one of an earlier release, which stores neither samples nor damage.
 func (r *fixture) drawSample() *SpotChecker {
 	r.t.Helper()
-	r.Record.Served.Trace, r.catchUp = nil, func() error { return nil }
+	r.Record.Served.Trace = nil
+	r.catchUp = func() error { return nil }
 
 	c := NewSpotChecker(r.cfg)
 	if err := r.run(r.t.Context(), c.DrawIfNeeded); err != nil {
@@ -154,7 +155,7 @@ func TestSpotCheck_FindsDamageAgainIfProcessDiesBeforeReportingIt(t *testing.T) 
 		r.cfg.Leader = absentLeader{r}
 		c.Suspect()
 		if err := r.run(t.Context(), c.RunDue); err == nil {
-			t.Fatal("got no error, want that of the leader")
+			t.Fatal("got no error, want the leader's")
 		}
 
 		r.cfg.Leader = r

@@ -61,7 +61,8 @@ func TestDeleteGuard_HoldsIfTenantIsSwappedInMidScan(t *testing.T) {
 
 				r.Record.Served.RequestReconciliation("a test", source.Commit{})
 				if got := r.reconcile(); got.Deleted != 0 || got.Held != int64(rows-kept) {
-					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld", kept, loads, got.PassProgress)
+					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld",
+						kept, loads, got.PassProgress)
 				}
 			})
 		}
@@ -90,7 +91,8 @@ func TestDeleteGuard_SparesTenantThatIsDroppedDuringPass(t *testing.T) {
 
 			wantHeld := rows - test.wantDropped
 			if got.Dropped != test.wantDropped || got.Held != wantHeld || int64(len(r.ExistingIDs())) != wantHeld {
-				t.Errorf("%s: got %+v, want %d documents dropped, and %d withheld", name, got.PassProgress, test.wantDropped, wantHeld)
+				t.Errorf("%s: got %+v, want %d documents dropped, and %d withheld",
+					name, got.PassProgress, test.wantDropped, wantHeld)
 			}
 		})
 	}

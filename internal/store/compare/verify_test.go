@@ -21,11 +21,13 @@ func (r *fixture) verifyWeekly() record.Counts {
 
 func TestWeeklyVerification_RespectsDeleteGuard(t *testing.T) {
 	withFixture(t, 4000, func(t *testing.T, r *fixture) {
-		r.Loading, r.Record.Served.Passes.Regular = time.Second, "a materialized view"
+		r.Loading = time.Second
+		r.Record.Served.Passes.Regular = "a materialized view"
 		r.SetRows(0, 2800, "hidden")
 		if got := r.reconcile(); got.Deleted != 2000 || got.Held != 800 {
 			t.Fatalf("got %+v, want half of the documents deleted and 800 deletes withheld", got)
 		}
+
 		if got := r.verifyWeekly(); got.Extra != 800 || len(r.ExistingIDs()) != 2000 {
 			t.Errorf("got %+v and %d documents, want the 800 extra documents kept", got, len(r.ExistingIDs()))
 		}
@@ -37,7 +39,8 @@ func TestWeeklyVerification_DeletesOrphanedDocuments(t *testing.T) {
 		withFixture(t, 4000, func(t *testing.T, r *fixture) {
 			r.SetRows(0, missing, "")
 			r.SetRows(4000, 4001, "inserted")
-			got, held := r.verifyWeekly(), want == 4001
+			got := r.verifyWeekly()
+			held := want == 4001
 			if len(r.ExistingIDs()) != want || (r.reconcile().Held > 0) != held {
 				t.Errorf("%d rows deleted: got %+v, %d documents and %+v, want %d documents and a hold: %t",
 					missing, got, len(r.ExistingIDs()), r.Record.Served.Passes.Last, want, held)
@@ -50,10 +53,14 @@ func TestVerification_IsThrottledOnlyIfAutomatic(t *testing.T) {
 	withFixture(t, 3*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = time.Second
 		took := func() time.Duration { return r.Record.Verification.Ended.Sub(r.Record.Verification.Began) }
-		if r.verifyWeekly(); took() != time.Minute {
+
+		r.verifyWeekly()
+		if took() != time.Minute {
 			t.Errorf("got %s for three weekly pages of 1s, want one page every 20s", took())
 		}
-		if r.verify(false); took() != 3*time.Second {
+
+		r.verify(false)
+		if took() != 3*time.Second {
 			t.Errorf("got %s for three requested pages of 1s, want no pause", took())
 		}
 	})
@@ -63,15 +70,19 @@ func TestWeeklyVerification_YieldsToRequestedOneDuringPause(t *testing.T) {
 	withFixture(t, 3*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = time.Second
 		r.Record.StartVerification(true, time.Now()).Automatic = true
-		began, ended := time.Now(), make(chan error)
+
+		began := time.Now()
+		ended := make(chan error)
 		go func() { ended <- r.run(t.Context(), r.verifier.RunDue) }()
 		wait.For(t.Context(), 5*time.Second)
+
 		r.Mu.Lock()
 		r.Record.StartVerification(false, time.Now())
 		r.Mu.Unlock()
 		if _, err := r.Poll(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		if err := <-ended; err != nil || time.Since(began) != 5*time.Second {
 			t.Errorf("got %v after %s, want the end at the request, after 5s", err, time.Since(began))
 		}

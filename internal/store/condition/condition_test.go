@@ -18,13 +18,21 @@ import (
 const rowData = "ann: 'x' (@example)"
 
 func TestOf_KeepsKindOfEachWrappedError(t *testing.T) {
-	held := &condition.Error{Kind: condition.HeldSweep, Subject: "t/1", Effect: condition.NeedsApproval, Tenants: []string{"t/1"}, Err: io.EOF}
+	held := &condition.Error{
+		Kind:    condition.HeldSweep,
+		Subject: "t/1",
+		Effect:  condition.NeedsApproval,
+		Tenants: []string{"t/1"},
+		Err:     io.EOF,
+	}
 
 	got := condition.Of("7", condition.Join(nil, errors.New("out of memory"), fmt.Errorf("sweeping: %w", held)))
 	if len(got) != 2 || got[0].Kind != condition.Fails || got[0].Effect != condition.Blocks {
 		t.Fatalf("got %+v, want two conditions, of which the first blocks", got)
 	}
-	if c := got[1]; c.ID() != "held-sweep-t%2F1" || c.Effect != held.Effect || c.Generation != "7" || !slices.Equal(c.Tenants, held.Tenants) {
+	c := got[1]
+	if c.ID() != "held-sweep-t%2F1" || c.Effect != held.Effect || c.Generation != "7" ||
+		!slices.Equal(c.Tenants, held.Tenants) {
 		t.Errorf("got %+v, want the fields of %+v", c, held)
 	}
 }
@@ -58,7 +66,10 @@ func TestDescribe_KeepsRowDataApart(t *testing.T) {
 		{servers, "an error whose text can quote row data"},
 		{fmt.Errorf("writing to Redis: %w", servers), "writing to Redis failed"},
 		{&kafkasync.Fault{What: "the query fails", Err: servers, Fix: "correct it"}, "the query fails"},
-		{fmt.Errorf("loading: %w", &kafkasync.Fault{What: "the query fails", Err: servers, Fix: "correct it"}), "the query fails"},
+		{
+			fmt.Errorf("loading: %w", &kafkasync.Fault{What: "the query fails", Err: servers, Fix: "correct it"}),
+			"the query fails",
+		},
 		{&condition.DocumentError{ID: rowData, Err: io.EOF}, "writing a document failed (EOF)"},
 	} {
 		whole := condition.Describe(tt.err)
@@ -82,7 +93,8 @@ func TestText_GivesEarlierReleasesTheirFault(t *testing.T) {
 		fmt.Errorf("loading: %w", &kafkasync.Fault{What: "the query fails", Err: io.EOF, Fix: "correct it"}),
 	} {
 		text := condition.Describe(err)
-		if got, want := text.Fault(), kafkasync.Flatten(err); got.Error() != want.Error() || got.Operation != want.Operation || got.Cause != want.Cause {
+		got, want := text.Fault(), kafkasync.Flatten(err)
+		if got.Error() != want.Error() || got.Operation != want.Operation || got.Cause != want.Cause {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
 	}

@@ -20,12 +20,16 @@ func exchange(t *testing.T, cfg Config, status int, answer string) (request stri
 		_, _ = io.WriteString(w, answer)
 	}))
 	defer server.Close()
-	cfg.URL, cfg.Model = server.URL+cfg.URL, "m"
+
+	cfg.URL = server.URL + cfg.URL
+	cfg.Model = "m"
 	c, err := newClient(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if vectors, _, err = c.embed(t.Context(), []string{"a", "b"}); err != nil {
+
+	vectors, _, err = c.embed(t.Context(), []string{"a", "b"})
+	if err != nil {
 		err = c.explainRequestError(err)
 	}
 	return <-seen, vectors, err
@@ -34,9 +38,17 @@ func exchange(t *testing.T, cfg Config, status int, answer string) (request stri
 func TestClient_SendsOnlyPortableAndConfiguredFields(t *testing.T) {
 	const body = `{"input":["a","b"],"model":"m"`
 	for want, cfg := range map[string]Config{
-		"/v1beta/openai/embeddings|Bearer k||" + body + "}":                       {URL: "/v1beta/openai/", APIKey: "k"},
-		"/openai/deployments/d/embeddings?api-version=1|Bearer k|k|" + body + "}": {URL: "/openai/deployments/d?api-version=1", APIKey: "k"},
-		"/embeddings|Basic x||" + body + `,"output_dimension":2}`:                 {Headers: map[string]string{"authorization": "Basic x"}, Request: map[string]any{"output_dimension": 2}},
+		"/v1beta/openai/embeddings|Bearer k||" + body + "}": {
+			URL: "/v1beta/openai/", APIKey: "k",
+		},
+		"/openai/deployments/d/embeddings?api-version=1|Bearer k|k|" + body + "}": {
+			URL:    "/openai/deployments/d?api-version=1",
+			APIKey: "k",
+		},
+		"/embeddings|Basic x||" + body + `,"output_dimension":2}`: {
+			Headers: map[string]string{"authorization": "Basic x"},
+			Request: map[string]any{"output_dimension": 2},
+		},
 	} {
 		if got, _, _ := exchange(t, cfg, http.StatusOK, ""); got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -50,7 +62,8 @@ func TestClient_DiscardsOnlyTheInvalidVector(t *testing.T) {
 		"[1,null]": "[]", "[0,0]": "[]", "[1,1e99]": "[]", "null": "[]", "[]": "[]", "[1]": "[]",
 	} {
 		// Gemini omits an index of 0, and the usage.
-		_, got, err := exchange(t, Config{}, http.StatusOK, `{"data": [{"index": 1, "embedding": `+second+`}, {"embedding": [1, 2]}]}`)
+		answer := `{"data": [{"index": 1, "embedding": ` + second + `}, {"embedding": [1, 2]}]}`
+		_, got, err := exchange(t, Config{}, http.StatusOK, answer)
 		if err != nil || fmt.Sprint(got) != "[[1 2] "+want+"]" {
 			t.Errorf("%s: got %v and %v, want %s as the second vector", second, got, err, want)
 		}
@@ -67,7 +80,8 @@ func TestClient_ExplainsKnownFailures(t *testing.T) {
 		{http.StatusBadRequest, "", "remove dimensions"},
 		{http.StatusNotFound, "who is hunter2?", "who is ***?"},
 	} {
-		_, _, err := exchange(t, Config{Dimensions: 1, Headers: map[string]string{"X-Key": "Token hunter2"}}, c.status, c.answer)
+		cfg := Config{Dimensions: 1, Headers: map[string]string{"X-Key": "Token hunter2"}}
+		_, _, err := exchange(t, cfg, c.status, c.answer)
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("got %v, want %q", err, c.want)
 		}

@@ -48,9 +48,17 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, cfg Config) *fixture {
-	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
-	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, generations: map[string]map[string]target.Document{}}
+	cfg.From, cfg.To = "text", "embedding"
+	cfg.URL, cfg.APIKey, cfg.Model = "http://provider/v1", apiKey, "small"
+
+	f := &fixture{
+		t:           t,
+		cfg:         cfg,
+		provider:    &devembed.Provider{Dimensions: dimensions, APIKey: apiKey},
+		generations: map[string]map[string]target.Document{},
+	}
 	f.latency = func(int) time.Duration { return 0 }
+
 	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.ReplicatedSettings()}}, time.Now())
 	f.restart()
 	return f
@@ -68,7 +76,8 @@ func (f *fixture) restart() {
 // reindex serves the newest generation, and starts another with the current config.
 func (f *fixture) reindex() (served *record.Generation) {
 	f.record.ApplyStoreEvent(&record.Event{Generation: f.record.Next.Name, Served: true}, time.Now())
-	f.record.StartReindexIfNeeded(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.ReplicatedSettings()}}, time.Now())
+	changed := record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.ReplicatedSettings()}}
+	f.record.StartReindexIfNeeded(changed, time.Now())
 	f.restart()
 	return f.record.Served
 }
@@ -79,6 +88,7 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := json.NewDecoder(body).Decode(&in); err != nil {
 		return nil, err
 	}
+
 	w := httptest.NewRecorder()
 	if f.refuse != nil {
 		if status := f.refuse(in.Input); status != 0 {
@@ -86,6 +96,7 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 			return w.Result(), nil
 		}
 	}
+
 	if wait.For(r.Context(), f.latency(len(in.Input))) {
 		f.provider.ServeHTTP(w, r)
 	}
@@ -100,7 +111,7 @@ func (f *fixture) CachedState() *record.Answer {
 	defer f.mu.Unlock()
 	answer := &record.Answer{Now: time.Now(), Processes: f.processes}
 	if text, err := json.Marshal(f.record); err != nil || json.Unmarshal(text, &answer.Record) != nil {
-		f.t.Error("the record does not survive JSON")
+		f.t.Error("got a record that does not survive JSON, want a copy")
 	}
 	return answer
 }
@@ -121,13 +132,16 @@ func (f *fixture) Write(_ context.Context, generation string, docs []target.Docu
 	if f.generations[generation] == nil {
 		f.generations[generation] = map[string]target.Document{}
 	}
-	size, refused := 0, map[string]error{}
+
+	size := 0
+	refused := map[string]error{}
 	for _, d := range docs {
 		if f.rejection != nil && len(vectorsOf(d)) > 0 {
 			refused[d.ID] = f.rejection
 			continue
 		}
-		f.generations[generation][d.ID], size = d, size+len(d.AppendVectors(nil))
+		f.generations[generation][d.ID] = d
+		size = size + len(d.AppendVectors(nil))
 	}
 	f.largest = max(f.largest, size)
 	return refused, nil
@@ -156,24 +170,34 @@ func (f *fixture) CountChunks(_ context.Context, generation string, ids []string
 	return counts, nil
 }
 
-func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
+func (f *fixture) Vectors(
+	_ context.Context, generation string, ids, fields []string, hasChunks bool,
+) (map[string][]target.Vector, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	found, n := map[string][]target.Vector{}, 0
+
+	found := map[string][]target.Vector{}
+	n := 0
 	f.read = append(f.read, generation)
 	for _, id := range ids {
 		d := f.generations[generation][id]
 		if !hasChunks {
-			d.Vectors = slices.DeleteFunc(slices.Clone(d.Vectors), func(v target.Vector) bool { return v.Chunks != nil })
+			d.Vectors = slices.DeleteFunc(slices.Clone(d.Vectors), func(v target.Vector) bool {
+				return v.Chunks != nil
+			})
 		}
-		found[id] = slices.DeleteFunc(vectorsOf(d), func(v target.Vector) bool { return !slices.Contains(fields, v.Field) })
+		found[id] = slices.DeleteFunc(vectorsOf(d), func(v target.Vector) bool {
+			return !slices.Contains(fields, v.Field)
+		})
 		n += len(found[id])
 	}
 	f.largestRead = max(f.largestRead, n)
 	return found, nil
 }
 
-func (f *fixture) ListDocsAwaitingEmbedding(_ context.Context, generation string, _ int) (ids []string, total int64, err error) {
+func (f *fixture) ListDocsAwaitingEmbedding(
+	_ context.Context, generation string, _ int,
+) (ids []string, total int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, d := range f.generations[generation] {
@@ -235,17 +259,18 @@ func (f *fixture) embedAllPending(docs []target.Document) {
 	}
 }
 
-// wantVector checks that a document has the configured model's vector of a text.
-func (f *fixture) wantVector(d target.Document, text string) {
+// requireVector checks that a document has the configured model's vector of a text.
+func (f *fixture) requireVector(d target.Document, text string) {
 	f.t.Helper()
 	var got []float32
-	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, devembed.FakeEmbedding(f.cfg.Model, text, f.provider.Dimensions)) {
+	want := devembed.FakeEmbedding(f.cfg.Model, text, f.provider.Dimensions)
+	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, want) {
 		f.t.Fatalf("document %s: got the vector %.40s and %v, want that of %q", d.ID, d.Vectors[0].Values, err, text)
 	}
 }
 
-// wantCurrentVectors checks that the target has the documents with the vectors of their texts.
-func (f *fixture) wantCurrentVectors(docs ...target.Document) {
+// requireCurrentVectors checks that the target has the documents with the vectors of their texts.
+func (f *fixture) requireCurrentVectors(docs ...target.Document) {
 	f.t.Helper()
 	for _, d := range docs {
 		var row struct {
@@ -257,11 +282,11 @@ func (f *fixture) wantCurrentVectors(docs ...target.Document) {
 		if got.VectorState != target.VectorsCurrent || got.ContentHashForTarget() != target.Hash(d.Body) {
 			f.t.Fatalf("got %s in the state %d, want %s with a current vector", got.Body, got.VectorState, d.Body)
 		}
-		f.wantVector(got, row.Text)
+		f.requireVector(got, row.Text)
 	}
 }
 
-func (f *fixture) wantEmbeddedCount(after string, want int) {
+func (f *fixture) checkEmbeddedCount(after string, want int) {
 	f.t.Helper()
 	if got, _ := f.provider.ReadAndResetRequestCounts(); got != want {
 		f.t.Errorf("after %s: got %d texts embedded, want %d", after, got, want)

@@ -22,7 +22,8 @@ func (e indexFixture) requireOutage(t *testing.T, want string, docs ...target.Do
 	if !errors.As(err, new(target.OutageError)) || len(rejected) > 0 {
 		t.Fatalf("got %v and the rejections %v, want an error of the whole index", err, rejected)
 	}
-	if requireContains(t, err, want); strings.Contains(err.Error(), "the document") {
+	requireContains(t, err, want)
+	if strings.Contains(err.Error(), "the document") {
 		t.Errorf("got %v, want no document named", err)
 	}
 
@@ -31,13 +32,17 @@ func (e indexFixture) requireOutage(t *testing.T, want string, docs ...target.Do
 
 func TestWrite_NamesChangedWriteAlias(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	const own, other = `"index": "ALIAS-1", "alias": "ALIAS-1-write"`, `"index": "ALIAS_other", "alias": "ALIAS-1-write"`
+	const own = `"index": "ALIAS-1", "alias": "ALIAS-1-write"`
+	const other = `"index": "ALIAS_other", "alias": "ALIAS-1-write"`
 
 	for name, c := range map[string]struct{ actions, want string }{
 		"a second index":      {`{"add": {` + other + `}}`, "has no write index"},
 		"no write index":      {`{"add": {` + own + `, "is_write_index": false}}`, "has no write index"},
 		"another write index": {`{"add": {` + other + `, "is_write_index": true}}`, "has sent documents to the index"},
-		"moved":               {`{"remove": {` + own + `}}, {"add": {` + other + `}}`, "has sent documents to the index"},
+		"moved": {
+			`{"remove": {` + own + `}}, {"add": {` + other + `}}`,
+			"has sent documents to the index",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := open(t, "")
@@ -47,7 +52,8 @@ func TestWrite_NamesChangedWriteAlias(t *testing.T) {
 
 			_ = e.requireOutage(t, c.want, doc("2"), target.Document{ID: "1", Version: 11})
 			err := e.requireOutage(t, c.want, doc("later"))
-			if got := e.rawRequest(t, "POST", "ALIAS_other/_mget", `{"ids": ["later"]}`); !strings.Contains(got, `"found":false`) {
+			got := e.rawRequest(t, "POST", "ALIAS_other/_mget", `{"ids": ["later"]}`)
+			if !strings.Contains(got, `"found":false`) {
 				t.Errorf("got %s, want no further write to the other index", got)
 			}
 
@@ -70,7 +76,8 @@ func TestDataLossCheck_NoticesRoutingOnWriteAlias(t *testing.T) {
 
 	e.changeAliases(t, `{"add": {"index": "ALIAS-1", "alias": "ALIAS-1-write", "routing": "a"}}`)
 	err := e.CheckAndRaiseDataLossCounter(t.Context(), "1", 0, 0)
-	if requireContains(t, err, "was given a routing value"); !errors.Is(err, target.ErrDataLost) {
+	requireContains(t, err, "was given a routing value")
+	if !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v, want an error that starts a reindex", err)
 	}
 }
@@ -87,7 +94,10 @@ func TestCheckMapping_WarnsOfAliasThatHidesDocuments(t *testing.T) {
 		}
 	}
 
-	for definition, want := range map[string]string{`"filter": {"match_none": {}}`: "has a filter", `"routing": "a"`: "has a routing value"} {
+	for definition, want := range map[string]string{
+		`"filter": {"match_none": {}}`: "has a filter",
+		`"routing": "a"`:               "has a routing value",
+	} {
 		e.changeAliases(t, `{"add": {"index": "ALIAS-1", "alias": "ALIAS", `+definition+`}}`)
 		found, err := e.CheckMapping(t.Context())
 		if err != nil || len(found) != 1 || !strings.Contains(found[0].What, want) {

@@ -16,13 +16,15 @@ import (
 func (e indexFixture) requireAliases(t *testing.T, generation string, want ...string) {
 	t.Helper()
 	var got []string
-	for line := range strings.Lines(strings.ReplaceAll(e.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", ""), e.alias, "ALIAS")) {
+	listing := e.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", "")
+	for line := range strings.Lines(strings.ReplaceAll(listing, e.alias, "ALIAS")) {
 		if pair := strings.Fields(line); pair[0] == "ALIAS-"+generation && !strings.HasSuffix(pair[1], "-write") {
 			got = append(got, pair[1])
 		}
 	}
+
 	if !slices.Equal(got, want) {
-		t.Fatalf("fill %s: got the aliases %q, want %q", generation, got, want)
+		t.Fatalf("generation %s: got the aliases %q, want %q", generation, got, want)
 	}
 }
 
@@ -32,7 +34,9 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	settings := func(text string) indexFixture {
 		return e.withTypedColumns(t, strings.ReplaceAll(text, "ALIAS", e.alias))
 	}
-	e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": {"aliases": {"ALIAS": {}, "ALIAS_template": {}}}}`)
+
+	e.rawRequest(t, "PUT", "_index_template/ALIAS",
+		`{"index_patterns": ["ALIAS-*"], "template": {"aliases": {"ALIAS": {}, "ALIAS_template": {}}}}`)
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}, "ALIAS_dropped": {}}}`)
 	e.createGeneration(t, "1")
 	e.requireAliases(t, "1")
@@ -73,6 +77,7 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e.rawRequest(t, "DELETE", "ALIAS-1/_alias/ALIAS", "")
 	e.resolveConflict(t, "1", true, "which is kept")
 	e.requireHits(t, "1")
+
 	e.rawRequest(t, "DELETE", "ALIAS-1/_alias/ALIAS", "")
 	e.rawRequest(t, "PUT", "ALIAS/_doc/theirs", "{}") // an application writes while the alias is missing
 	e.resolveConflict(t, "1", true, "deletes the index")
@@ -110,7 +115,8 @@ func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
 	const theirs = "20260101-000000"
 	for _, holder := range []string{"an alias", "an index", "another store"} {
 		t.Run(holder, func(t *testing.T) {
-			live, effect := open(t, ""), "which is kept"
+			live := open(t, "")
+			effect := "which is kept"
 			switch holder {
 			case "an alias":
 				live.rawRequest(t, "PUT", "ALIAS_old", `{"aliases": {"ALIAS": {}}}`)
@@ -121,6 +127,7 @@ func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
 				must(t, live.MakeLive(t.Context(), theirs, false))
 			}
 			live.rawRequest(t, "PUT", "ALIAS/_doc/"+theirs+"?refresh=true", "{}")
+
 			e := live.trial(t, `{"aliases": {"ALIAS": {}, "ALIAS_trial_free": {}}}`)
 			for _, generation := range []string{"1", "2"} {
 				e.createGeneration(t, generation)
@@ -129,8 +136,10 @@ func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
 				e.requireAliases(t, generation, "ALIAS", "ALIAS_free")
 				live.requireHits(t, theirs)
 			}
+
 			e.resolveConflict(t, "2", false, effect)
 			live.requireHits(t, "2")
+
 			e.createGeneration(t, "3")
 			must(t, e.MakeLive(t.Context(), "3", false))
 			live.requireHits(t, "3")
@@ -142,7 +151,10 @@ func TestAliases_TwoStoresShareOneWithoutConsent(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const generation, settings = "20260101-000000", `{"aliases": {"ALIAS_all": {}}}`
 	e := open(t, "")
-	for _, one := range []indexFixture{e.withTypedColumns(t, strings.ReplaceAll(settings, "ALIAS", e.alias)), e.trial(t, settings)} {
+	for _, one := range []indexFixture{
+		e.withTypedColumns(t, strings.ReplaceAll(settings, "ALIAS", e.alias)),
+		e.trial(t, settings),
+	} {
 		one.createGeneration(t, generation)
 		must(t, one.MakeLive(t.Context(), generation, false))
 	}

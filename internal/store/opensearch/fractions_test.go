@@ -24,17 +24,20 @@ func TestCheckDecimals_WarnsIfJSONFieldWithDecimalsIsMappedAsInteger(t *testing.
 			t.Errorf("%s: got %q, want %q", when, got, want)
 		}
 	}
+
 	e := open(t, "").withTypedColumns(t, "")
 	reports(e, "before the first index", "data.kg", "data.sizes.cm")
 	if left := e.rawRequest(t, "GET", "ALIAS-*", ""); left != "{}" {
 		t.Errorf("got %s, want no temporary index left", left)
 	}
+
 	// This is the fix that the finding prints.
 	mapped := e.withTypedColumns(t, `{"mappings": {"properties": {"data.kg": {"type": "double"}}}}`)
 	reports(mapped, "with a mapping", "data.sizes.cm")
 	mapped.createAndServe(t, "1", first, second)
 	reports(mapped, "in the live index", "data.sizes.cm")
 	mapped.requireCount(t, "ALIAS", `{"range": {"data.kg": {"gt": 2.2}}}`, 1)
+
 	e.createAndServe(t, "2", second)
 	reports(e, "after a fraction came first")
 }

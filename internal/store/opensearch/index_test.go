@@ -68,15 +68,19 @@ func requireContains(t *testing.T, err error, parts ...string) {
 // rawRequest sends a request as another program would.
 func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, e.url+"/"+strings.ReplaceAll(path, "ALIAS", e.alias), strings.NewReader(strings.ReplaceAll(body, "ALIAS", e.alias)))
+	url := e.url + "/" + strings.ReplaceAll(path, "ALIAS", e.alias)
+	body = strings.ReplaceAll(body, "ALIAS", e.alias)
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	must(t, err)
 	request.Header.Set("Content-Type", "application/json")
+
 	response, err := http.DefaultClient.Do(request)
 	must(t, err)
 	defer response.Body.Close()
+
 	answer, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode >= 300 {
-		t.Fatalf("%s %s: got %d %s, %v", method, path, response.StatusCode, answer, err)
+		t.Fatalf("%s %s: got %d %s and %v, want success", method, path, response.StatusCode, answer, err)
 	}
 	return string(answer)
 }
@@ -103,20 +107,23 @@ func (e indexFixture) requireHits(t *testing.T, want ...string) {
 			}
 		}
 	}
+
 	must(t, json.Unmarshal([]byte(e.rawRequest(t, "GET", "ALIAS/_search", "")), &answer))
 	var got []string
 	for _, hit := range answer.Hits.Hits {
 		got = append(got, hit.ID)
 	}
+
 	if !slices.Equal(got, want) {
-		t.Fatalf("a search finds %q, want %q", got, want)
+		t.Fatalf("got the hits %q, want %q", got, want)
 	}
 }
 
 // applyFix sends the request that an error's fix suggests.
 func (e indexFixture) applyFix(t *testing.T, err error) {
 	t.Helper()
-	request := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`).FindStringSubmatch(fmt.Sprint(err))
+	suggestion := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`)
+	request := suggestion.FindStringSubmatch(fmt.Sprint(err))
 	if request == nil {
 		t.Fatalf("got %v, want a fix with a request", err)
 	}
@@ -135,19 +142,25 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
 	must(t, e.Create(t.Context(), "1", target.Owner{}))
-	cheap, long := target.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
-	refused, err := e.Write(t.Context(), "1", []target.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
+	cheap := target.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}
+	long := strings.Repeat("x", 600)
+
+	refused, err := e.Write(t.Context(), "1", []target.Document{
+		doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2},
+	})
 	must(t, err)
 	requireContains(t, refused["2"], "price", "cheap")
 	requireContains(t, refused[long], "600 bytes")
 	if len(refused) != 3 {
-		t.Errorf("got %v, want the wrong price, the long key and the empty one refused", refused)
+		t.Errorf("got %v, want the wrong price, the long key and the empty one rejected", refused)
 	}
+
 	must(t, e.MakeLive(t.Context(), "1", false))
 	e.requireHits(t, "1", "3")
+
 	requireContains(t, e.TryWrite(t.Context(), cheap), "rejects the document 2", "price")
 	if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
-		t.Errorf("got the index %s, want none left by a try", left)
+		t.Errorf("got the index %s, want none left by TryWrite", left)
 	}
 }
 
@@ -156,13 +169,16 @@ func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
 	e := open(t, "")
 	e.createGeneration(t, "1")
 	e.createGeneration(t, "2")
+
 	must(t, e.MakeLive(t.Context(), "1", false))
 	e.requireHits(t, "1")
 	requireContains(t, e.Remove(t.Context(), "1"), "the alias still points to")
+
 	must(t, e.MakeLive(t.Context(), "2", false))
 	must(t, e.MakeLive(t.Context(), "2", false))
 	requireContains(t, e.MakeLive(t.Context(), "1", false), "newer") // a process that was frozen
 	e.requireHits(t, "2")
+
 	must(t, e.Remove(t.Context(), "1"))
 	must(t, e.Remove(t.Context(), "1"))
 }
@@ -178,8 +194,11 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 			e.rawRequest(t, "PUT", c.index, c.settings)
 			e.rawRequest(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
 			e.createGeneration(t, "1")
-			requireContains(t, e.MakeLive(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
+
+			requireContains(t, e.MakeLive(t.Context(), "1", false),
+				"kafkasync did not create", "kafkasync store adopt search")
 			e.requireHits(t, "theirs")
+
 			must(t, e.MakeLive(t.Context(), "1", true))
 			e.requireHits(t, "1")
 			if c.left != "" {
@@ -197,24 +216,33 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	must(t, err)
 	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
 	e.rawRequest(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
+
 	ids := []string{"1", "edited", "added", "absent", ""}
 	stored, err := e.DocumentVersions(t.Context(), "1", ids) // before any refresh
-	if want := fmt.Sprint(map[string]target.Stored{"1": {Version: 10, Hash: target.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
+	want := fmt.Sprint(map[string]target.Stored{
+		"1": {Version: 10, Hash: target.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1},
+	})
+	if err != nil || fmt.Sprint(stored) != want {
 		t.Errorf("got %v and %v, want %s", stored, err, want)
 	}
+
 	must(t, e.Refresh(t.Context(), "1"))
 	got, err := e.DocumentHashes(t.Context(), "1", ids)
-	if want := fmt.Sprint(map[string]uint64{"1": target.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
+	want = fmt.Sprint(map[string]uint64{"1": target.Hash(doc("1").Body), "edited": 0, "added": 0})
+	if err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
+
 	list, err := e.ListHashes(t.Context(), "1", ids)
-	if slices.SortFunc(list, func(a, b target.Stored) int { return int(a.Version - b.Version) }); err != nil ||
-		!slices.Equal(list, []target.Stored{stored["added"], stored["1"], stored["edited"]}) {
+	slices.SortFunc(list, func(a, b target.Stored) int { return int(a.Version - b.Version) })
+	if err != nil || !slices.Equal(list, []target.Stored{stored["added"], stored["1"], stored["edited"]}) {
 		t.Errorf("got %v and %v, want the same versions and hashes without their IDs", list, err)
 	}
+
 	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
 		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
 	}
+
 	must(t, e.CheckAndRaiseDataLossCounter(t.Context(), "1", 0, 1))
 	if mapping := e.rawRequest(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
 		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
@@ -223,7 +251,8 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 
 func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	const released = `{"aliases": {"ALIAS-1-write": {}}, "mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
+	const released = `{"aliases": {"ALIAS-1-write": {}},
+		"mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
 		"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}}}}`
 	for name, c := range map[string]struct{ existing, settings string }{
 		"of an earlier release":    {existing: released},
@@ -234,9 +263,12 @@ func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T)
 		if c.existing != "" {
 			e.rawRequest(t, "PUT", "ALIAS-1", c.existing)
 		}
+
 		e.createGeneration(t, "1")
 		must(t, e.MakeLive(t.Context(), "1", false))
-		if got, err := e.DocumentHashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != target.Hash(doc("1").Body) {
+
+		got, err := e.DocumentHashes(t.Context(), "1", []string{"1", "2"})
+		if err != nil || len(got) != 1 || got["1"] != target.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
 		}
 		if got, err := e.ListHashes(t.Context(), "1", []string{"1", "2"}); err != nil ||
@@ -257,13 +289,15 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 		e := open(t, "")
 		e.createGeneration(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
+
 		refused, err := e.Write(t.Context(), "1", []target.Document{doc("2"), {ID: "1", Version: 11}})
 		if err == nil || errors.Is(err, target.ErrDataLost) || len(refused) > 0 {
-			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
+			t.Errorf("%s: got %v and the rejections %v, want an error after which the store waits", name, err, refused)
 		}
 		if !errors.As(err, new(target.OutageError)) || strings.Contains(fmt.Sprint(err), "the document") {
 			t.Errorf("%s: got %v, want an error of the whole index", name, err)
 		}
+
 		if name == "a full disk" {
 			requireContains(t, err, "free some space")
 			continue
@@ -276,10 +310,15 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	gone := target.Document{ID: "1", Version: 11}
-	for name, docs := range map[string][]target.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
+	for name, docs := range map[string][]target.Document{
+		"a document": {doc("2")},
+		"a delete":   {gone},
+		"both":       {gone, doc("2")},
+	} {
 		e := open(t, "")
 		e.createGeneration(t, "1")
 		e.rawRequest(t, "DELETE", "ALIAS-1", "")
+
 		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, target.ErrDataLost) {
 			t.Errorf("%s: got %v, want %v", name, err, target.ErrDataLost)
 		}
@@ -310,14 +349,20 @@ func TestWrite_AcceptsDocumentThatIngestPipelineDrops(t *testing.T) {
 
 func TestSettings_ExplainsInvalidFile(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", target.Owner{}), "money", "settings file")
+	unknownType := open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`)
+	requireContains(t, unknownType.Create(t.Context(), "1", target.Owner{}), "money", "settings file")
+
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
 		requireContains(t, err, path, "not a JSON object")
 	}
-	for want, text := range map[string]string{"line 3": "{\n\"a\": 1\n\"b\": 2}", "larger than 16 MiB": "{}" + strings.Repeat(" ", 16<<20)} {
+
+	for want, text := range map[string]string{
+		"line 3":             "{\n\"a\": 1\n\"b\": 2}",
+		"larger than 16 MiB": "{}" + strings.Repeat(" ", 16<<20),
+	} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
 		requireContains(t, err, path, want)
@@ -325,10 +370,14 @@ func TestSettings_ExplainsInvalidFile(t *testing.T) {
 }
 
 func TestSettingsFile_IsNormalizedRegardlessOfJSONFormatting(t *testing.T) {
-	one := newIndex(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
-	other := newIndex(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
+	one := newIndex(t, opensearch.Config{},
+		`{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
+	other := newIndex(t, opensearch.Config{},
+		"{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n"+
+			"\"settings\": {\"a\": 1.0}}\r\n")
 	if one.Settings() != other.Settings() || !slices.Equal(one.BooleanFields(), []string{"on"}) {
-		t.Errorf("got %s and %s with the booleans %q, want the same, and on", one.Settings(), other.Settings(), one.BooleanFields())
+		t.Errorf("got %s and %s with the booleans %q, want the same, and on",
+			one.Settings(), other.Settings(), one.BooleanFields())
 	}
 }
 
@@ -338,7 +387,8 @@ func TestClient_AuthenticatesOverTLSAndSplitsOversizedRequests(t *testing.T) {
 		user, password, _ := r.BasicAuth()
 		switch {
 		case r.Header.Get("Authorization") != "ApiKey a2V5" && user+":"+password != "sync:secret":
-			http.Error(w, `{"error":{"type":"security_exception","reason":"missing authentication credentials"},"status":401}`, http.StatusUnauthorized)
+			const body = `{"error":{"type":"security_exception","reason":"missing authentication credentials"},"status":401}`
+			http.Error(w, body, http.StatusUnauthorized)
 		case r.ContentLength > 1000:
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 		default:
@@ -346,21 +396,29 @@ func TestClient_AuthenticatesOverTLSAndSplitsOversizedRequests(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	must(t, os.WriteFile(ca, certificate, 0o600))
 	docs := slices.Repeat([]target.Document{doc("1")}, 20)
 	docs[7] = target.Document{ID: "large", Version: 2, Body: fmt.Appendf(nil, `{"text":"%1000s"}`, "")}
+
 	write := func(cfg opensearch.Config) (map[string]error, error) {
 		cfg.URL, cfg.Index = server.URL, "products"
 		return newIndex(t, cfg, "").Write(context.Background(), "1", docs)
 	}
+
 	_, err := write(opensearch.Config{})
 	requireContains(t, err, "is not trusted", "set the store's ca to")
 	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
 	requireContains(t, err, "rejects the credentials", "missing authentication")
-	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {
+
+	for _, login := range []opensearch.Config{
+		{CA: ca, Username: "sync", Password: "secret"},
+		{CA: ca, APIKey: "a2V5"},
+	} {
 		if refused, err := write(login); err != nil || len(refused) != 1 || refused["large"] == nil {
-			t.Errorf("got %v and the refusals %v, want only the large document refused", err, refused)
+			t.Errorf("got %v and the rejections %v, want only the large document rejected", err, refused)
 		}
 	}
 }

@@ -38,7 +38,8 @@ func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
 	}
 	e.rawRequest(t, http.MethodPut, "ALIAS-1/_doc/foreign", `{}`)
 
-	if writes, err := e.CountWrites(t.Context(), "1"); err != nil || writes != 9002 { // createGeneration has written one
+	// createGeneration has written one more.
+	if writes, err := e.CountWrites(t.Context(), "1"); err != nil || writes != 9002 {
 		t.Errorf("got %d writes and %v, want 9002", writes, err)
 	}
 
@@ -48,7 +49,8 @@ func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
 		restarted := newIndex(t, opensearch.Config{URL: e.url, Index: e.alias}, "")
 		ids, next, err := restarted.List(t.Context(), "1", math.MaxInt64, cursor)
 		must(t, err)
-		all, cursor = append(all, ids...), next
+		all = append(all, ids...)
+		cursor = next
 
 		// A listing must not chase these, although they may fill up a shard that has fewer writes.
 		e.writeNumbered(t, 10_000, 11_200)

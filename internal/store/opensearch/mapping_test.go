@@ -42,6 +42,7 @@ func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...
 	for i, body := range bodies {
 		docs = append(docs, target.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
+
 	refused, err := e.Write(t.Context(), generation, docs)
 	must(t, errors.Join(err, e.MakeLive(t.Context(), generation, false)))
 	return refused
@@ -49,7 +50,8 @@ func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...
 
 func (e indexFixture) requireCount(t *testing.T, name, query string, want int) {
 	t.Helper()
-	if got := e.rawRequest(t, "POST", name+"/_count", `{"query": `+query+`}`); !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
+	got := e.rawRequest(t, "POST", name+"/_count", `{"query": `+query+`}`)
+	if !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
 		t.Errorf("%s in %s: got %s, want %d", query, name, got, want)
 	}
 }
@@ -63,9 +65,11 @@ func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
 		e := open(t, "").withTypedColumns(t, settings)
-		if refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
-			t.Errorf("got the refusals %v, want only the date that the engine cannot hold", refused)
+		refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary)
+		if len(refused) != 1 || refused["0"] == nil {
+			t.Errorf("got the rejections %v, want only the date that the engine cannot hold", refused)
 		}
+
 		e.requireCount(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
 		e.requireCount(t, "ALIAS", `{"range": {"weight": {"gt": 16777217.4, "lt": 16777217.6}}}`, 1)
 		e.requireCount(t, "ALIAS", `{"terms": {"code.keyword": ["2024-01-15", "AB-12"]}}`, 2)
@@ -81,15 +85,23 @@ func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
 		property = `{"mappings": {"properties": {"price": {"type": "float"}}}}`
 		dynamic  = `{"mappings": {"dynamic_templates": [{"numbers": {"match_mapping_type": "long", "mapping": {"type": "float"}}}]}}`
 	)
+
 	for _, c := range []struct{ settings, template, want string }{
-		{property, "", "float"}, {dynamic, "", "float"}, {"", property, "float"}, {"", dynamic, "float"}, {`{"mappings": {"dynamic": false}}`, "", ""},
+		{property, "", "float"},
+		{dynamic, "", "float"},
+		{"", property, "float"},
+		{"", dynamic, "float"},
+		{`{"mappings": {"dynamic": false}}`, "", ""},
 	} {
 		e := open(t, "").withTypedColumns(t, c.settings)
 		if c.template != "" {
-			e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
+			e.rawRequest(t, "PUT", "_index_template/ALIAS",
+				`{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
 		}
+
 		e.createAndServe(t, "1", misleading)
-		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(e.rawRequest(t, "GET", "ALIAS/_mapping/field/price", ""))[1]
+		mapping := e.rawRequest(t, "GET", "ALIAS/_mapping/field/price", "")
+		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(mapping)[1]
 		if got != c.want {
 			t.Errorf("settings %s, template %s: got the type %q, want %q", c.settings, c.template, got, c.want)
 		}
@@ -106,16 +118,19 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 		}
 		return all
 	}
+
 	earlier := open(t, "")
 	earlier.createAndServe(t, "1", misleading)
 	e := earlier.withTypedColumns(t, "")
 	if got := warnings(e); !slices.Equal(got, []string{"price: kafkasync", "weight: kafkasync", "code: kafkasync"}) {
 		t.Errorf("got %q, want a rebuild advised for three fields", got)
 	}
+
 	e.createAndServe(t, "2", misleading)
 	if got := warnings(e); got != nil {
 		t.Errorf("got %q after the rebuild, want no warning", got)
 	}
+
 	e = e.withTypedColumns(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)
 	e.createAndServe(t, "3", misleading)
 	if got := warnings(e); !slices.Equal(got, []string{"price: map the f"}) {
@@ -125,16 +140,21 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 
 func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
+	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}},
+		"mappings": {"properties": {"on": {"type": "boolean"}}}}`
 	original := open(t, "").withTypedColumns(t, settings)
 	original.createAndServe(t, "1", ordinary)
 	original.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
+
 	for i, query := range []string{"", "?flat_settings=true"} {
-		e, generation := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
+		e := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, ""))
+		generation := strconv.Itoa(i + 2)
 		must(t, e.TryWrite(t.Context(), doc("1")))
-		if refused := e.createAndServe(t, generation, ordinary); len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
-			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.BooleanFields())
+		refused := e.createAndServe(t, generation, ordinary)
+		if len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
+			t.Errorf("got the rejections %v and the booleans %q, want none and on", refused, e.BooleanFields())
 		}
+
 		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
 		// The pasted analyzer does not fold case.
 		e.requireCount(t, "ALIAS", `{"match": {"code": "ab"}}`, 0)
@@ -146,9 +166,11 @@ func TestSettings_ExampleInManualWorks(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	page, err := os.ReadFile("../../../docs/guides/store-opensearch.md")
 	must(t, err)
+
 	e := open(t, "")
 	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
 	e = e.withTypedColumns(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
+
 	e.createAndServe(t, "1", `{"name":"Red Sofas"}`)
 	e.requireCount(t, "ALIAS_catalog", `{"match": {"name": "couch"}}`, 1)
 }

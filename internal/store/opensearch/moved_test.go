@@ -14,11 +14,14 @@ func TestDataLossCheck_NoticesCopyOnAnotherCluster(t *testing.T) {
 	const generation = "20261121-103000"
 	var name, uuid string
 	x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
-		return http.StatusOK, fmt.Sprintf(`{%q:{"mappings":{"_meta":{"kafkasync":{"mark":7}}},"settings":{"index":{"uuid":%q}}}}`, name, uuid)
+		const index = `{%q:{"mappings":{"_meta":{"kafkasync":{"mark":7}}},"settings":{"index":{"uuid":%q}}}}`
+		return http.StatusOK, fmt.Sprintf(index, name, uuid)
 	})
 	name = x.indexName(generation)
+
 	for _, uuid = range []string{"first", "first", "copy"} {
-		if err := x.CheckAndRaiseDataLossCounter(t.Context(), generation, 7, 7); errors.Is(err, target.ErrDataLost) != (uuid == "copy") {
+		err := x.CheckAndRaiseDataLossCounter(t.Context(), generation, 7, 7)
+		if errors.Is(err, target.ErrDataLost) != (uuid == "copy") {
 			t.Errorf("got %v for the index %q, want data loss only for the copy", err, uuid)
 		}
 	}

@@ -18,6 +18,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 	} {
 		x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
 		x.docValues.Store("1", true)
+
 		_, count := x.Count(t.Context(), "1")
 		_, _, list := x.List(t.Context(), "1", 5, "0+1000/5000")
 		_, hashes := x.DocumentHashes(t.Context(), "1", []string{"7"})
@@ -34,13 +35,15 @@ func TestDocumentHashSearch_UsesPrimaryShardsIfEngineSupportsIt(t *testing.T) {
 		onPrimary := 0
 		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 			if strings.Contains(request, "preference=_primary") {
-				if onPrimary++; elasticsearch {
+				onPrimary++
+				if elasticsearch {
 					return http.StatusBadRequest, `{"error":{"reason":"no Preference for [_primary]"}}`
 				}
 			}
 			return http.StatusOK, `{"hits":{"hits":[{"_id":"7"}]}}`
 		})
 		x.docValues.Store("1", true)
+
 		for range 3 {
 			if hashes, err := x.DocumentHashes(t.Context(), "1", []string{"7"}); err != nil || len(hashes) != 1 {
 				t.Fatalf("got %v, %v, want one hash", hashes, err)
@@ -66,10 +69,11 @@ func TestWrite_RetriesDocumentsOneByOneIfEmbeddingModelFailsBulkRequest(t *testi
 		}
 		return http.StatusOK, `{"errors":true,"items":[` + strings.Join(items, ",") + `]}`
 	})
+
 	refused, err := x.Write(t.Context(), "1", []target.Document{
 		{ID: "sound", Version: 2, Body: []byte("{}")}, {ID: "long", Version: 2, Body: []byte("{}")},
 	})
 	if err != nil || len(refused) != 1 || !errorMatches(refused["long"], "remote service") {
-		t.Errorf("got %v and the refusals %v, want only the long document refused", err, refused)
+		t.Errorf("got %v and the rejections %v, want only the long document rejected", err, refused)
 	}
 }

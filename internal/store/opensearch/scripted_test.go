@@ -27,10 +27,12 @@ func (s scriptedEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	status, answer := s(r.Context(), r.Method+" "+r.URL.RequestURI()+" "+string(body))
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
+
 	w := httptest.NewRecorder()
 	w.Header().Set("Location", "https://search.example/secret")
 	w.WriteHeader(status)
@@ -58,34 +60,44 @@ func errorMatches(err error, want string) bool {
 
 func TestBulk_ClassifiesItemErrors(t *testing.T) {
 	for name, c := range map[string]struct{ item, refused, err string }{
-		"a newer version": {item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`},
+		"a newer version": {
+			item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`,
+		},
 		"a model that is not deployed": {
-			item: `"index":{"_id":"7","status":409,"error":{"type":"status_exception","reason":"model is not deployed"}}`, err: "409 model is not deployed",
+			item: `"index":{"_id":"7","status":409,"error":{"type":"status_exception","reason":"model is not deployed"}}`,
+			err:  "409 model is not deployed",
 		},
 		"a model that is not deployed, on OpenSearch": {
-			item: `"index":{"_id":"7","status":400,"error":{"type":"illegal_argument_exception","reason":"Model not ready yet."}}`,
-			err:  "400 Model not ready",
+			item: `"index":{"_id":"7","status":400,` +
+				`"error":{"type":"illegal_argument_exception","reason":"Model not ready yet."}}`,
+			err: "400 Model not ready",
 		},
 		"a missing nested pipeline": {
-			item: `"index":{"_id":"7","status":400,"error":{"type":"illegal_argument_exception","reason":"Pipeline processor configured for non-existent pipeline [x]"}}`,
-			err:  "cannot write to the index p-1",
+			item: `"index":{"_id":"7","status":400,` +
+				`"error":{"type":"illegal_argument_exception","reason":"Pipeline processor configured for non-existent pipeline [x]"}}`,
+			err: "cannot write to the index p-1",
 		},
 		"a value that looks like an error of the index": {
-			item:    `"index":{"_id":"7","status":400,"error":{"type":"mapper_parsing_exception","reason":"failed to parse 'pipeline with id [x] does not exist'"}}`,
+			item: `"index":{"_id":"7","status":400,` +
+				`"error":{"type":"mapper_parsing_exception","reason":"failed to parse 'pipeline with id [x] does not exist'"}}`,
 			refused: "failed to parse",
 		},
 		"a fail processor": {
-			item: `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`, refused: "no price",
+			item:    `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`,
+			refused: "no price",
 		},
 		"a fail processor in a nested pipeline": {
-			item:    `"index":{"_id":"7","status":500,"error":{"type":"exception","caused_by":{"type":"fail_processor_exception","reason":"no price"}}}`,
+			item: `"index":{"_id":"7","status":500,` +
+				`"error":{"type":"exception","caused_by":{"type":"fail_processor_exception","reason":"no price"}}}`,
 			refused: "no price",
 		},
 		"another processor": {
-			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`, err: `cannot write a document to p-1: document "7"`,
+			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`,
+			err:  `cannot write a document to p-1: document "7"`,
 		},
 		"a delete on an overloaded shard": {
-			item: `"delete":{"_id":"7","_index":"p-1-write","status":429,"error":{"type":"es_rejected_execution_exception"}}`, err: "overloaded",
+			item: `"delete":{"_id":"7","_index":"p-1-write","status":429,"error":{"type":"es_rejected_execution_exception"}}`,
+			err:  "overloaded",
 		},
 	} {
 		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
@@ -94,9 +106,10 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			}
 			return http.StatusOK, `{"errors":true,"items":[{` + c.item + `}]}`
 		})
+
 		refused, err := x.Write(t.Context(), "1", []target.Document{{ID: "7", Version: 2}})
 		if !errorMatches(err, c.err) || !errorMatches(refused["7"], c.refused) {
-			t.Errorf("%s: got %v and the refusals %v, want %q and %q", name, err, refused, c.err, c.refused)
+			t.Errorf("%s: got %v and the rejections %v, want %q and %q", name, err, refused, c.err, c.refused)
 		}
 	}
 }
@@ -129,6 +142,7 @@ func TestWrite_TimeoutIsNoOutage(t *testing.T) {
 				wait.For(ctx, proxyTimeout)
 				return http.StatusGatewayTimeout, ""
 			}).Write(t.Context(), "1", []target.Document{{ID: "1", Version: 2, Body: []byte("{}")}})
+
 			if err == nil || kafkasync.Unreachable(err) || !strings.Contains(strings.ToLower(err.Error()), "timeout") {
 				t.Errorf("got %v, want a timeout of a reachable engine", err)
 			}
@@ -139,12 +153,15 @@ func TestWrite_TimeoutIsNoOutage(t *testing.T) {
 func TestClient_DoesNotFollowRedirects(t *testing.T) {
 	requests := 0
 	err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
-		if requests++; requests > 1 {
+		requests++
+		if requests > 1 {
 			return http.StatusNotFound, `{"error":{"type":"index_not_found_exception"}}`
 		}
 		return http.StatusMovedPermanently, ""
 	}).Create(t.Context(), "1", target.Owner{})
-	if requests != 1 || !errorMatches(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
+
+	if requests != 1 || !errorMatches(err, "leads to https://search.example") ||
+		strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v after %d requests, want the new host after one", err, requests)
 	}
 }
@@ -176,7 +193,11 @@ func TestCreate_RefusesIndexWithoutSequenceNumbers(t *testing.T) {
 }
 
 func TestMissing_ReadsNoStoredFields(t *testing.T) {
-	for present, want := range map[int]string{0: "[1 2] after 1 requests", 1: "[2] after 2 requests", 2: "[] after 1 requests"} {
+	for present, want := range map[int]string{
+		0: "[1 2] after 1 requests",
+		1: "[2] after 2 requests",
+		2: "[] after 1 requests",
+	} {
 		requests := 0
 		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 			requests++
@@ -199,7 +220,7 @@ func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing
 		return http.StatusForbidden, ""
 	}).TryWrite(t.Context(), target.Document{})
 	if !errorMatches(err, "OpenSearch Serverless") {
-		t.Errorf("got %v, want that Serverless does not work", err)
+		t.Errorf("got %v, want an error about Serverless", err)
 	}
 }
 
@@ -213,13 +234,19 @@ func TestWrite_TakesThrottledRequestForOverload(t *testing.T) {
 }
 
 func TestWrite_BlamesVectorsForOversizedDocument(t *testing.T) {
-	doc := target.Document{ID: "1", Body: []byte("{}"), Vectors: []target.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}}}
+	doc := target.Document{
+		ID:      "1",
+		Body:    []byte("{}"),
+		Vectors: []target.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}},
+	}
 	size := 0
+
 	rejected, err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 		size = len(request) - strings.Index(request, "{")
 		return http.StatusRequestEntityTooLarge, ""
 	}).Write(t.Context(), "1", []target.Document{doc})
-	if err != nil || !errorMatches(rejected["1"], fmt.Sprint(size, " bytes")) || !errorMatches(rejected["1"], "chunk.max") {
+	if err != nil || !errorMatches(rejected["1"], fmt.Sprint(size, " bytes")) ||
+		!errorMatches(rejected["1"], "chunk.max") {
 		t.Errorf("got %v and %v, want a rejection that names %d bytes and chunk.max", err, rejected, size)
 	}
 }
@@ -229,17 +256,30 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 		status int
 		reason string
 	}{
-		"cluster permission cluster_composite_ops": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
-		"remove cluster.blocks.create_index":       {http.StatusForbidden, "blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];"},
-		"change the store's index setting":         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
+		"cluster permission cluster_composite_ops": {
+			http.StatusForbidden,
+			"no permissions for [indices:data/write/bulk]",
+		},
+		"remove cluster.blocks.create_index": {
+			http.StatusForbidden,
+			"blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];",
+		},
+		"change the store's index setting": {
+			http.StatusBadRequest,
+			"it matches with template [logs] that creates data streams only",
+		},
 	} {
 		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
 		}).Create(t.Context(), "1", target.Owner{})
+
 		if !errorMatches(err, fix) {
 			t.Errorf("got %v, want %q", err, fix)
 		}
 	}
+}
+
+func TestAvoidDataStreamName_ChangesOnlyNamesOfBuiltInTemplates(t *testing.T) {
 	if got := AvoidDataStreamName("logs") + " " + AvoidDataStreamName("logs_2026"); got != "search_logs logs_2026" {
 		t.Errorf("got %q, want only the name of a built-in template changed", got)
 	}
@@ -276,6 +316,7 @@ func TestList_SortsOnlyAboutTwoPagesOfNumbersAtOnce(t *testing.T) {
 		return nil
 	})
 	if err != nil || listed != documents || sorted > 3*documents {
-		t.Errorf("got %v, %d IDs and %d sorted documents, want %d IDs, each sorted at most three times", err, listed, sorted, documents)
+		t.Errorf("got %v, %d IDs and %d sorted documents, want %d IDs, each sorted at most three times",
+			err, listed, sorted, documents)
 	}
 }

@@ -33,12 +33,15 @@ func TestWrite_CancelsAbandonedCommitOfStore(t *testing.T) {
 
 	var commits sync.WaitGroup
 	t.Cleanup(commits.Wait) // the test's end interrupts them
-	const waiting = "SELECT string_agg(application_name, ', ' ORDER BY xact_start) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+	const waiting = "SELECT string_agg(application_name, ', ' ORDER BY xact_start) FROM pg_stat_activity " +
+		"WHERE wait_event = 'SyncRep'"
 
 	commits.Go(func() { _, _ = application.conn.Exec(t.Context(), "INSERT INTO products VALUES (2)") })
 	devtest.Until(t, time.Minute, "a commit waits", func() bool { return db.queryText(waiting) == "shop" })
 	commits.Go(func() { _, _ = crashed.conn.Exec(t.Context(), "UPDATE products SET name = 'old'") })
-	devtest.Until(t, time.Minute, "both commits wait", func() bool { return db.queryText(waiting) == "shop, kafkasync store search" })
+	devtest.Until(t, time.Minute, "both commits wait", func() bool {
+		return db.queryText(waiting) == "shop, kafkasync store search"
+	})
 
 	failures := 0
 	devtest.Until(t, 2*time.Minute, "the row is written", func() bool {

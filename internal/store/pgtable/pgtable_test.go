@@ -71,6 +71,7 @@ func (d database) applyFix(dest target.Target, what string) {
 	if err == nil || !strings.Contains(err.Error(), what) {
 		d.Fatalf("got %v, want an error with %q", err, what)
 	}
+
 	_, fault := kafkasync.FaultOf(err)
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	d.exec(sql)
@@ -82,7 +83,8 @@ func (d database) applyFix(dest target.Target, what string) {
 func columns(keys int, pairs ...string) func(context.Context) ([]source.ResultColumn, error) {
 	var all []source.ResultColumn
 	for i := range len(pairs) / 2 {
-		if all = append(all, source.ResultColumn{Name: pairs[2*i], SQLType: pairs[2*i+1]}); i < keys {
+		all = append(all, source.ResultColumn{Name: pairs[2*i], SQLType: pairs[2*i+1]})
+		if i < keys {
 			all[i].KeyOrder = i + 1
 		}
 	}
@@ -104,12 +106,14 @@ func open(t *testing.T, cfg pgtable.Config) target.Target {
 
 func TestTarget_PassesStoreSuite(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	db, n := newDatabase(t), ""
+	db := newDatabase(t)
+	n := ""
 	storetest.Run(t, func(t *testing.T) target.Target {
 		n += "x"
 		dest := open(t, pgtable.Config{
 			URL: db.url, Table: "search." + n,
-			Columns: columns(1, "id", "text", "name", "text", "skus", "json", "price", "numeric", "maker", "jsonb", "gone", "text"),
+			Columns: columns(1, "id", "text", "name", "text", "skus", "json",
+				"price", "numeric", "maker", "jsonb", "gone", "text"),
 		})
 		database{t, db.url, db.conn}.applyFix(dest, "the table does not exist")
 		return dest

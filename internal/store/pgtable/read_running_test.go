@@ -17,7 +17,9 @@ func TestIsRunning_FindsStatementOfAnotherSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, statement := opened.Reader.(*tableTarget), "SELECT pg_sleep(20) -- "+devtest.Topic(t)
+
+	table := opened.Reader.(*tableTarget)
+	statement := "SELECT pg_sleep(20) -- " + devtest.Topic(t)
 	running := func() bool {
 		is, err := table.isRunning(t.Context(), statement)
 		if err != nil {
@@ -25,13 +27,17 @@ func TestIsRunning_FindsStatementOfAnotherSession(t *testing.T) {
 		}
 		return is
 	}
+
 	if running() {
 		t.Error("got a running statement before it was sent, want none")
 	}
+
 	var work sync.WaitGroup
 	t.Cleanup(work.Wait)
 	work.Go(func() { // ends with the test
-		_ = table.withConn(t.Context(), func(ctx context.Context, conn *session) error { return conn.Exec(ctx, statement) })
+		_ = table.withConn(t.Context(), func(ctx context.Context, conn *session) error {
+			return conn.Exec(ctx, statement)
+		})
 	})
 	devtest.Until(t, time.Minute, "the statement is found", running)
 }

@@ -32,7 +32,9 @@ func newProducts(t *testing.T, schema, keyType string) products {
 	t.Helper()
 	db := newDatabase(t)
 	db.exec(schema)
-	dest := open(t, pgtable.Config{URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text")})
+	dest := open(t, pgtable.Config{
+		URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text"),
+	})
 	must(t, dest.Marker.Create(t.Context(), generation, target.Owner{}))
 	return products{db, dest}
 }
@@ -57,7 +59,10 @@ func (p products) requirePassRequested(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {
 		got := false
-		must(p.T, p.Watcher.Watch(p.Context(), generation, func(string) error { got = true; return nil }))
+		must(p.T, p.Watcher.Watch(p.Context(), generation, func(string) error {
+			got = true
+			return nil
+		}))
 		if got != want {
 			p.Fatalf("after %s: got a request for a pass: %t, want %t", after, got, want)
 		}
@@ -70,22 +75,29 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 		loud text GENERATED ALWAYS AS (upper(name)) STORED)`, "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, "pot"))
 	p.exec("UPDATE products SET note = 'mine'")
+
 	const location = "SELECT ROW(xmin, ctid) FROM products WHERE id = 1"
 	before := p.queryText(location)
+
 	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
 	p.requireResult(location, before)
 	p.requireResult("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
-	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != target.Hash(product("1", 2, "cup").Body) {
-		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
+	hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1"})
+	if err != nil || hashes["1"] != target.Hash(product("1", 2, "cup").Body) {
+		t.Errorf("got %v and %v, want a hash without the user's column", hashes, err)
 	}
 }
 
 func TestWrite_BlamesNoRowForErrorOfWholeTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''frozen''; END';
+	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql
+			AS 'BEGIN RAISE ''frozen''; END';
 		CREATE TRIGGER frozen BEFORE INSERT ON products FOR EACH STATEMENT EXECUTE FUNCTION fail()`, "integer")
 
-	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup"), product("2", 1, "pot")})
+	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{
+		product("1", 1, "cup"),
+		product("2", 1, "pot"),
+	})
 	if len(rejected) > 0 || !errors.As(err, new(target.OutageError)) || !strings.Contains(err.Error(), "frozen") {
 		t.Errorf("got %v and the rejections %v, want the trigger's error for the whole table", err, rejected)
 	}
@@ -94,12 +106,14 @@ func TestWrite_BlamesNoRowForErrorOfWholeTable(t *testing.T) {
 func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
+
 	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{
 		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
 		product("5000000000", 1, "big"), product("6000000000", 1, ""),
 		{ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
 	})
-	if got := slices.Sorted(maps.Keys(rejected)); err != nil || !slices.Equal(got, []string{"2", "3", "5000000000", "7"}) ||
+	got := slices.Sorted(maps.Keys(rejected))
+	if err != nil || !slices.Equal(got, []string{"2", "3", "5000000000", "7"}) ||
 		!strings.Contains(rejected["2"].Error(), "too long") {
 		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
 	}
@@ -108,13 +122,17 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 			t.Errorf("row %s: got %v, want the %s", id, rejected[id], column)
 		}
 	}
+
 	p.requireResult(allProducts, "1 cup, 4 pot")
-	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
+	hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "5000000000"})
+	if err != nil || len(hashes) != 1 {
 		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
 	}
+
 	if err := p.Writer.TryWrite(t.Context(), product("1", 1, "bad")); err == nil {
-		t.Error("Try accepts a document that violates a constraint")
+		t.Error("got no error from TryWrite, want the violated constraint")
 	}
+
 	p.exec("ALTER TABLE products ALTER id TYPE bigint")
 	p.write(product("5000000000", 1, "big"))
 }
@@ -124,12 +142,17 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	const writers, rounds, size = 4, 10, 200
+
 	for round := range rounds {
 		var group sync.WaitGroup
 		for version := range int64(writers) {
 			var docs []target.Document
 			for _, n := range rand.Perm(size) {
-				docs = append(docs, product(strconv.Itoa(round*size+n), version+1, []string{fmt.Sprint("v", version), ""}[(n+int(version)+1)%2]))
+				name := fmt.Sprint("v", version)
+				if (n+int(version))%2 == 0 {
+					name = "" // a delete
+				}
+				docs = append(docs, product(strconv.Itoa(round*size+n), version+1, name))
 			}
 			group.Go(func() {
 				if rejected, err := p.Writer.Write(t.Context(), generation, docs); err != nil || len(rejected) > 0 {
@@ -139,12 +162,15 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 		}
 		group.Wait()
 	}
-	p.requireResult("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products", fmt.Sprintf("(%d,t)", rounds*size/2))
+
+	p.requireResult("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products",
+		fmt.Sprintf("(%d,t)", rounds*size/2))
 }
 
 func TestWrite_DeleteMatchesKeyExactlyInCaseInsensitiveColumn(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)", "public.citext")
+	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)",
+		"public.citext")
 	p.write(product("A", 1, "cup"))
 	p.write(product("a", 2, "cup"), product("A", 2, ""))
 	p.requireResult(allProducts, "a cup")
@@ -154,10 +180,13 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"))
+
 	wider := target.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
-	if _, err := p.Writer.Write(t.Context(), generation, []target.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
+	_, err := p.Writer.Write(t.Context(), generation, []target.Document{wider})
+	if err == nil || !strings.Contains(err.Error(), `no column "price"`) {
 		t.Fatalf("got %v, want an error about the column", err)
 	}
+
 	p.exec("ALTER TABLE products ADD price numeric")
 	p.write(wider)
 	p.requireResult("SELECT price FROM products WHERE id = 2", "1.50")
@@ -167,7 +196,8 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 func TestWatch_NoticesReplacedColumn(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (note text, id int PRIMARY KEY, name text)", "integer")
-	p.exec("UPDATE " + route.BookkeepingTableNamePrefix("public", "products") + "_fill SET identity = split_part(identity, ' ', 1)")
+	p.exec("UPDATE " + route.BookkeepingTableNamePrefix("public", "products") +
+		"_fill SET identity = split_part(identity, ' ', 1)")
 	p.requirePassRequested(false, "an upgrade")
 	p.exec("ALTER TABLE products DROP note, ADD note text")
 	p.requirePassRequested(false, "a change to the user's own column")
@@ -182,12 +212,19 @@ func TestTryWrite_NamesPartitionKeyOutsideQueryKey(t *testing.T) {
 	db := newDatabase(t)
 	dest := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(1, "id", "integer", "day", "date")})
 	const create = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, day date) PARTITION BY "
-	for _, by := range []string{"RANGE (day)", "LIST ((id % 2))", "RANGE (id); CREATE TABLE rest PARTITION OF t DEFAULT PARTITION BY RANGE (day)"} {
+
+	for _, by := range []string{
+		"RANGE (day)",
+		"LIST ((id % 2))",
+		"RANGE (id); CREATE TABLE rest PARTITION OF t DEFAULT PARTITION BY RANGE (day)",
+	} {
 		db.exec(create + by)
-		if got := fmt.Sprint(dest.Writer.TryWrite(t.Context(), target.Document{})); !strings.Contains(got, "is partitioned by") || strings.Contains(got, "ALTER") {
+		got := fmt.Sprint(dest.Writer.TryWrite(t.Context(), target.Document{}))
+		if !strings.Contains(got, "is partitioned by") || strings.Contains(got, "ALTER") {
 			t.Errorf("%s: got %s, want the partition key, and no SQL", by, got)
 		}
 	}
+
 	db.exec(create + "RANGE (id)")
 	db.applyFix(dest, "the primary key must be")
 }
@@ -199,7 +236,9 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 		CREATE TABLE odd PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 1)`, "integer")
 	kept := product("1", 5, "cup")
 	p.write(kept, product("2", 5, "pot"), product("3", 5, "pan"))
-	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; INSERT INTO products VALUES (4, 'added')")
+	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; " +
+		"INSERT INTO products VALUES (4, 'added')")
+
 	hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "3", "4"})
 	if want := map[string]uint64{"1": target.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
 		t.Errorf("got %v and %v, want %v", hashes, err, want)
@@ -207,9 +246,11 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	if ids, _, err := p.Reader.List(t.Context(), generation, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
 		t.Errorf("got %q and %v, want the added row", ids, err)
 	}
-	if docs, err := p.Reader.(target.Getter).Get(t.Context(), generation, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
+	docs, err := p.Reader.(target.Getter).Get(t.Context(), generation, []string{"3"})
+	if err != nil || len(docs) != 1 || docs[0].Body != nil {
 		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
 	}
+
 	p.write(product("2", 5, "pot"), product("3", 5, "pan"), product("4", 5, ""))
 	p.requireResult(allProducts, "1 cup, 2 pot, 3 pan")
 
@@ -228,7 +269,8 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	if _, err := p.Writer.Write(t.Context(), generation, []target.Document{kept}); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("without the state: got %v, want ErrDataLost", err)
 	}
-	if claims, err := p.Owners.ListOwners(t.Context()); err != nil || !slices.Equal(claims, []target.Ownership{{Served: true}}) {
+	claims, err := p.Owners.ListOwners(t.Context())
+	if err != nil || !slices.Equal(claims, []target.Ownership{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }
@@ -239,8 +281,10 @@ func TestWatch_NoticesReturnToFirstServer(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	fill := route.BookkeepingTableNamePrefix("public", "products") + "_fill"
 	first := p.queryText("SELECT identity FROM " + fill)
+
 	p.exec("ALTER TABLE products ALTER name TYPE varchar")
 	p.requirePassRequested(true, "a switchover")
+
 	p.exec("ALTER TABLE products ALTER name TYPE text; UPDATE " + fill + " SET identity = '" + first + "'")
 	p.requirePassRequested(true, "its rollback")
 	p.requireResult("SELECT identity FROM "+fill, first)
@@ -269,18 +313,26 @@ func TestTryWrite_PrintsSQLThatFixesTableSchema(t *testing.T) {
 		"CREATE TABLE t (" + fitting + " UNIQUE, PRIMARY KEY (a, b))":             "exchange their values",
 		"CREATE TABLE t (" + fitting + ", c int NOT NULL, PRIMARY KEY (a, b))":    "needs a value",
 
-		"CREATE TABLE t (" + fitting + " GENERATED ALWAYS AS (1) STORED, PRIMARY KEY (a, b))":                                   "is generated",
-		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE UNIQUE INDEX ON t (a) INCLUDE (b)":                        "exchange their values",
-		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE TABLE r (a int, b text, FOREIGN KEY (a, b) REFERENCES t)": "foreign key",
+		"CREATE TABLE t (" + fitting + " GENERATED ALWAYS AS (1) STORED, PRIMARY KEY (a, b))":            "is generated",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE UNIQUE INDEX ON t (a) INCLUDE (b)": "exchange their values",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE TABLE r (a int, b text, FOREIGN KEY (a, " +
+			"b) REFERENCES t)": "foreign key",
 	} {
 		db.exec("DROP TABLE IF EXISTS t, r; " + schema + "; CREATE UNIQUE INDEX harmless ON t (b, a)")
-		dest := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(2, "a", "integer", "b", "text", "price", "numeric(10,2)")})
+		dest := open(t, pgtable.Config{
+			URL:     db.url,
+			Table:   "public.t",
+			Columns: columns(2, "a", "integer", "b", "text", "price", "numeric(10,2)"),
+		})
 		db.applyFix(dest, what)
 	}
-	db.exec("DROP TABLE t; CREATE DOMAIN code AS varchar(3); CREATE TABLE t (a bigint PRIMARY KEY, b code, c numeric, d boolean, e uuid, f text)")
+
+	db.exec("DROP TABLE t; CREATE DOMAIN code AS varchar(3); " +
+		"CREATE TABLE t (a bigint PRIMARY KEY, b code, c numeric, d boolean, e uuid, f text)")
 	must(t, open(t, pgtable.Config{
 		URL: db.url, Table: "public.t",
-		Columns: columns(1, "a", "integer", "b", "text", "c", "numeric(10,2)", "d", "smallint", "e", "text", "f", "public.absent[]"),
+		Columns: columns(1, "a", "integer", "b", "text", "c", "numeric(10,2)",
+			"d", "smallint", "e", "text", "f", "public.absent[]"),
 	}).Writer.TryWrite(t.Context(), target.Document{}))
 }
 
@@ -295,27 +347,38 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 		CREATE SCHEMA trap; GRANT USAGE ON SCHEMA trap TO PUBLIC;
 		CREATE FUNCTION trap.fail(text, text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END';
 		CREATE OPERATOR trap.= (LEFTARG = text, RIGHTARG = text, FUNCTION = trap.fail);
-		CREATE FUNCTION trap.hashtextextended(text, int) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END'`, role))
+		CREATE FUNCTION trap.hashtextextended(text, int) RETURNS bigint LANGUAGE plpgsql
+			AS 'BEGIN RAISE ''trapped''; END'`, role))
+
 	address, err := url.Parse(db.url)
 	must(t, err)
 	address.User = url.User(role)
 	const odd = `x"'; $$ $1 \ %s {table} --`
+	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
 	p := products{db, open(t, pgtable.Config{
-		URL: address.String(), Password: "secret", Table: `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`,
+		URL: address.String(), Password: "secret", Table: table,
 		Columns: columns(2, odd, "text", "gone", "bytea", "f", "text", "t", "text", "d", "text", "floor", "text"),
 	})}
+
 	db.applyFix(p.Target, "the table does not exist")
 	must(t, p.Marker.Create(t.Context(), generation, target.Owner{}))
-	doc := target.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
+
+	doc := target.Document{
+		ID:      fmt.Sprintf(`[%q,"00ff"]`, odd),
+		Version: 1,
+		Body:    fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd),
+	}
 	p.write(doc)
-	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
 	db.requireResult("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
-	if ids, _, err := p.Reader.List(t.Context(), generation, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
+	ids, _, err := p.Reader.List(t.Context(), generation, math.MaxInt64, "")
+	if err != nil || !slices.Equal(ids, []string{doc.ID}) {
 		t.Errorf("got %q and %v, want %q", ids, err, doc.ID)
 	}
+
 	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 2))
 	db.requireResult("SELECT count(*) FROM "+table, "0")
-	db.requireResult("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
+	db.requireResult("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace",
+		`(f,"search_path=pg_catalog, pg_temp")`)
 
 	db.exec(fmt.Sprintf("REVOKE DELETE ON %s FROM %q", table, role))
 	db.applyFix(p.Target, "lacks privileges")
@@ -326,6 +389,7 @@ func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, createProducts+"INSERT INTO products VALUES (250, 'foreign'), (360, 'foreign')", "integer")
 	p.write(product("50", 9, "newer"), product("150", 9, ""))
+
 	for batch := range 4 {
 		var docs []target.Document
 		for n := range 100 {
@@ -334,6 +398,7 @@ func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
 		docs[60].Body = nil
 		p.write(docs...)
 	}
+
 	p.requireResult(allProducts+" WHERE id % 100 IN (50, 60)", "50 newer, 250 loaded, 350 loaded")
 	p.requireResult("SELECT count(*) FROM products", "395")
 }
@@ -346,12 +411,15 @@ func TestList_SkipsTableOnlyIfAllRowsAreCurrent(t *testing.T) {
 		docs = append(docs, product(strconv.Itoa(n), 5, strings.Repeat("x", 1000)))
 	}
 	p.write(docs...)
+
 	if ids, next, err := p.Reader.List(t.Context(), generation, 5, ""); len(ids) > 0 || next != "" || err != nil {
 		t.Errorf("got %q, the cursor %q and %v, want one empty page", ids, next, err)
 	}
+
 	p.exec("UPDATE products SET id = 300 WHERE id = 299") // the number of rows stays
 	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 5))
 	p.requireResult("SELECT max(id) FROM products", "298")
+
 	p.write(docs[299])
 	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 6))
 	p.requireResult("SELECT count(*) FROM products", "0")
@@ -368,6 +436,7 @@ func TestReader_DetectsRoundedValues(t *testing.T) {
 		must(t, p.Marker.Create(t.Context(), generation, target.Owner{}))
 		exact := product("1", 1, values[0])
 		p.write(exact, product("2", 1, values[1]))
+
 		hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2"})
 		if want := map[string]uint64{"1": target.Hash(exact.Body), "2": 0}; err != nil || !maps.Equal(hashes, want) {
 			t.Errorf("%s: got %v and %v, want %v", sqlType, hashes, err, want)
@@ -377,9 +446,12 @@ func TestReader_DetectsRoundedValues(t *testing.T) {
 
 func TestWrite_ReportsFailedCommit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''at commit''; END';
-		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON products INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()`, "integer")
-	if rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup")}); err != nil || fmt.Sprint(rejected["1"]) != "at commit" {
+	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql
+			AS 'BEGIN RAISE ''at commit''; END';
+		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON products INITIALLY DEFERRED
+			FOR EACH ROW EXECUTE FUNCTION fail()`, "integer")
+	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup")})
+	if err != nil || fmt.Sprint(rejected["1"]) != "at commit" {
 		t.Errorf("got %v and %v, want the trigger's rejection", rejected, err)
 	}
 }

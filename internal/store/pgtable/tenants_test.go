@@ -24,7 +24,8 @@ func openForTenants(t *testing.T, db database) target.Target {
 func TestTryWrite_RefusesColumnThatConfusesTenants(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
-	db.exec("CREATE EXTENSION citext; CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+	db.exec("CREATE EXTENSION citext; " +
+		"CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
 
 	for _, definition := range []string{"citext", "text COLLATE folds", "char(20)"} {
 		db.exec("DROP TABLE IF EXISTS t; CREATE TABLE t (tenant " + definition + ", id int, PRIMARY KEY (tenant, id))")
@@ -48,7 +49,8 @@ func TestWrite_PicksUpColumnOfOneTenant(t *testing.T) {
 	}
 	otherProcess := openForTenants(t, db) // has not read the query's columns
 	for _, w := range []target.Writer{otherProcess.Writer, p.Writer} {
-		if _, err := w.Write(t.Context(), generation, docs); err == nil || !strings.Contains(err.Error(), "only some tenants") {
+		_, err := w.Write(t.Context(), generation, docs)
+		if err == nil || !strings.Contains(err.Error(), "only some tenants") {
 			t.Fatalf("got %v, want an error about the column of some tenants", err)
 		}
 	}

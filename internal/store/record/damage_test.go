@@ -48,7 +48,8 @@ func TestDamage_EndsWithPassAfterDeletionHasStopped(t *testing.T) {
 	} {
 		got, openUntil := repairsAfter(test.findings, test.ephemeral)
 		if !slices.Equal(got, test.want) || openUntil != slices.Max(test.want) {
-			t.Errorf("%s: got passes at %v s and damage until %d s, want passes at %v s, and damage until the last", name, got, openUntil, test.want)
+			t.Errorf("%s: got passes at %v s and damage until %d s, "+
+				"want passes at %v s, and damage until the last", name, got, openUntil, test.want)
 		}
 	}
 }
@@ -80,7 +81,8 @@ func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
 		onlyMissing := p.Current.OnlyMissing
 		p.Apply(&ReconciliationEvent{ID: 1, Progress: &PassProgress{}, Ended: true}, time.Now())
 		if onlyMissing == test.wantWhole || (p.Last != nil) != test.wantWhole {
-			t.Errorf("%s: got only the missing documents: %t, and the last whole pass %+v, want a whole pass: %t", name, onlyMissing, p.Last, test.wantWhole)
+			t.Errorf("%s: got only the missing documents: %t, and the last whole pass %+v, "+
+				"want a whole pass: %t", name, onlyMissing, p.Last, test.wantWhole)
 		}
 	}
 }
@@ -93,7 +95,10 @@ type damagedStore struct {
 }
 
 func newDamagedStore() *damagedStore {
-	return &damagedStore{Record{Served: &Generation{Name: "fill", Stage: Sent}}, time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)}
+	return &damagedStore{
+		Record{Served: &Generation{Name: "fill", Stage: Sent}},
+		time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC),
+	}
 }
 
 func (s *damagedStore) report(e Event) {
@@ -110,7 +115,9 @@ func (s *damagedStore) start() {
 }
 
 func (s *damagedStore) end() {
-	s.report(Event{Pass: &ReconciliationEvent{ID: s.Served.Passes.CurrentOrNextRunID(), Progress: &PassProgress{}, Ended: true}})
+	s.report(Event{Pass: &ReconciliationEvent{
+		ID: s.Served.Passes.CurrentOrNextRunID(), Progress: &PassProgress{}, Ended: true,
+	}})
 }
 
 func (s *damagedStore) changeTenant() {

@@ -19,7 +19,7 @@ func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
 		edit          func()
 		pass          bool
 	}{
-		{"before the fill starts", "not captured yet", func() {}, false},
+		{"before the load starts", "not captured yet", func() {}, false},
 		{"a table is covered before it starts", "", func() {}, false},
 		{"it starts", "", func() { gen.Stage = record.Backfilling }, false},
 		{"a replaced view", "", func() { gen.Trace.Fingerprint = "b" }, true},
@@ -45,8 +45,10 @@ func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
 	} {
 		gen.Passes.Requested = nil
 		step.edit()
-		if gen.MarkDependenciesTracked(step.regular); (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
-			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q", step.name, gen.Passes, step.pass, step.regular)
+		gen.MarkDependenciesTracked(step.regular)
+		if (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
+			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q",
+				step.name, gen.Passes, step.pass, step.regular)
 		}
 	}
 }
@@ -56,25 +58,40 @@ func TestSchemaChange_StaysPendingUntilPipelineUsesNewSchema(t *testing.T) {
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		gen.Trace = trace
 		before := gen.HasUnhandledSchemaChange()
-		if gen.MarkDependenciesTracked(""); !before || gen.HasUnhandledSchemaChange() {
-			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, gen.HasUnhandledSchemaChange())
+		gen.MarkDependenciesTracked("")
+		if !before || gen.HasUnhandledSchemaChange() {
+			t.Errorf("%+v: got %t before the dependencies are tracked and %t after, want true and false",
+				trace, before, gen.HasUnhandledSchemaChange())
 		}
 	}
 }
 
 func TestSameQueryDependencies_IgnoresWhetherPartitionIsEmpty(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
-	if !record.SameQueryDependencies(stored, &source.Trace{Identity: "2"}) || record.SameQueryDependencies(stored, &source.Trace{Identity: "3"}) {
-		t.Error("want that DDL changes a trace, and that the first row of a partition does not")
+
+	if !record.SameQueryDependencies(stored, &source.Trace{Identity: "2"}) {
+		t.Error("got other dependencies after a partition's first row, want the same")
+	}
+	if record.SameQueryDependencies(stored, &source.Trace{Identity: "3"}) {
+		t.Error("got the same dependencies after DDL, want others")
 	}
 }
 
 func TestSameQueryDependencies_IgnoresRowCountEstimates(t *testing.T) {
 	of := func(d source.Dependency) *source.Trace { return &source.Trace{Tables: []source.Dependency{d}} }
 	stored := of(source.Dependency{Scanned: 5})
-	if !record.SameQueryDependencies(stored, of(source.Dependency{Scanned: 6})) || record.SameQueryDependencies(stored, of(source.Dependency{Untraced: "why"})) ||
-		record.SameQueryDependencies(stored, nil) || stored.Tables[0].Scanned != 5 {
-		t.Error("want that only the estimates of rows are left out of the comparison")
+
+	if !record.SameQueryDependencies(stored, of(source.Dependency{Scanned: 6})) {
+		t.Error("got other dependencies for another estimate, want the same")
+	}
+	if record.SameQueryDependencies(stored, of(source.Dependency{Untraced: "why"})) {
+		t.Error("got the same dependencies with an untraced table, want others")
+	}
+	if record.SameQueryDependencies(stored, nil) {
+		t.Error("got the same dependencies without a trace, want others")
+	}
+	if got := stored.Tables[0].Scanned; got != 5 {
+		t.Errorf("got the stored estimate %d after the comparisons, want 5", got)
 	}
 }
 

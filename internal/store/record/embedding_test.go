@@ -23,9 +23,12 @@ func TestEmbeddingModelChange_IsReportedIfLiveVectorsWouldBeOverwritten(t *testi
 		var r record.Record
 		r.StartReindexIfNeeded(record.Definition{InPlace: c.inPlace, Embeds: []record.Embed{old}}, time.Now())
 		if c.probed {
-			r.ApplyStoreEvent(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
+			probed := &record.Embedding{Probes: map[string][]byte{"old": {1}}}
+			r.ApplyStoreEvent(&record.Event{Embedding: probed}, time.Now())
 		}
-		if got := r.VectorFieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
+
+		got := r.VectorFieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds})
+		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

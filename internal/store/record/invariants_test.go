@@ -16,7 +16,13 @@ func TestRecord_NamesBrokenInvariant(t *testing.T) {
 		"failing tenants are known and sorted": func(gen *record.Generation) { gen.Tenants.Failing = []string{"a"} },
 		"a requested repair has a pass": func(gen *record.Generation) {
 			gen.RequestPass("DDL", source.Commit{}, source.ScopeOf("a", false))
-			gen.Damage = record.Damage{Count: 1, Since: noon, Found: noon, Requested: noon, Worst: record.Finding{Missing: 3}}
+			gen.Damage = record.Damage{
+				Count:     1,
+				Since:     noon,
+				Found:     noon,
+				Requested: noon,
+				Worst:     record.Finding{Missing: 3},
+			}
 		},
 	} {
 		r := newTenantRecord()

@@ -68,7 +68,8 @@ func TestBackgroundPass_ResumesAfterPassOverTenant(t *testing.T) {
 	r.endPass(false)
 	r.startBackgroundPass(noon)
 	passes.SuspendBackgroundPassIfNeeded(noon, 0)
-	if got := passes.Current; got == nil || got.ID != 2 || got.Cursor != "7" || !got.Began.Equal(began) || passes.Requested == nil {
+	got := passes.Current
+	if got == nil || got.ID != 2 || got.Cursor != "7" || !got.Began.Equal(began) || passes.Requested == nil {
 		t.Fatalf("in the pause: got %+v, want the background pass where it was, and the tenant's request", got)
 	}
 
@@ -81,7 +82,7 @@ func TestBackgroundPass_ResumesAfterPassOverTenant(t *testing.T) {
 	r.startPass()
 	r.endPass(false)
 	if passes.Suspended != nil {
-		t.Errorf("got %+v after a pass over all tenants, want that pass to replace it", passes.Suspended)
+		t.Errorf("got %+v after a pass over all tenants, want no suspended pass", passes.Suspended)
 	}
 }
 
@@ -106,7 +107,8 @@ func TestDeleteGuard_RemembersCauseOfHold(t *testing.T) {
 			request(whys[0])
 			r.startPass()
 			request(whys[1])
-			passes.Apply(&record.ReconciliationEvent{ID: passes.Current.ID, Progress: &record.PassProgress{Held: 1}, Ended: true}, noon)
+			held := &record.PassProgress{Held: 1}
+			passes.Apply(&record.ReconciliationEvent{ID: passes.Current.ID, Progress: held, Ended: true}, noon)
 
 			if got := passes.CauseOfHold(); got != test.want {
 				t.Errorf("%s, pass %d: got the cause %q, want %q", name, passes.Last.ID, got, test.want)

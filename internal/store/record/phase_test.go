@@ -29,6 +29,7 @@ func reachableRecords() (all []*record.Record) {
 		func(r *record.Record) { r.Served.MoreRefused = true },
 		func(r *record.Record) { r.Served.Sweep = 1 },
 	}
+
 	for set := range 1 << len(flags) {
 		gen := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
 		r := &record.Record{Served: gen}
@@ -45,18 +46,31 @@ func reachableRecords() (all []*record.Record) {
 // Each question is answered from the phase, and from the flags that it stands for.
 func TestPhase_AgreesWithFlags(t *testing.T) {
 	for _, r := range reachableRecords() {
-		gen, passes, phase := r.Served, &r.Served.Passes, r.Served.Phase()
+		gen := r.Served
+		passes := &r.Served.Passes
+		phase := r.Served.Phase()
 		repairs := passes.Repair || gen.Resending && !gen.Resuming
-		explained := r.Next != nil || gen.HasLostData() || gen.Resending || gen.MoreRefused || passes.Regular != "" || passes.Requested != nil
+		explained := r.Next != nil || gen.HasLostData() || gen.Resending || gen.MoreRefused ||
+			passes.Regular != "" || passes.Requested != nil
+
 		for question, answers := range map[string][2]bool{
-			"may 'store wait' return": {phase == record.Following, gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !passes.Repair},
-			"may a pass run":          {phase.AllowsPasses(), !gen.HasLostData() && !gen.Resending},
-			"is a difference drift":   {r.IsSettled(), !explained},
-			"is the store idle":       {(&record.Answer{Record: *r}).IsStoreIdle(), !explained && gen.Sweep == gen.Swept && gen.Outdated == ""},
+			"may 'store wait' return": {
+				phase == record.Following,
+				gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !passes.Repair,
+			},
+			"may a pass run":        {phase.AllowsPasses(), !gen.HasLostData() && !gen.Resending},
+			"is a difference drift": {r.IsSettled(), !explained},
+			"is the store idle": {
+				(&record.Answer{Record: *r}).IsStoreIdle(),
+				!explained && gen.Sweep == gen.Swept && gen.Outdated == "",
+			},
 			"may a shutdown drain it": {phase != record.Resuming && phase != record.Recovering, !gen.Resending},
 			"is it shown as starting": {phase == record.Resuming, !repairs && gen.Resuming},
 			// No pass repairs a generation that has lost data.
-			"is it shown as repairing": {phase == record.Recovering || phase == record.Repairing, repairs && phase != record.Lost},
+			"is it shown as repairing": {
+				phase == record.Recovering || phase == record.Repairing,
+				repairs && phase != record.Lost,
+			},
 		} {
 			if answers[0] != answers[1] {
 				t.Fatalf("%s: got %t, want %t, for %+v", question, answers[0], answers[1], gen)
@@ -67,7 +81,8 @@ func TestPhase_AgreesWithFlags(t *testing.T) {
 
 func TestPhase_IsFollowingIfResendBeganAsGenerationWentLive(t *testing.T) {
 	r := &record.Record{Next: &record.Generation{Name: "1", Stage: record.Backfilling}}
-	if r.ApplyStoreEvent(&record.Event{Generation: "1", Served: true}, noon); r.Served.Phase() != record.Following {
+	r.ApplyStoreEvent(&record.Event{Generation: "1", Served: true}, noon)
+	if r.Served.Phase() != record.Following {
 		t.Errorf("got %+v, want a generation that 'store wait' accepts", r.Served)
 	}
 }
@@ -75,23 +90,44 @@ func TestPhase_IsFollowingIfResendBeganAsGenerationWentLive(t *testing.T) {
 func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 	drifted := record.Drift{Repaired: noon.Add(-time.Minute)}
 	regular := record.ReconciliationState{Regular: "now()"}
+
 	for name, c := range map[string]struct {
 		why   string
 		gen   record.Generation
 		hurry int
 		want  record.Policy
 	}{
-		"background":          {want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true}},
-		"after drift":         {gen: record.Generation{Drift: drifted}, want: record.Policy{Pace: record.PaceStore, Routine: true, AwaitsReplica: true}},
-		"awaited":             {hurry: 1, want: record.Policy{Pace: record.PaceWait, Routine: true}},
-		"before regular ones": {gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, Routine: true}},
-		"regular":             {why: "now()", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore}},
-		"requested":           {why: "DDL", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, AwaitsWrites: true}},
+		"background": {want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true}},
+		"after drift": {
+			gen:  record.Generation{Drift: drifted},
+			want: record.Policy{Pace: record.PaceStore, Routine: true, AwaitsReplica: true},
+		},
+		"awaited": {hurry: 1, want: record.Policy{Pace: record.PaceWait, Routine: true}},
+		"before regular ones": {
+			gen:  record.Generation{Passes: regular},
+			want: record.Policy{Pace: record.PaceStore, Routine: true},
+		},
+		"regular": {
+			why:  "now()",
+			gen:  record.Generation{Passes: regular},
+			want: record.Policy{Pace: record.PaceStore},
+		},
+		"requested": {
+			why:  "DDL",
+			gen:  record.Generation{Passes: regular},
+			want: record.Policy{Pace: record.PaceStore, AwaitsWrites: true},
+		},
 		"between tenants' regular ones": {
-			gen:  record.Generation{Passes: record.ReconciliationState{Regular: "a cascade", RegularOnly: []string{"a"}}},
+			gen: record.Generation{Passes: record.ReconciliationState{
+				Regular:     "a cascade",
+				RegularOnly: []string{"a"},
+			}},
 			want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true},
 		},
-		"rejected documents": {why: record.WhyRejections, want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true}},
+		"rejected documents": {
+			why:  record.WhyRejections,
+			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
+		},
 		"an awaited repair": {
 			why: record.WhyRepair, gen: record.Generation{Passes: record.ReconciliationState{Repair: true}}, hurry: 1,
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
@@ -108,12 +144,18 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 	served, next := &record.Generation{Name: "1"}, &record.Generation{Name: "2"}
 	inPlace := &record.Generation{Name: "2", Definition: record.Definition{InPlace: true}}
 	resending := &record.Generation{Name: "1", Resending: true, Stage: record.Backfilling}
-	deleting := &record.Generation{Name: "1", Passes: record.ReconciliationState{Last: &record.ReconciliationRun{PassProgress: record.PassProgress{Held: 1}}}}
-	alias := record.Report{Generations: map[string]record.Progress{"1": {Alias: &record.AliasConflict{Effect: "takes it"}}}}
+	deleting := &record.Generation{
+		Name:   "1",
+		Passes: record.ReconciliationState{Last: &record.ReconciliationRun{PassProgress: record.PassProgress{Held: 1}}},
+	}
+	alias := record.Report{
+		Generations: map[string]record.Progress{"1": {Alias: &record.AliasConflict{Effect: "takes it"}}},
+	}
 	one := func(kind record.HoldKind, subject string) []record.Hold {
 		return []record.Hold{{Kind: kind, Subject: subject}}
 	}
 	switchTo := one(record.HoldSwitch, "2")
+
 	for i, c := range []struct {
 		served, next *record.Generation
 		report       record.Report
@@ -123,8 +165,16 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		{served: served},
 		{next: inPlace},
 		{next: inPlace, blocked: true, want: one(record.HoldSweep, "2")},
-		{next: next, report: record.Report{Released: record.Released{Foreign: true, LastError: &kafkasync.Fault{}}}, want: slices.Concat(one(record.HoldOwner, "2"), switchTo)},
-		{served: served, report: record.Report{Released: record.Released{Shrinks: true}, Definition: record.Definition{Hash: "h"}}, want: one(record.HoldQuery, "h")},
+		{
+			next:   next,
+			report: record.Report{Released: record.Released{Foreign: true, LastError: &kafkasync.Fault{}}},
+			want:   slices.Concat(one(record.HoldOwner, "2"), switchTo),
+		},
+		{
+			served: served,
+			report: record.Report{Released: record.Released{Shrinks: true}, Definition: record.Definition{Hash: "h"}},
+			want:   one(record.HoldQuery, "h"),
+		},
 		{served: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
 		{served: deleting, next: next, blocked: true, want: switchTo},
 		{served: resending, want: one(record.HoldResend, "1")},
@@ -142,7 +192,8 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 			found = append(found, condition.Condition{Kind: condition.HeldDeletes, Effect: condition.NeedsApproval})
 		}
 
-		if got := (&record.Record{Served: c.served, Next: c.next}).Holds(found, record.Reports{c.report}); !slices.Equal(got, c.want) {
+		got := (&record.Record{Served: c.served, Next: c.next}).Holds(found, record.Reports{c.report})
+		if !slices.Equal(got, c.want) {
 			t.Errorf("case %d: got %v, want %v", i, got, c.want)
 		}
 	}
@@ -150,9 +201,11 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 
 func TestDeleteGuard_ExemptsSmallStoresExceptInReindex(t *testing.T) {
 	for kind, small := range map[record.HoldKind]bool{
-		record.HoldDeletes: false, record.HoldResend: false, record.HoldQuery: true, record.HoldSweep: true, record.HoldSwitch: true,
+		record.HoldDeletes: false, record.HoldResend: false,
+		record.HoldQuery: true, record.HoldSweep: true, record.HoldSwitch: true,
 	} {
-		if got, want := fmt.Sprint(kind.Withholds(100, 50), kind.Withholds(100, 49), kind.Withholds(99, 0)), fmt.Sprint(false, true, small); got != want {
+		got := fmt.Sprint(kind.Withholds(100, 50), kind.Withholds(100, 49), kind.Withholds(99, 0))
+		if want := fmt.Sprint(false, true, small); got != want {
 			t.Errorf("%s: got %s, want %s", kind, got, want)
 		}
 	}

@@ -10,10 +10,15 @@ import (
 )
 
 func conditionOfKind(kind condition.Kind, effect condition.Effect) condition.Condition {
-	return condition.Condition{Kind: kind, Effect: effect, Text: condition.Text{What: "it is " + string(kind), Fix: "end it"}}
+	return condition.Condition{
+		Kind:   kind,
+		Effect: effect,
+		Text:   condition.Text{What: "it is " + string(kind), Fix: "end it"},
+	}
 }
 
-// passedOn returns the kinds that a leader reads from a report. An earlier release sends no conditions.
+// passedOn returns the kinds that a leader reads from a report. An earlier release sends no
+// conditions.
 func passedOn(t *testing.T, sent condition.Set, released bool) (kinds []condition.Kind) {
 	t.Helper()
 

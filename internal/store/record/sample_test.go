@@ -26,7 +26,8 @@ func TestSample_CoversEveryFifthOfAnyKindOfKey(t *testing.T) {
 		}
 
 		if len(s.IDs) != SampleSize || slices.Min(fifths[:]) < 5 {
-			t.Errorf("%s: got %d IDs, with %v in the fifths of the table, want %d, spread evenly", format, len(s.IDs), fifths, SampleSize)
+			t.Errorf("%s: got %d IDs, with %v in the fifths of the table, want %d, spread evenly",
+				format, len(s.IDs), fifths, SampleSize)
 		}
 	}
 }
@@ -55,7 +56,7 @@ func TestSample_LeavesPlacesOfDeletedDocumentsToDraw(t *testing.T) {
 		s.Add(fmt.Sprint("busy ", i))
 	}
 	if len(s.IDs) > SampleSize/2+1 || !s.NeedsDraw() {
-		t.Fatalf("got %d IDs, want that the next writes do not fill the sample, and that it needs a draw", len(s.IDs))
+		t.Fatalf("got %d IDs and NeedsDraw = %t, want a half-empty sample that needs a draw", len(s.IDs), s.NeedsDraw())
 	}
 
 	drawn := sampleOf(0, 1000, "%d")

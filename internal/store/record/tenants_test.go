@@ -31,7 +31,9 @@ func (r tenantRecord) startPass() string {
 
 func (r tenantRecord) endPass(aborted bool) {
 	passes := &r.Served.Passes
-	passes.Apply(&record.ReconciliationEvent{ID: passes.Current.ID, Progress: &record.PassProgress{}, Ended: true, Aborted: aborted}, noon)
+	passes.Apply(&record.ReconciliationEvent{
+		ID: passes.Current.ID, Progress: &record.PassProgress{}, Ended: true, Aborted: aborted,
+	}, noon)
 }
 
 func TestTenants_ShareOnePassThatSurvivesAnAbort(t *testing.T) {
@@ -75,12 +77,14 @@ func TestTenants_FailingOnesGetPassOnceTheyRecover(t *testing.T) {
 	r.send(&failed)
 	tenants := &r.Served.Tenants
 	if len(tenants.Failing) != 20 || len(tenants.Faults) != record.MaxTenantFaults || r.Served.Passes.Requested != nil {
-		t.Fatalf("got %+v and the request %+v, want 20 failing tenants, some errors, and no pass", tenants, r.Served.Passes.Requested)
+		t.Fatalf("got %+v and the request %+v, want 20 failing tenants, some errors, and no pass",
+			tenants, r.Served.Passes.Requested)
 	}
 
 	r.send(&record.TenantEvent{Recovered: []string{"t01"}})
 	tenants = &r.Served.Tenants
-	if got := r.startPass(); got != "only [t01], emptied []" || tenants.IsFailing("t01") || tenants.Faults["t01"] != nil {
+	got := r.startPass()
+	if got != "only [t01], emptied []" || tenants.IsFailing("t01") || tenants.Faults["t01"] != nil {
 		t.Errorf("got a pass over %s and %+v, want one over t01, which no longer fails", got, tenants)
 	}
 }
@@ -90,7 +94,7 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 	r.send(&record.TenantEvent{Listed: map[string]string{"revoked": "1"}})
 	r.StartReindexIfNeeded(record.Definition{Hash: "two", Tenants: &source.Tenants{Match: "*"}}, noon)
 	if got := r.Next.Tenants.Known["revoked"]; got != "1" {
-		t.Errorf("got the identity %q, want that the new generation knows the tenant", got)
+		t.Errorf("got the identity %q, want 1, carried over to the new generation", got)
 	}
 
 	// The running pass may already have skipped the tenant.
@@ -98,11 +102,12 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 	passes := &r.Next.Passes
 	passes.Apply(&record.ReconciliationEvent{ID: 1}, noon)
 	passes.Current.Why = "a tenant has changed"
-	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Tenants: &record.TenantEvent{Recovered: []string{"revoked"}}}, noon)
+	recovered := &record.TenantEvent{Recovered: []string{"revoked"}}
+	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Tenants: recovered}, noon)
 
 	for id := 1; id <= 2; id++ {
 		if !r.ReindexAwaitsPass() {
-			t.Fatalf("got no hold before pass %d has ended", id)
+			t.Fatalf("got no hold before pass %d has ended, want one", id)
 		}
 		passes.Apply(&record.ReconciliationEvent{ID: id}, noon)
 		passes.Apply(&record.ReconciliationEvent{ID: id, Progress: &record.PassProgress{}, Ended: true}, noon)
@@ -156,7 +161,7 @@ func TestTenants_DropOutlastsLateMessages(t *testing.T) {
 	}
 
 	if !tenants.IsRevealedBy("a", noon.Add(time.Second)) {
-		t.Error("a change after the drop does not reveal the tenant")
+		t.Error("got a hidden tenant, want it revealed by a change after the drop")
 	}
 	r.send(&record.TenantEvent{Seen: []string{"a"}, Failed: []string{"a"}})
 	if !tenants.IsFailing("a") || len(tenants.Dropped) > 0 {
@@ -167,7 +172,8 @@ func TestTenants_DropOutlastsLateMessages(t *testing.T) {
 func TestTenants_RememberedDropsAreBounded(t *testing.T) {
 	r := newTenantRecord()
 	for n := range 1100 {
-		r.Served.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf(strconv.Itoa(n), true), noon.Add(time.Duration(n)))
+		scope := source.ScopeOf(strconv.Itoa(n), true)
+		r.Served.RequestPassForLog("a drop", source.Commit{}, scope, noon.Add(time.Duration(n)))
 	}
 
 	if dropped := r.Served.Tenants.Dropped; len(dropped) != 1000 || dropped["100"].IsZero() {

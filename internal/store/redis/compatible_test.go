@@ -61,15 +61,25 @@ local redis = {call = checked(redis.call), pcall = checked(redis.pcall)}
 
 func TestPreflightCheck_FailsIfDragonflyOrUpstashIsConfiguredToEvictKeys(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
+	for policy, evicts := range map[string]bool{
+		"eviction":            true,
+		"optimistic-volatile": true,
+		"noeviction":          false,
+		"volatile-ttl":        false,
+		"":                    false,
+	} {
 		made := targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if info, ok := cmd.(*goredis.InfoCmd); ok {
-				info.SetVal(map[string]map[string]string{"Memory": {"maxmemory": "1000000", "maxmemory_policy": policy}})
+				info.SetVal(map[string]map[string]string{
+					"Memory": {"maxmemory": "1000000", "maxmemory_policy": policy},
+				})
 				return nil
 			}
 			return run()
 		})
-		if err := made.Writer.TryWrite(t.Context(), target.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
+
+		err := made.Writer.TryWrite(t.Context(), target.Document{})
+		if (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
 			t.Errorf("%q: got %v, want an error that names the policy: %t", policy, err, evicts)
 		}
 		if err := made.Writer.(*keyspace).Close(); err != nil {

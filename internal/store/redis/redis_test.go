@@ -88,16 +88,21 @@ func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
 	dest, _, client := newFilledTarget(t)
 	must(t, write(t, dest, doc("1", 2), target.Document{ID: "2", Version: 2}))
 	must(t, dest.Writer.TryWrite(t.Context(), doc("3", 2)))
+
 	if got := client.Get(t.Context(), "p:1").Val(); got != `{"price":9.90}` {
 		t.Errorf("got %q, want the document as it was written", got)
 	}
 	keys := client.Keys(t.Context(), "*").Val()
+
 	slices.Sort(keys)
-	if want := []string{"p:1", "p:kafkasync:deleted:2", "p:kafkasync:fill", "p:kafkasync:versions"}; !slices.Equal(keys, want) {
+	want := []string{"p:1", "p:kafkasync:deleted:2", "p:kafkasync:fill", "p:kafkasync:versions"}
+	if !slices.Equal(keys, want) {
 		t.Fatalf("got the keys %q, want %q", keys, want)
 	}
+
 	for _, key := range keys {
-		if left := client.TTL(t.Context(), key).Val(); (left > 0) != strings.Contains(key, "deleted") || left > time.Hour {
+		left := client.TTL(t.Context(), key).Val()
+		if (left > 0) != strings.Contains(key, "deleted") || left > time.Hour {
 			t.Errorf("%s: got %s to live, want an hour at most for a delete, and no limit for the others", key, left)
 		}
 	}
@@ -118,10 +123,13 @@ func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
 func TestWrite_RejectsReservedID(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	dest, _, _ := newFilledTarget(t)
-	refused, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
+	refused, err := dest.Writer.Write(t.Context(), generation, []target.Document{
+		doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2),
+	})
 	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
-		t.Errorf("got %v and %v, want one document refused", refused, err)
+		t.Errorf("got %v and %v, want one document rejected", refused, err)
 	}
+
 	must(t, write(t, dest, doc("3", 2)))
 	if got, err := dest.Reader.Count(t.Context(), generation); got != 3 {
 		t.Errorf("got %d documents (%v), want 3", got, err)
@@ -134,10 +142,13 @@ func TestReader_DetectsEditsByOtherPrograms(t *testing.T) {
 	must(t, write(t, dest, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
 	must(t, client.Del(t.Context(), "p:deleted").Err())
+
 	got, err := dest.Reader.DocumentHashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
-	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != target.Hash([]byte("{}")) || !exists || foreign != 0 {
+	foreign, exists := got["foreign"]
+	if err != nil || len(got) != 2 || got["changed"] != target.Hash([]byte("{}")) || !exists || foreign != 0 {
 		t.Errorf("got %v and %v, want the hash of what is there now, and 0 for the foreign key", got, err)
 	}
+
 	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 10))
 	if got := client.Keys(t.Context(), "p:[^k]*").Val(); !slices.Equal(got, []string{"p:foreign"}) {
 		t.Errorf("got %q, want only the foreign key", got)
@@ -151,10 +162,12 @@ func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1))
 	must(t, client.Save(ctx).Err())
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
+
 	must(t, server.Kill())
 	if err := write(t, dest, doc("1", 2)); err == nil || errors.Is(err, target.ErrDataLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
+
 	must(t, server.Start(ctx))
 	if err := dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("restored: got %v, want ErrDataLost", err)
@@ -162,7 +175,11 @@ func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
-	for _, err := range []error{write(t, dest, doc("1", 2)), dest.Writer.DeleteBelowVersion(ctx, generation, 2), dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
+	for _, err := range []error{
+		write(t, dest, doc("1", 2)),
+		dest.Writer.DeleteBelowVersion(ctx, generation, 2),
+		dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1),
+	} {
 		if !errors.Is(err, target.ErrDataLost) {
 			t.Errorf("flushed: got %v, want ErrDataLost", err)
 		}
@@ -177,17 +194,23 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 		must(t, server.Kill())
 		must(t, server.Start(ctx))
 	}
+
 	must(t, write(t, dest, doc("1", 2)))
 	must(t, client.Save(ctx).Err())
 	restart()
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
+
 	must(t, write(t, dest, doc("2", 2)))
 	restart()
-	for _, err := range []error{dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, dest, doc("3", 2))} {
+	for _, err := range []error{
+		dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0),
+		write(t, dest, doc("3", 2)),
+	} {
 		if !errors.Is(err, target.ErrDataLost) {
 			t.Errorf("got %v, want ErrDataLost", err)
 		}
 	}
+
 	must(t, dest.Marker.Create(ctx, generation+"0", target.Owner{}))
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
 }
@@ -196,10 +219,12 @@ func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
+
 	try := func(settings ...any) error {
 		must(t, client.Do(ctx, append([]any{"CONFIG", "SET"}, settings...)...).Err())
 		return dest.Writer.TryWrite(ctx, target.Document{})
 	}
+
 	must(t, try("maxmemory-policy", "allkeys-lru")) // without maxmemory, nothing is evicted
 	requireFix(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
 	must(t, try("maxmemory-policy", "volatile-lru"))
@@ -215,8 +240,9 @@ func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
 	requireFix(t, dest.Writer.TryWrite(ctx, target.Document{}), "set the store's url to the address of the primary")
 
 	must(t, server.Kill())
-	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(ctx, target.Document{}); !kafkasync.Unreachable(err) {
-		t.Errorf("got %v, want that it cannot be reached", err)
+	err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(ctx, target.Document{})
+	if !kafkasync.Unreachable(err) {
+		t.Errorf("got %v, want an unreachable server", err)
 	}
 }
 
@@ -225,6 +251,7 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 	dest, _, client := newFilledTarget(t)
 	ctx := t.Context()
 	const fix, next = "run CONFIG SET maxmemory-policy noeviction", generation + "0"
+
 	set := func(limit, policy string) {
 		must(t, client.Do(ctx, "CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", limit).Err())
 	}
@@ -265,7 +292,10 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 func TestTryWrite_RejectsSentinel(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Sentinel: true})
-	for database, fix := range map[string]string{"/0": "set the store's url to an address that always leads to the primary", "/3": "if this is a Sentinel"} {
+	for database, fix := range map[string]string{
+		"/0": "set the store's url to an address that always leads to the primary",
+		"/3": "if this is a Sentinel",
+	} {
 		dest := open(t, redis.Config{URL: "redis://" + server.Addr() + database, Prefix: "p:"})
 		requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), fix)
 	}
@@ -275,10 +305,13 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Cluster: true})
 	dest := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
-	requireFix(t, dest.Marker.Create(t.Context(), generation, target.Owner{}), "use a Redis server without cluster mode")
+	const fix = "use a Redis server without cluster mode"
+
+	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), fix)
+	requireFix(t, dest.Marker.Create(t.Context(), generation, target.Owner{}), fix)
+
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), target.Document{}), fix)
 }
 
 func TestTryWrite_NamesCauseOfBlock(t *testing.T) {
@@ -292,16 +325,19 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := clientOf(t, server)
-	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
+	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret",
+		"+select", "+info", "+eval", "~p:*").Err())
 	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
 	err := open(t, cfg).Writer.TryWrite(t.Context(), target.Document{})
 	requireFix(t, err, "ACL SETUSER sync")
+
 	_, fault := kafkasync.FaultOf(err)
 	var command []any
 	for word := range strings.FieldsSeq(fault.Fix) {
 		command = append(command, word)
 	}
 	must(t, client.Do(t.Context(), command...).Err())
+
 	user := goredis.NewClient(&goredis.Options{Addr: server.Addr(), Username: "sync", Password: "secret", Protocol: 2})
 	defer user.Close()
 	for _, command := range [][]any{{"FLUSHALL"}, {"FLUSHDB"}, {"SWAPDB", 0, 1}} {
@@ -309,6 +345,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 			t.Errorf("%v: got %v, want NOPERM", command, err)
 		}
 	}
+
 	storetest.Run(t, func(t *testing.T) target.Target {
 		must(t, client.FlushAll(t.Context()).Err())
 		dest, err := redis.New(cfg)
@@ -319,8 +356,12 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 
 func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{
+		TLS:     true,
+		Options: []string{"--requirepass", "secret"},
+	})
 	const login = "correct the store's password, or the user name"
+
 	for _, test := range []struct{ name, url, password, ca, fix string }{
 		{"a password", server.URL(), "secret", server.CA(), ""},
 		{"a password in the URL", "rediss://:secret@" + server.Addr(), "", server.CA(), ""},
@@ -329,10 +370,15 @@ func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
 		{"an unknown authority", server.URL(), "secret", "", "set the store's ca to"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.TryWrite(t.Context(), target.Document{})
+			dest := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca})
+			err := dest.Writer.TryWrite(t.Context(), target.Document{})
 			if test.fix == "" {
 				must(t, err)
-			} else if requireFix(t, err, test.fix); strings.Contains(err.Error(), "secret") {
+				return
+			}
+
+			requireFix(t, err, test.fix)
+			if strings.Contains(err.Error(), "secret") {
 				t.Errorf("got %v, want no password in it", err)
 			}
 		})
@@ -352,7 +398,8 @@ func TestNew_RejectsInvalidConfigWithoutLeakingPassword(t *testing.T) {
 		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "use rediss://"},
 		{redis.Config{URL: "rediss://127.0.0.1", Prefix: "p:", CA: "missing.pem"}, "missing.pem"},
 	} {
-		if _, err := redis.New(test.cfg); err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
+		_, err := redis.New(test.cfg)
+		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%+v: got %v, want %q", test.cfg, err, test.want)
 		}
 	}
@@ -365,6 +412,7 @@ func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 	must(t, os.WriteFile(file, []byte("old\n"), 0o600))
 	dest := open(t, redis.Config{URL: server.URL(), Password: renewed.SecretFile(file), Prefix: "p:"})
 	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), "correct the store's password")
+
 	must(t, os.WriteFile(file, []byte("new\n"), 0o600))
 	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
 }

@@ -12,6 +12,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	target, _, client := newFilledTarget(t)
 	storetest.RunVectorTests(t, target, storetest.SampleDocument)
+
 	var got struct {
 		Name      string
 		Embedding []float64

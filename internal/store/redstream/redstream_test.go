@@ -49,11 +49,15 @@ type streamFixture struct {
 func newStreamFixture(t *testing.T, cfg redstream.Config) *streamFixture {
 	t.Helper()
 	s := &streamFixture{t: t, cfg: cfg, server: devtest.StartDedicatedRedis(t, devstack.RedisConfig{})}
-	s.cfg.URL, s.cfg.Stream, s.cfg.Consumers = s.server.URL(), "products", []string{"indexer", "cacher"}
+	s.cfg.URL = s.server.URL()
+	s.cfg.Stream = "products"
+	s.cfg.Consumers = []string{"indexer", "cacher"}
+
 	// By default, the client retries a command after a few seconds without a reply, and Redis
 	// rejects the second XADD of an id.
 	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
+
 	s = s.otherProcess()
 	must(t, s.Marker.Create(t.Context(), generation, target.Owner{}))
 	return s
@@ -88,6 +92,7 @@ func (s *streamFixture) requireEntries(key string, ids ...string) {
 	s.t.Helper()
 	entries, err := s.client.XRange(s.t.Context(), key, "-", "+").Result()
 	must(s.t, err)
+
 	var got, want []map[string]any
 	for _, e := range entries {
 		got = append(got, e.Values)
@@ -95,6 +100,7 @@ func (s *streamFixture) requireEntries(key string, ids ...string) {
 	for _, id := range ids {
 		want = append(want, map[string]any{"payload": `{"id":` + id + `}`})
 	}
+
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		s.t.Fatalf("%s: got %v, want %v", key, got, want)
 	}
@@ -153,7 +159,8 @@ func TestWrite_ShardsAndKeyNamesMatchRubyRedstreamGem(t *testing.T) {
 	s.requireEntries("my_app:redstream:stream:products-2", "2", "3", "5", "42")
 
 	last := s.client.XRevRangeN(t.Context(), "my_app:redstream:stream:products-2", "+", "-", 1).Val()[0].ID
-	s.runCommand("MSET", "my_app:redstream:offset:products-2:indexer", last, "my_app:redstream:offset:products-2:cacher", last)
+	s.runCommand("MSET", "my_app:redstream:offset:products-2:indexer", last,
+		"my_app:redstream:offset:products-2:cacher", last)
 	s.trim()
 	s.requireEntries("my_app:redstream:stream:products-1", "4")
 	s.requireEntries("my_app:redstream:stream:products-2")
@@ -167,8 +174,10 @@ func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
 		ids = append(ids, strconv.Itoa(n))
 		s.runCommand("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
 	}
+
 	s.runCommand("SET", "redstream:offset:products:indexer", "1000-11")
-	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind", "the consumer has never read this stream")
+	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind",
+		"the consumer has never read this stream")
 	s.requireEntries(products, ids...)
 
 	// As a string, 1000-9 sorts after 1000-11.
@@ -190,8 +199,10 @@ func TestWrite_AppendsNothingWhileOneStreamIsFull(t *testing.T) {
 	must(t, s.write("2", "3"))
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
 	s.runCommand("SET", "redstream:offset:products-2:indexer", last)
+
 	err := s.write("1", "5")
-	if requireContains(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
+	requireContains(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher")
+	if kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want a wait", err)
 	}
 	s.requireEntries(products + "-0")
@@ -225,8 +236,9 @@ func TestRedisCrash_LossOfSingleStreamEntryIsDetected(t *testing.T) {
 	must(t, other.Marker.Create(t.Context(), newer, target.Owner{}))
 	_, err = s.Writer.Write(t.Context(), newer, []target.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
-	requireContains(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
-	requireContains(t, s.Marker.Create(t.Context(), generation, target.Owner{}), "belongs to a newer reindex (fill "+newer)
+	const superseded = "belongs to a newer reindex (fill " + newer
+	requireContains(t, s.write("7"), superseded)
+	requireContains(t, s.Marker.Create(t.Context(), generation, target.Owner{}), superseded)
 	s.requireEntries(products, "1", "3", "4", "6")
 }
 
@@ -243,9 +255,11 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 0, 1))
 			must(t, s.Marker.Create(t.Context(), generation, target.Owner{})) // a repeat changes nothing
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
+
 			lose(s)
 			s = s.otherProcess()
 			requireErrLost(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
+
 			must(t, s.Marker.Create(t.Context(), newer, target.Owner{}))
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), newer, 0, 1))
 		})
@@ -262,6 +276,7 @@ func TestTrim_WarnsIfTableWasTruncated(t *testing.T) {
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
 		t.Errorf("got %s, want the warning to end", ttl)
 	}
+
 	s.runCommand("SET", "redstream:lock:trimmer:products", "8f14e45f")
 	requireContains(t, s.trim(), "a Redstream::Trimmer is running")
 }
@@ -270,15 +285,24 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	s.runCommand("ACL", "SETUSER", "sync", "on", ">secret", "+info")
-	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"
+	s.cfg.URL = strings.Replace(s.cfg.URL, "//", "//sync@", 1)
+	s.cfg.Password = "secret"
+	s.cfg.Namespace = "app"
 	s = s.otherProcess()
+
 	_, fault := kafkasync.FaultOf(s.Writer.TryWrite(t.Context(), target.Document{}))
 	var command []any
 	for word := range strings.FieldsSeq(fault.Fix) {
 		command = append(command, word)
 	}
 	s.runCommand(command...)
-	must(t, errors.Join(s.Writer.TryWrite(t.Context(), target.Document{}), s.Marker.Create(t.Context(), generation, target.Owner{}), s.write("1"), s.Writer.DeleteBelowVersion(t.Context(), generation, 9)))
+
+	must(t, errors.Join(
+		s.Writer.TryWrite(t.Context(), target.Document{}),
+		s.Marker.Create(t.Context(), generation, target.Owner{}),
+		s.write("1"),
+		s.Writer.DeleteBelowVersion(t.Context(), generation, 9),
+	))
 	s.runCommand("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
 	s.requireEntries("app:"+products, "1")

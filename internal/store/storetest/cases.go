@@ -25,7 +25,8 @@ func testHighestVersionWins(t *testing.T, gen generation) {
 func testDeleteBlocksOlderWrites(t *testing.T, gen generation) {
 	gen.writeDocuments(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
 	gen.writeDocuments(t,
-		deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
+		deletion("deleted", 3), deletion("newer than its delete", 3),
+		deletion("as old as its delete", 3), deletion("never there", 3))
 	gen.writeDocuments(t, deletion("never there", 1)) // must not lower the tombstone's version
 	gen.writeDocuments(t, doc("deleted", 2), doc("never there", 2))
 	gen.requireDocuments(t, doc("newer than its delete", 4))
@@ -36,7 +37,8 @@ func testDeleteBlocksOlderWrites(t *testing.T, gen generation) {
 
 func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
 	const lowest, highest = 1 - baseVersion, 1<<54 - 1 - baseVersion
-	gen.writeDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
+	gen.writeDocuments(t, doc("low", lowest), doc("high", highest-2),
+		doc("highest", highest), doc("deleted", highest-2))
 	gen.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
 	gen.writeDocuments(t, doc("deleted", highest-2))
 	gen.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
@@ -53,9 +55,22 @@ func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
 			Version: baseVersion,
 			Body:    []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`),
 		},
-		{ID: "large", Version: baseVersion, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
+		{
+			ID:      "large",
+			Version: baseVersion,
+			Body:    fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000)),
+		},
 	}
-	for _, id := range []string{`["acme",7]`, "a b/ü?#%2F", "*", "-1", "A", "a", "two\nlines", strings.Repeat("k", 500)} {
+	for _, id := range []string{
+		`["acme",7]`,
+		"a b/ü?#%2F",
+		"*",
+		"-1",
+		"A",
+		"a",
+		"two\nlines",
+		strings.Repeat("k", 500),
+	} {
 		docs = append(docs, doc(id, 1))
 	}
 
@@ -151,9 +166,10 @@ func testNewestOfConcurrentWritesWins(t *testing.T, gen generation) {
 					second.Body = nil
 				}
 
-				rejected, err := gen.Writer.Write(t.Context(), gen.name, []target.Document{doc("written last", v), second})
+				docs := []target.Document{doc("written last", v), second}
+				rejected, err := gen.Writer.Write(t.Context(), gen.name, docs)
 				if err != nil || len(rejected) > 0 {
-					t.Errorf("got the error %v and the refusals %v, want none", err, rejected)
+					t.Errorf("got the error %v and the rejections %v, want none", err, rejected)
 				}
 			}
 		})
@@ -183,8 +199,8 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 		must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, least, next))
 	}
 
-	generation{gen.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
-	gen.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
+	generation{gen.Target, newer}.requireDataLossError(t, 0, "a generation that was never created")
+	gen.requireDataLossError(t, 1, "a new generation, asked for the mark 1")
 	mark(0, baseVersion+1)
 	mark(0, baseVersion+1)
 	gen.requireDataLossError(t, baseVersion+2, "a mark that is one too low")
@@ -208,7 +224,7 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	must(t, old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 0, 7))
 
 	gen := createGeneration(t, old.Target, newer)
-	gen.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
+	gen.requireDataLossError(t, 7, "a newer generation, asked for the mark of the older one")
 	gen.writeDocuments(t, doc("1", 2))
 	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+2))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 3))
@@ -222,10 +238,10 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 		old.Marker.Create(t.Context(), old.name, target.Owner{}),
 		old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
 	if errors.Is(err, target.ErrDataLost) || err != nil && gen.Switch != nil {
-		t.Fatalf("the former fill got %v", err)
+		t.Fatalf("the older generation: got %v, want no data loss, and no error if it has its own index", err)
 	}
 	gen.requireDocuments(t, doc("1", 2))
-	gen.requireDataLossError(t, 8, "a newer fill, asked for the mark that the former one has set since")
+	gen.requireDataLossError(t, 8, "a newer generation, asked for the mark that the older one has set since")
 	if gen.Switch == nil {
 		return
 	}
@@ -238,10 +254,11 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
 	}
 
-	if _, err := old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 6)}); !errors.Is(err, target.ErrDataLost) {
-		t.Errorf("a write to a removed fill: got %v, want ErrDataLost", err)
+	_, err = old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 6)})
+	if !errors.Is(err, target.ErrDataLost) {
+		t.Errorf("a write to a removed generation: got %v, want ErrDataLost", err)
 	}
-	old.requireDataLossError(t, 0, "a removed fill")
+	old.requireDataLossError(t, 0, "a removed generation")
 	gen.requireDocuments(t, doc("1", 2))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 3, 4))
 }

@@ -46,7 +46,7 @@ func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
 	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, target.ErrDataLost) {
-		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrDataLost", err)
+		t.Errorf("creating a generation whose name another owner uses: got %v, want ErrDataLost", err)
 	}
 	gen.requireOwner(t, gen.name, first)
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 8, 9))

@@ -83,7 +83,11 @@ func must(t *testing.T, err error) {
 
 // doc returns a document whose body contains its version.
 func doc(id string, version int64) target.Document {
-	return target.Document{ID: id, Version: baseVersion + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
+	return target.Document{
+		ID:      id,
+		Version: baseVersion + version,
+		Body:    fmt.Appendf(nil, `{"name":"version %d"}`, version),
+	}
 }
 
 func deletion(id string, version int64) target.Document {
@@ -93,7 +97,7 @@ func deletion(id string, version int64) target.Document {
 func (gen generation) writeDocuments(t *testing.T, docs ...target.Document) {
 	t.Helper()
 	if rejected, err := gen.Writer.Write(t.Context(), gen.name, docs); err != nil || len(rejected) > 0 {
-		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
+		t.Fatalf("writing %d documents: got the error %v and the rejections %v, want none", len(docs), err, rejected)
 	}
 }
 
@@ -127,7 +131,8 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	}
 	for _, d := range docs {
 		if got[d.ID] != want[d.ID] {
-			t.Fatalf("document %s: got the hash %d, want %d, which is that of %.100s", d.ID, got[d.ID], want[d.ID], d.Body)
+			t.Fatalf("document %s: got the hash %d, want %d, which is that of %.100s",
+				d.ID, got[d.ID], want[d.ID], d.Body)
 		}
 	}
 	if len(got) != len(want) {
@@ -140,7 +145,8 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 		t.Fatalf("got a count of %d among the sampled IDs and %v, want %d", count, err, len(some))
 	}
 
-	missing, err := target.NewView(gen.Reader, gen.name).Missing(t.Context(), append(slices.Clone(some), "never written"))
+	missing, err := target.NewView(gen.Reader, gen.name).
+		Missing(t.Context(), append(slices.Clone(some), "never written"))
 	if err != nil || !slices.Equal(missing, []string{"never written"}) {
 		t.Fatalf("got the missing IDs %.100q and %v, want only the one that was never written", missing, err)
 	}
@@ -148,7 +154,8 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
 		d := docs[0]
 		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})
-		if err != nil || len(got) != 1 || got[0].Version != d.Version || !bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
+		if err != nil || len(got) != 1 || got[0].Version != d.Version ||
+			!bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
 			t.Fatalf("got %.200s and %v, want version %d of %.100s", fmt.Sprint(got), err, d.Version, d.Body)
 		}
 	}
@@ -172,7 +179,8 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 // the minimum wantMark. It fails the test unless that check returns ErrDataLost.
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, target.ErrDataLost) {
+	err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1)
+	if !errors.Is(err, target.ErrDataLost) {
 		t.Fatalf("%s: got %v, want ErrDataLost", why, err)
 	}
 }

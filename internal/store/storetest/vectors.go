@@ -38,7 +38,8 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 	gen.writeDocuments(t, docs...)
 	gen.requireVectors(t, docs, "2", "3")
 
-	gen.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", target.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", target.VectorsCurrent))
+	gen.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", target.VectorsPending),
+		with("2", 1, "[1.0,1.0,1.0]", target.VectorsCurrent))
 	gen.requireVectors(t, docs, "2", "3")
 
 	docs = []target.Document{
@@ -73,7 +74,8 @@ func (gen generation) requireVectors(t *testing.T, docs []target.Document, pendi
 
 	for _, d := range docs {
 		if (hashes[d.ID] == target.Hash(d.Body)) == (d.VectorState == target.VectorsRefused) || hashes[d.ID] == 0 {
-			t.Errorf("document %s: got the hash %d, want that of its body, unless its text was refused", d.ID, hashes[d.ID])
+			t.Errorf("document %s: got the hash %d, want that of its body, unless its text was rejected",
+				d.ID, hashes[d.ID])
 		}
 
 		var got target.Vector
@@ -131,7 +133,12 @@ func RunChunkTests(t *testing.T, dest target.Target) {
 	gen.writeDocuments(t, ChunkedDocument("1", 1, c), deletion("2", 1), ChunkedDocument("4", 1, a))
 	gen.requireChunks(t, docs)
 
-	docs = []target.Document{ChunkedDocument("1", 3, c, a), ChunkedDocument("2", 3), deletion("3", 3), ChunkedDocument("4", 2, b)}
+	docs = []target.Document{
+		ChunkedDocument("1", 3, c, a),
+		ChunkedDocument("2", 3),
+		deletion("3", 3),
+		ChunkedDocument("4", 2, b),
+	}
 	gen.writeDocuments(t, docs...)
 	gen.writeDocuments(t, ChunkedDocument("3", 2, c))
 	gen.requireChunks(t, docs)
@@ -161,7 +168,8 @@ func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 
 		want = slices.DeleteFunc(want, func(c target.Chunk) bool { return c.Values == nil })
 		if !slices.EqualFunc(vectors[d.ID], want, func(v target.Vector, c target.Chunk) bool {
-			return v.Source == c.Source && strings.ReplaceAll(string(v.Values), ".0", "") == strings.ReplaceAll(string(c.Values), ".0", "")
+			return v.Source == c.Source &&
+				strings.ReplaceAll(string(v.Values), ".0", "") == strings.ReplaceAll(string(c.Values), ".0", "")
 		}) {
 			t.Errorf("document %s: got the vectors %v, want those of %v", d.ID, vectors[d.ID], want)
 		}

@@ -12,6 +12,7 @@ func TestVectorHashes_ReuseOnlyValidAndUnchangedVectors(t *testing.T) {
 		t.Fatalf("got %v and %v, want the checksum that releases have stored", current, err)
 	}
 	earlier := VectorHashes{"v": "abc"}
+
 	for _, c := range []struct {
 		hashes        VectorHashes
 		field, values string
@@ -30,7 +31,7 @@ func TestVectorHashes_ReuseOnlyValidAndUnchangedVectors(t *testing.T) {
 		{earlier, "v", "[1,\n2]", false},
 	} {
 		if v, ok := c.hashes.Vector(c.field, []byte(c.values)); ok != c.want || ok && v.Source != "abc" {
-			t.Errorf("%+v: got %q and %t", c, v.Source, ok)
+			t.Errorf("%+v: got the source %q and %t, want %t, with the source abc if true", c, v.Source, ok, c.want)
 		}
 	}
 }

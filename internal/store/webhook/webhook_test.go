@@ -66,10 +66,12 @@ func (m *memoryReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Write       []entry
 		DeleteOlder int64 `json:"delete_older"`
 	}
-	if err := json.NewDecoder(r.Body).Decode(&request); err != nil || r.ContentLength > 1_000_000 && len(request.Write) > 1 {
+	err := json.NewDecoder(r.Body).Decode(&request)
+	if err != nil || r.ContentLength > 1_000_000 && len(request.Write) > 1 {
 		http.Error(w, fmt.Sprintf("%d bytes: %v", r.ContentLength, err), http.StatusBadRequest)
 		return
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.largest = max(m.largest, len(request.Write))
@@ -94,7 +96,8 @@ func (m *memoryReceiver) hashes() map[string]uint64 {
 }
 
 func (m *memoryReceiver) DocumentHashes(_ context.Context, _ string, ids []string) (map[string]uint64, error) {
-	all, listed := m.hashes(), map[string]uint64{}
+	all := m.hashes()
+	listed := map[string]uint64{}
 	for _, id := range ids {
 		if hash, exists := all[id]; exists {
 			listed[id] = hash
@@ -131,23 +134,38 @@ func TestTarget_Conformance(t *testing.T) {
 func TestRequests_MatchExamplesInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/guides/store-http.md")
 	must(t, err)
+
 	var want []string
 	for _, block := range regexp.MustCompile(`(?s)json\n(\{"store".*?)`+"```").FindAllSubmatch(page, -1) {
 		want = append(want, "POST application/json Bearer secret "+strings.Join(strings.Fields(string(block[1])), ""))
 	}
+
 	requests := make(chan string, 4)
 	dest := targetFor(t, func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		requests <- strings.Join([]string{r.Method, r.Header.Get("Content-Type"), r.Header.Get("Authorization"), strings.TrimSpace(string(body))}, " ")
+		requests <- strings.Join([]string{
+			r.Method,
+			r.Header.Get("Content-Type"),
+			r.Header.Get("Authorization"),
+			strings.TrimSpace(string(body)),
+		}, " ")
 	})
-	teapot := target.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
-	_, err = dest.Writer.Write(t.Context(), generation, []target.Document{teapot, {ID: "43", Version: 3590516402000002}})
+
+	teapot := target.Document{
+		ID:      "42",
+		Version: 3590516402000000,
+		Body:    []byte(`{"id":42,"name":"teapot","price":9.90}`),
+	}
+	deleted := target.Document{ID: "43", Version: 3590516402000002}
+	_, err = dest.Writer.Write(t.Context(), generation, []target.Document{teapot, deleted})
 	must(t, err)
 	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 3590516201743730))
 	must(t, dest.Writer.TryWrite(t.Context(), teapot))
+
 	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
+
 	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
 	if got := <-requests; !strings.HasSuffix(got, `{"store":"search","try":[]}`) {
 		t.Errorf("got %s, want an empty try", got)
@@ -186,17 +204,24 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 					_, _ = io.WriteString(w, test.body)
 				}
 			})
+
 			says := func(err error, want string) bool {
-				return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
+				if err == nil || want == "" {
+					return err == nil && want == ""
+				}
+				return strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
 			}
+
 			rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 1), doc("2", 1)})
 			if !says(err, test.err) || !says(rejected["1"], test.rejected) || rejected["2"] != nil {
-				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, rejected, test.err, test.rejected)
+				t.Errorf("got the error %v and the rejections %v, want %q and %q",
+					err, rejected, test.err, test.rejected)
 			}
 			if err := dest.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
 				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
-			if err := dest.Writer.DeleteBelowVersion(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
+			err = dest.Writer.DeleteBelowVersion(t.Context(), generation, 2)
+			if (err == nil) != (test.err+test.rejected == "") {
 				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
 			}
 		})
@@ -212,9 +237,13 @@ func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 		}
 		m.ServeHTTP(w, r)
 	})
-	rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
-	if err != nil || len(rejected) != 2 || !strings.Contains(fmt.Sprint(rejected["large"]), "2011 bytes") || rejected["\xff"] == nil {
-		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", rejected, err)
+
+	rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{
+		doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600),
+	})
+	if err != nil || len(rejected) != 2 || !strings.Contains(fmt.Sprint(rejected["large"]), "2011 bytes") ||
+		rejected["\xff"] == nil {
+		t.Errorf("got %v and %v, want the large document and the one without UTF-8 rejected", rejected, err)
 	}
 	if got := slices.Sorted(maps.Keys(m.hashes())); !slices.Equal(got, []string{"1", "2", "3"}) {
 		t.Errorf("got %q, want all others", got)
@@ -223,7 +252,9 @@ func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 
 func TestWrite_SplitsLargeBatches(t *testing.T) {
 	m := &memoryReceiver{entries: map[string]entry{}}
-	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), generation, []target.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
+	docs := []target.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)}
+
+	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), generation, docs)
 	if err != nil || len(m.hashes()) != 3 {
 		t.Errorf("got %d documents and %v, want 3", len(m.hashes()), err)
 	}
@@ -233,17 +264,22 @@ func TestPost_ExplainsUnknownCAAndUnreachableEndpoint(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	must(t, os.WriteFile(ca, certificate, 0o600))
+
 	try := func(ca string) error {
-		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.TryWrite(t.Context(), target.Document{})
+		dest := open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca})
+		return dest.Writer.TryWrite(t.Context(), target.Document{})
 	}
+
 	must(t, try(ca))
 	if err := try(""); err == nil || !strings.Contains(err.Error(), "with the CA certificate") {
-		t.Errorf("got %v, want to be told of ca", err)
+		t.Errorf("got %v, want advice about the CA certificate", err)
 	}
+
 	server.Close()
 	if err := try(ca); !kafkasync.Unreachable(err) || strings.Contains(err.Error(), "secret") {
-		t.Errorf("got %v, want that it cannot be reached, without the URL", err)
+		t.Errorf("got %v, want an unreachable receiver, without the URL", err)
 	}
 }
 
@@ -259,7 +295,8 @@ func TestNew_RejectsInvalidConfig(t *testing.T) {
 		{webhook.Config{URL: "https://127.0.0.1", CA: "missing.pem"}, "missing.pem"},
 		{webhook.Config{URL: "http://127.0.0.1", Token: "secret\n"}, "line break"},
 	} {
-		if _, err := webhook.New(test.cfg, "search"); err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
+		_, err := webhook.New(test.cfg, "search")
+		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%+v: got %v, want %q", test.cfg, err, test.want)
 		}
 	}

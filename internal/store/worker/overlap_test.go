@@ -15,7 +15,8 @@ import (
 // openTwoStores opens the stores a and b, of different pipelines. key is the key of both.
 func openTwoStores(t *testing.T, a, b string, key []source.ResultColumn) *Set {
 	t.Helper()
-	entries := fmt.Sprintf("  - {name: a, pipeline: shop, table: public.products, %s}\n  - {name: b, pipeline: crm, table: crm.people, %s}", a, b)
+	entries := fmt.Sprintf("  - {name: a, pipeline: shop, table: public.products, %s}\n"+
+		"  - {name: b, pipeline: crm, table: crm.people, %s}", a, b)
 	cfg, err := config.Parse("f.yaml", []byte(hashedPipelines+entries), nil)
 	if err != nil || cfg.StoresProblem != nil {
 		t.Fatalf("%s: got %v and %+v, want a config file that starts", entries, err, cfg)
@@ -65,17 +66,32 @@ func TestOverlap_IsFoundInEveryTarget(t *testing.T) {
 		{prefix("shop:"), prefix("shop:tags:"), integer, ""},
 		{prefix("shop:"), prefix("shop:tags:"), uuid, ""},
 		{prefix("shop:"), prefix("shop:kafkasync:"), integer, "shop:kafkasync:"},
-		{redis("redis://localhost", "p:"), redis("redis://user@127.0.0.1:6379/0", "p:"), nil, "the Redis keys that begin with p:"},
+		{
+			redis("redis://localhost", "p:"),
+			redis("redis://user@127.0.0.1:6379/0", "p:"),
+			nil,
+			"the Redis keys that begin with p:",
+		},
 		{redis("redis://r/1", "t1"), redis("redis://r/10", "t12"), integer, ""},
 		{redis("redis://r:6380", "t1"), prefix("t12"), integer, ""},
 
-		{stream("stream: products, shards: 2"), stream("stream: products-1"), nil, "the Redis key redstream:stream:products-1"},
+		{
+			stream("stream: products, shards: 2"),
+			stream("stream: products-1"),
+			nil,
+			"the Redis key redstream:stream:products-1",
+		},
 		{stream("stream: products, shards: 2"), stream("stream: products-2"), nil, ""},
 		{stream("stream: products"), stream("stream: products, namespace: shop"), nil, ""},
 		{prefix("shop:"), stream("stream: products, namespace: shop"), text, "the Redis key shop:redstream:"},
 		{prefix("shop:"), stream("stream: products, namespace: shop"), integer, ""},
 
-		{index("products"), `elasticsearch: {url: "http://S:80/", index: products, separator: _}`, nil, "the index or alias products"},
+		{
+			index("products"),
+			`elasticsearch: {url: "http://S:80/", index: products, separator: _}`,
+			nil,
+			"the index or alias products",
+		},
 		{index("products, separator: _"), index("products_20261121-103000"), nil, "products_20261121-103000"},
 		{index("products"), index("products-20261121-103000-write"), nil, "products-20261121-103000-write"},
 		{index("catalog"), index("people, settings: " + settings), nil, "the index or alias catalog"},
@@ -83,8 +99,18 @@ func TestOverlap_IsFoundInEveryTarget(t *testing.T) {
 		{index("products"), index("products-2026"), nil, ""},
 		{index("products"), `opensearch: {url: "http://s/other", index: products}`, nil, ""},
 
-		{table("postgres://a@db/shop", "search.t"), table("postgres://b@other,db:5432/shop", `"search"."t"`), nil, "the table search.t"},
-		{table("postgres://db/shop", "search.t") + chunks, table("postgres://db/shop", "search.t_parts"), nil, "the table search.t_parts"},
+		{
+			table("postgres://a@db/shop", "search.t"),
+			table("postgres://b@other,db:5432/shop", `"search"."t"`),
+			nil,
+			"the table search.t",
+		},
+		{
+			table("postgres://db/shop", "search.t") + chunks,
+			table("postgres://db/shop", "search.t_parts"),
+			nil,
+			"the table search.t_parts",
+		},
 		{table("postgres://db/shop", "search.t"), table("postgres://db/shop", "search.t_parts"), nil, ""},
 		{table("postgres://db/shop", "search.t"), table("postgres://db/crm", "search.t"), nil, ""},
 

@@ -25,6 +25,7 @@ stores:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	opened, err := Open(cfg, slog.New(slog.DiscardHandler))
 	if len(opened.All) != 1 || !strings.Contains(fmt.Sprint(err), "the table rule for public.a sets format") {
 		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.All), err)

@@ -31,9 +31,11 @@ func TestQueryAnalyzer_AnalyzesOneQueryAtATime(t *testing.T) {
 		const stores = 3
 		held := &blockingTracer{release: make(chan struct{})}
 		serial := newSerialQueryAnalyzer(held)
+
 		for range stores {
 			go func() { _, _ = serial.AnalyzeDependencies(t.Context(), source.Query{}) }()
 		}
+
 		for want := int32(1); want <= stores; want++ {
 			synctest.Wait()
 			if got := held.started.Load(); got != want {
@@ -51,8 +53,12 @@ type countingSessionTracer struct {
 	opened, closed atomic.Int32
 }
 
-func (s *countingSessionTracer) NewTraceSession() source.TraceSession { s.opened.Add(1); return s }
-func (s *countingSessionTracer) Close(context.Context)                { s.closed.Add(1) }
+func (s *countingSessionTracer) NewTraceSession() source.TraceSession {
+	s.opened.Add(1)
+	return s
+}
+
+func (s *countingSessionTracer) Close(context.Context) { s.closed.Add(1) }
 
 func (*countingSessionTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
 	return &source.Trace{}, nil
@@ -62,13 +68,21 @@ func TestQueryAnalyzer_KeepsItsDatabaseConnectionUntilIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counted := &countingSessionTracer{}
 		serial := newSerialQueryAnalyzer(counted)
-		for _, pause := range []time.Duration{sessionIdleTimeout / 2, sessionIdleTimeout / 2, sessionIdleTimeout / 2, 2 * sessionIdleTimeout, 0} {
+		for _, pause := range []time.Duration{
+			sessionIdleTimeout / 2,
+			sessionIdleTimeout / 2,
+			sessionIdleTimeout / 2,
+			2 * sessionIdleTimeout,
+			0,
+		} {
 			if _, err := serial.AnalyzeDependencies(t.Context(), source.Query{}); err != nil {
 				t.Fatal(err)
 			}
 			wait.For(t.Context(), pause)
 		}
-		if serial.closeDatabaseSession(t.Context()); counted.opened.Load() != 2 || counted.closed.Load() != 2 {
+
+		serial.closeDatabaseSession(t.Context())
+		if counted.opened.Load() != 2 || counted.closed.Load() != 2 {
 			t.Errorf("got %d sessions opened and %d closed, want two", counted.opened.Load(), counted.closed.Load())
 		}
 	})

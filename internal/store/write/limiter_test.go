@@ -34,7 +34,8 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var running, failures atomic.Int64
-				l, send := newWriteLimiter(), func(ctx context.Context, docs []target.Document) (map[string]error, error) {
+				l := newWriteLimiter()
+				send := func(ctx context.Context, docs []target.Document) (map[string]error, error) {
 					defer running.Add(-1)
 					if int(running.Add(1)) > limit.requests || len(docs) > limit.docs {
 						return nil, target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, nil)
@@ -42,6 +43,7 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 					wait.For(ctx, time.Millisecond)
 					return map[string]error{}, nil
 				}
+
 				const batches, maxFailures = 10, 100
 				var writers sync.WaitGroup
 				for range MaxWriters {
@@ -56,7 +58,9 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 						}
 					})
 				}
-				if writers.Wait(); failures.Load() >= maxFailures {
+
+				writers.Wait()
+				if failures.Load() >= maxFailures {
 					t.Errorf("got %d failures, want all batches written with fewer", failures.Load())
 				}
 			})
@@ -65,13 +69,20 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 }
 
 func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
-	l, requests, down := newWriteLimiter(), 0, errors.New("connection refused")
-	send := func(context.Context, []target.Document) (map[string]error, error) { requests++; return nil, down }
+	l := newWriteLimiter()
+	requests := 0
+	down := errors.New("connection refused")
+	send := func(context.Context, []target.Document) (map[string]error, error) {
+		requests++
+		return nil, down
+	}
+
 	for range 50 {
 		if err := writeAll(t, l, MaxKeys, send); !errors.Is(err, down) {
 			t.Fatalf("got %v, want the target's error", err)
 		}
 	}
+
 	requests, down = 0, nil
 	err := writeAll(t, l, 2*MaxKeys, send)
 	if size := l.size.Get(); err != nil || size != MaxKeys || requests > 11 {
@@ -82,25 +93,35 @@ func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
 func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 30 * time.Second
-		l, perDocument, timeouts, largest := newWriteLimiter(), 400*time.Millisecond, 0, 0
+		l := newWriteLimiter()
+		perDocument := 400 * time.Millisecond
+		timeouts := 0
+		largest := 0
+
 		write := func(batches int) {
 			for range batches {
-				_ = writeAll(t, l, MaxKeys, func(ctx context.Context, docs []target.Document) (map[string]error, error) {
+				send := func(ctx context.Context, docs []target.Document) (map[string]error, error) {
 					takes := time.Duration(len(docs)) * perDocument
-					if wait.For(ctx, min(takes, timeout)); takes > timeout {
+					wait.For(ctx, min(takes, timeout))
+					if takes > timeout {
 						timeouts++
 						return nil, errors.New("504")
 					}
 					largest = max(largest, len(docs))
 					return map[string]error{}, nil
-				})
+				}
+				_ = writeAll(t, l, MaxKeys, send)
 			}
 		}
-		if write(10); timeouts != 4 {
+
+		write(10)
+		if timeouts != 4 {
 			t.Errorf("got %d timeouts, want 4 and then none", timeouts)
 		}
+
 		perDocument = time.Millisecond
-		if write(2); largest < 900 {
+		write(2)
+		if largest < 900 {
 			t.Errorf("got requests of at most %d documents, want large ones again for a fast target", largest)
 		}
 	})

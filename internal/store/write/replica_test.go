@@ -17,12 +17,16 @@ func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
 		rows, fromPrimary int
 		setUp             func(*memtest.Replicated)
 	}{
-		"a bulk change":  {500, 0, func(*memtest.Replicated) {}},
-		"an edit":        {100, 100, func(*memtest.Replicated) {}},
-		"the default":    {500, 500, func(*memtest.Replicated) {}},
-		"a filtered row": {500, 1, func(r *memtest.Replicated) { r.AfterReplay = func() { delete(r.Replica.Rows, memtest.Key(7)) } }},
-		"an outage":      {500, 500, down},
-		"a failed load":  {500, 500, func(r *memtest.Replicated) { r.AfterReplay = func() { down(r) } }},
+		"a bulk change": {500, 0, func(*memtest.Replicated) {}},
+		"an edit":       {100, 100, func(*memtest.Replicated) {}},
+		"the default":   {500, 500, func(*memtest.Replicated) {}},
+		"a filtered row": {
+			500,
+			1,
+			func(r *memtest.Replicated) { r.AfterReplay = func() { delete(r.Replica.Rows, memtest.Key(7)) } },
+		},
+		"an outage":     {500, 500, down},
+		"a failed load": {500, 500, func(r *memtest.Replicated) { r.AfterReplay = func() { down(r) } }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := memtest.NewReplicated(memtest.New(test.rows))
@@ -31,18 +35,22 @@ func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
 			loader := write.NewLoader(cfg, r)
 			writer := write.NewWriter(cfg, loader)
 			test.setUp(r)
+
 			for i, name := range []string{"new", "newer"} { // each batch needs a fresh position
 				r.SetRows(0, test.rows, name)
 				docs := target.NewDocuments(slices.Sorted(maps.Keys(r.Rows)), int64(10+2*i))
-				err := loader.ForBatch(t.Context(), len(docs)).Load(t.Context(), docs, func(loaded []target.Document, rejected map[string]error) error {
+				store := func(loaded []target.Document, rejected map[string]error) error {
 					return writer.WriteLoaded(t.Context(), loaded, rejected)
-				})
+				}
+				err := loader.ForBatch(t.Context(), len(docs)).Load(t.Context(), docs, store)
 				if err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if r.Loads != 2*test.fromPrimary || r.CountDifferences() != 0 {
-				t.Errorf("%s: got %d loads from the primary and %d differences, want %d and 0", name, r.Loads, r.CountDifferences(), 2*test.fromPrimary)
+				t.Errorf("%s: got %d loads from the primary and %d differences, want %d and 0",
+					name, r.Loads, r.CountDifferences(), 2*test.fromPrimary)
 			}
 		})
 	}

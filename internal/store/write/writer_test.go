@@ -41,15 +41,18 @@ func TestWrite_ReloadsDocumentsThatWaitedForSlowTarget(t *testing.T) {
 		limit := 10
 		cfg.Target.Writer = slowWriter{w, &limit}
 		writer := write.NewWriter(cfg, write.NewLoader(cfg, w))
+
 		for range 4 { // each failure halves the requests
 			if writer.Write(t.Context(), target.NewDocuments(keysOf(w), 4)) == nil {
-				t.Fatal("got no error for a large request")
+				t.Fatal("got no error for a large request, want one")
 			}
 		}
+
 		limit = 100
 		err := writer.Write(t.Context(), target.NewDocuments(keysOf(w), 4))
 		if written := cfg.Written.Load(); err != nil || w.CountDifferences() > 0 || written != 100 {
-			t.Errorf("got %v, %d differences and %d writes, want the new row, and each of 100 written once", err, w.CountDifferences(), written)
+			t.Errorf("got %v, %d differences and %d writes, want the new row, and each of 100 written once",
+				err, w.CountDifferences(), written)
 		}
 	})
 }
@@ -58,16 +61,22 @@ func TestMemory_IsSharedAmongHangingWrites(t *testing.T) {
 	w := memtest.New(1000)
 	w.SetRows(0, 1000, strings.Repeat("x", 4000))
 	const writes = 48
-	loader, held, stop := write.NewLoader(w.WriteConfig(), w), 0, errors.New("stop")
+	loader := write.NewLoader(w.WriteConfig(), w)
+	held := 0
+	stop := errors.New("stop")
+
 	var hang func(depth int) error
 	hang = func(depth int) error {
-		return loader.LoadInSlot(t.Context(), target.NewDocuments(keysOf(w), 4), func(docs []target.Document, _ map[string]error) error {
-			if held += len(docs) * len(docs[0].Body); depth == writes {
+		all := target.NewDocuments(keysOf(w), 4)
+		return loader.LoadInSlot(t.Context(), all, func(docs []target.Document, _ map[string]error) error {
+			held += len(docs) * len(docs[0].Body)
+			if depth == writes {
 				return stop
 			}
 			return hang(depth + 1)
 		})
 	}
+
 	if err := hang(1); !errors.Is(err, stop) || held > 32<<20+writes*128<<10 {
 		t.Errorf("got %v and %d MiB of documents, want about 32", err, held>>20)
 	}
