@@ -27,6 +27,7 @@ func TestDocs_LinksResolve(t *testing.T) {
 		}
 		pages[path] = codeBlock.ReplaceAllString(string(text), "")
 	}
+
 	links := 0
 	for page, text := range pages {
 		for _, link := range markdownLink.FindAllStringSubmatch(text, -1) {
@@ -39,13 +40,15 @@ func TestDocs_LinksResolve(t *testing.T) {
 			if path != "" {
 				target = filepath.Join(filepath.Dir(page), path)
 			}
+
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %s: %v", page, link[1], err)
 			} else if anchor != "" && !hasAnchor(pages[target], anchor) {
-				t.Errorf("%s: %s: the page has no such heading", page, link[1])
+				t.Errorf("%s: got the link %s, want one to an existing heading", page, link[1])
 			}
 		}
 	}
+
 	if links < 50 {
 		t.Errorf("got %d links, want those of the whole manual", links)
 	}
@@ -57,15 +60,17 @@ func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	linkThenCode := regexp.MustCompile("(?s)\\]\\(\\.\\./\\.\\./(examples/[^)]+)\\):\n\n```\\w+\n(.*?)```")
 	listings := linkThenCode.FindAllStringSubmatch(string(page), -1)
 	if len(listings) != 3 {
 		t.Errorf("got %d listings, want a config file and two fixtures", len(listings))
 	}
+
 	for _, listing := range listings {
 		path, got := listing[1], listing[2]
 		if want, err := os.ReadFile(path); err != nil || got != string(want) {
-			t.Errorf("docs/guides/testing.md shows %s as\n%s\nwant\n%s(%v)", path, got, want, err)
+			t.Errorf("docs/guides/testing.md: got the listing of %s\n%s\nwant\n%s(%v)", path, got, want, err)
 		}
 	}
 }
@@ -78,7 +83,9 @@ func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := regexp.MustCompile("`((?:internal|source|sink|raftstate|cmd|consumer|delayer|e2e)/[\\w/.*]+|[\\w/*]+\\.(?:go|c|h))`")
+
+	name := regexp.MustCompile("`((?:internal|source|sink|raftstate|cmd|consumer|delayer|e2e)/[\\w/.*]+|" +
+		"[\\w/*]+\\.(?:go|c|h))`")
 	names := 0
 	for section := range strings.SplitSeq(codeBlock.ReplaceAllString(string(text), ""), "\n## ") {
 		named := map[string]bool{".": true}
@@ -89,8 +96,10 @@ func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 				found = slices.DeleteFunc(found, func(path string) bool { return !named[filepath.Dir(path)] })
 			}
 			if len(found) == 0 {
-				t.Errorf("section %q names %s, which does not exist there", strings.SplitN(section, "\n", 2)[0], match[1])
+				t.Errorf("section %q: got the name %s, want a file that exists there",
+					strings.SplitN(section, "\n", 2)[0], match[1])
 			}
+
 			for _, path := range found {
 				if filepath.Ext(path) != "" {
 					path = filepath.Dir(path)
@@ -99,6 +108,7 @@ func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 			}
 		}
 	}
+
 	if names < 50 {
 		t.Errorf("got %d names, want those of the whole page", names)
 	}
@@ -110,6 +120,7 @@ func TestDocs_GoTestCommandsNameExistingTests(t *testing.T) {
 	documents, _ := filepath.Glob("docs/*/*.md")
 	command := regexp.MustCompile(`(?m)go test .*-run '?([^\s'/` + "`" + `]+).*$`)
 	checked := 0
+
 	for _, document := range append(documents, "Makefile", "README.md", "CONTRIBUTING.md", "docs/architecture.md") {
 		text, err := os.ReadFile(document)
 		if err != nil {
@@ -122,10 +133,11 @@ func TestDocs_GoTestCommandsNameExistingTests(t *testing.T) {
 			}
 			checked++
 			if !slices.ContainsFunc(testNames(t, dir[1:]), regexp.MustCompile(match[1]).MatchString) {
-				t.Errorf("%s: %q runs no test", document, match[0])
+				t.Errorf("%s: got the command %q, want one that runs a test", document, match[0])
 			}
 		}
 	}
+
 	if checked < 10 {
 		t.Errorf("got %d commands, want those of all documents", checked)
 	}
@@ -172,9 +184,11 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 		slices.Sort(found)
 		return found
 	}
+
 	// Tests of package web compare these files with what a node exports.
 	const web, typeLine = "internal/control/web/", `(?m)^# TYPE (\w+)`
-	want := slices.Concat(names(web+"testdata/metrics.txt", typeLine), names(web+"testdata/metrics_stores.txt", typeLine))
+	want := slices.Concat(names(web+"testdata/metrics.txt", typeLine),
+		names(web+"testdata/metrics_stores.txt", typeLine))
 	// The stores of those tests have no tables.
 	for _, name := range names(web+"stores.go", `table\.\w+\("(\w+)"`) {
 		want = append(want, "kafkasync_"+name)
@@ -183,8 +197,9 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 		want = append(want, "kafkasync_consumer_"+name)
 	}
 	slices.Sort(want)
+
 	if got := names("docs/reference/metrics.md", "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
-		t.Errorf("the metrics page has\n%q\nwant\n%q", got, want)
+		t.Errorf("got the documented metrics\n%q\nwant\n%q", got, want)
 	}
 }
 
@@ -196,6 +211,7 @@ func TestDocs_PrintedLinksResolve(t *testing.T) {
 		if !slices.Contains([]string{".go", ".json", ".sh", ".txt", ".yaml"}, filepath.Ext(file)) {
 			continue
 		}
+
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -203,17 +219,19 @@ func TestDocs_PrintedLinksResolve(t *testing.T) {
 		if !bytes.Contains(text, []byte("docs/")) { // the expression is slow under the race detector
 			continue
 		}
+
 		for _, link := range address.FindAllStringSubmatch(string(text), -1) {
 			links++
 			page, err := os.ReadFile(link[1])
 			if err != nil || link[2] != "" && !hasAnchor(codeBlock.ReplaceAllString(string(page), ""), link[2]) {
-				t.Errorf("%s: %s: there is no such page, or it has no such heading (%v)", file, link[0], err)
+				t.Errorf("%s: got the link %s (%v), want one to an existing page and heading", file, link[0], err)
 			}
 			if strings.HasPrefix(string(page), "Moved to") && file != "testdata/released-links.txt" {
-				t.Errorf("%s: %s: the page has moved", file, link[0])
+				t.Errorf("%s: got the link %s to a page that has moved, want its new address", file, link[0])
 			}
 		}
 	}
+
 	if links < 50 {
 		t.Errorf("got %d links, want those of the program, the alerts and earlier releases", links)
 	}

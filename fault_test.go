@@ -16,12 +16,21 @@ func TestFault_ErrorIncludesRiskAndFix(t *testing.T) {
 	}{
 		{kafkasync.Fault{What: "the slot is gone"}, "the slot is gone"},
 		{kafkasync.Fault{What: "the slot is gone", Err: io.EOF}, "the slot is gone: EOF"},
-		{kafkasync.Fault{What: "the slot is gone", Risk: "all since 10:00"}, "the slot is gone; at risk: all since 10:00"},
 		{
-			kafkasync.Fault{What: "the slot is gone", Risk: "all since 10:00", Fix: "kafkasync recover shop --new-slot", Err: io.EOF},
+			kafkasync.Fault{What: "the slot is gone", Risk: "all since 10:00"},
+			"the slot is gone; at risk: all since 10:00",
+		},
+		{
+			kafkasync.Fault{
+				What: "the slot is gone",
+				Risk: "all since 10:00",
+				Fix:  "kafkasync recover shop --new-slot",
+				Err:  io.EOF,
+			},
 			"the slot is gone: EOF; at risk: all since 10:00; to fix: kafkasync recover shop --new-slot",
 		},
 	}
+
 	for _, tt := range tests {
 		if got := tt.fault.Error(); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
@@ -60,7 +69,13 @@ func TestFault_UnwrapsToCause(t *testing.T) {
 }
 
 func TestFaultOf_SplitsWrappedErrorIntoMessagePrefixAndFault(t *testing.T) {
-	gone := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one; to fix: nothing", Err: io.EOF}
+	gone := &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  "the slot is gone",
+		Risk:  "changes",
+		Fix:   "make one; to fix: nothing",
+		Err:   io.EOF,
+	}
 	tests := []struct {
 		name  string
 		err   error
@@ -70,15 +85,23 @@ func TestFaultOf_SplitsWrappedErrorIntoMessagePrefixAndFault(t *testing.T) {
 		{"a fault", gone, "", *gone},
 		{"wrapped", fmt.Errorf("opening: %w", gone), "opening: ", *gone},
 		{"no fault", io.EOF, "", kafkasync.Fault{What: "EOF"}},
-		{"several", errors.Join(gone, io.EOF), "", kafkasync.Fault{Class: kafkasync.Stop, What: gone.Error() + "\nEOF"}},
+		{
+			"several",
+			errors.Join(gone, io.EOF),
+			"",
+			kafkasync.Fault{Class: kafkasync.Stop, What: gone.Error() + "\nEOF"},
+		},
 	}
 	for _, tt := range tests {
 		if doing, got := kafkasync.FaultOf(tt.err); doing != tt.doing || got != tt.want {
 			t.Errorf("%s: got %q and %+v, want %q and %+v", tt.name, doing, got, tt.doing, tt.want)
 		}
 	}
-	got, want := kafkasync.FindingOf("K02", fmt.Errorf("opening: %w", gone)), kafkasync.Finding{
-		ID: "K02", Severity: kafkasync.SeverityError, What: "opening: the slot is gone: EOF", Why: "changes", Fix: gone.Fix,
+
+	got := kafkasync.FindingOf("K02", fmt.Errorf("opening: %w", gone))
+	want := kafkasync.Finding{
+		ID: "K02", Severity: kafkasync.SeverityError,
+		What: "opening: the slot is gone: EOF", Why: "changes", Fix: gone.Fix,
 	}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)

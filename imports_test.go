@@ -394,8 +394,9 @@ type listedPackage struct {
 func TestImports_EveryPackageImportsOnlyAllowedPackages(t *testing.T) {
 	pkgs := listPackages(t)
 	if len(pkgs) < 3 || !slices.ContainsFunc(pkgs, func(p listedPackage) bool { return p.ImportPath == module }) {
-		t.Fatalf("go list found %d packages, want the whole module", len(pkgs))
+		t.Fatalf("got %d packages from go list, want the whole module", len(pkgs))
 	}
+
 	for _, broken := range checkImports(pkgs, mayImport()) {
 		t.Error(broken)
 	}
@@ -415,14 +416,35 @@ func TestCheckImports_DetectsViolations(t *testing.T) {
 	}{
 		{"standard library", module, []string{"context", "encoding/json", "C", "unsafe"}, ""},
 		{"a package of its row", module + "/source", []string{"fmt", module}, ""},
-		{"a package below a module of its row", module + "/source/postgres", []string{"github.com/jackc/pgx/v5/pgconn"}, ""},
+		{
+			"a package below a module of its row",
+			module + "/source/postgres",
+			[]string{"github.com/jackc/pgx/v5/pgconn"},
+			"",
+		},
 		{"a package that knows one below it", module, []string{module + "/source"}, `. imports source`},
-		{"the same words, another package", module + "/source", []string{module + "/source/postgres"}, `source imports source/postgres`},
-		{"an adapter that knows an adapter", module + "/source/postgres", []string{module + "/sink/kafka"}, `source/postgres imports sink/kafka`},
+		{
+			"the same words, another package",
+			module + "/source",
+			[]string{module + "/source/postgres"},
+			`source imports source/postgres`,
+		},
+		{
+			"an adapter that knows an adapter",
+			module + "/source/postgres",
+			[]string{module + "/sink/kafka"},
+			`source/postgres imports sink/kafka`,
+		},
 		{"another module", module, []string{"github.com/hashicorp/raft"}, `. imports github.com/hashicorp/raft`},
-		{"a module whose path only starts alike", module + "/source/postgres", []string{"github.com/jackc/pgx/v50"}, `source/postgres imports github.com/jackc/pgx/v50`},
+		{
+			"a module whose path only starts alike",
+			module + "/source/postgres",
+			[]string{"github.com/jackc/pgx/v50"},
+			`source/postgres imports github.com/jackc/pgx/v50`,
+		},
 		{"a package without a row", module + "/internal/util", nil, `internal/util has no row`},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got := checkImports([]listedPackage{{tt.pkg, tt.imports}}, table)
@@ -446,28 +468,38 @@ func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	adapters := []string{"source/postgres", "source/mysql", "sink/kafka", "raftstate"}
 	parts := []string{"internal/store/write", "internal/store/apply", "internal/store/compare"}
 	isTarget := func(pkg string) bool { // all that the list of targets opens
-		return strings.HasPrefix(pkg, "internal/store/") && pkg != "internal/store/target" && slices.Contains(table["internal/store/targets"], pkg)
+		return strings.HasPrefix(pkg, "internal/store/") && pkg != "internal/store/target" &&
+			slices.Contains(table["internal/store/targets"], pkg)
 	}
+
+	isRaftOrDriver := func(pkg string) bool {
+		return slices.ContainsFunc([]string{"raft", "hashicorp", "jackc", "mysql"}, func(word string) bool {
+			return strings.Contains(pkg, word)
+		})
+	}
+
 	for pkg, allowed := range table {
 		for _, a := range allowed {
 			switch {
 			case pkg == "." || pkg == "source" && a != "." && a != "internal/lib/glob":
 				t.Errorf("%s may import %s, want the standard library and, from source, the root and glob", pkg, a)
 			case slices.Contains(adapters, pkg) && slices.Contains(adapters, a):
-				t.Errorf("the adapter %s may import the adapter %s", pkg, a)
+				t.Errorf("the adapter %s may import the adapter %s, want none to know another", pkg, a)
 			case a == "internal/control/node" && !slices.Contains([]string{"cmd/kafkasync", "e2e"}, pkg):
 				t.Errorf("%s may import internal/control/node, want only programs to know everyone", pkg)
-			case strings.HasPrefix(pkg, "consumer") && (strings.Contains(a, "raft") || strings.Contains(a, "hashicorp") || strings.Contains(a, "jackc") || strings.Contains(a, "mysql")):
+			case strings.HasPrefix(pkg, "consumer") && isRaftOrDriver(a):
 				t.Errorf("consumer may import %s, want no Raft and no database driver in an application", a)
 			case isTarget(pkg) && strings.HasPrefix(a, "internal/store") && a != "internal/store/target" && !isTarget(a):
 				t.Errorf("the target %s may import %s, want only the contract, internal/store/target", pkg, a)
 			case slices.Contains(parts, pkg) && (a == "internal/store" || isTarget(a) || slices.Contains(parts[1:], a)):
-				t.Errorf("the part %s may import %s, want neither the store, a target, nor another part but write", pkg, a)
+				t.Errorf("the part %s may import %s, want neither the store, a target, nor another part but write",
+					pkg, a)
 			}
 		}
 	}
+
 	if cycle := importCycle(table); cycle != "" {
-		t.Errorf("the table allows the cycle %s", cycle)
+		t.Errorf("got the cycle %s in the table, want none", cycle)
 	}
 }
 
@@ -478,12 +510,14 @@ func checkImports(pkgs []listedPackage, table map[string][]string) []string {
 		pkg := packageDir(p.ImportPath)
 		allowed, ok := table[pkg]
 		if !ok {
-			broken = append(broken, pkg+" has no row in mayImport (imports_test.go): add one that says which layer it is")
+			broken = append(broken,
+				pkg+" has no row in mayImport (imports_test.go): add one that says which layer it is")
 			continue
 		}
 		for _, imp := range p.Imports {
 			if !slices.ContainsFunc(allowed, func(a string) bool { return covers(a, imp) }) && !standard(imp) {
-				broken = append(broken, fmt.Sprintf("%s imports %s; its row in mayImport (imports_test.go) allows %q", pkg, packageDir(imp), allowed))
+				broken = append(broken, fmt.Sprintf("%s imports %s; its row in mayImport (imports_test.go) allows %q",
+					pkg, packageDir(imp), allowed))
 			}
 		}
 	}
@@ -538,6 +572,7 @@ func importCycle(table map[string][]string) string {
 		done[pkg] = true
 		return ""
 	}
+
 	for pkg := range table {
 		if cycle := visit(pkg, nil); cycle != "" {
 			return cycle
@@ -558,6 +593,7 @@ func listPackages(t *testing.T) []listedPackage {
 		}
 		t.Fatalf("go list: %v", err)
 	}
+
 	var pkgs []listedPackage
 	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var p listedPackage

@@ -29,6 +29,7 @@ func messages() map[string]kafkasync.Message {
 		change(&m)
 		return m
 	}
+
 	return map[string]kafkasync.Message{
 		"instant": instant,
 		"delayed": with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
@@ -39,7 +40,8 @@ func messages() map[string]kafkasync.Message {
 		"truncate": with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Truncated, 0 }),
 		"backfill": with(func(m *kafkasync.Message) { m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0 }),
 		"sweep": with(func(m *kafkasync.Message) {
-			m.Op, m.Delay, m.Pos, m.Xid, m.Sweep, m.For = kafkasync.Refreshed, 0, "", 0, 1_700_000_000_000_001, "indexer"
+			m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0
+			m.Sweep, m.For = 1_700_000_000_000_001, "indexer"
 		}),
 		"limits": with(func(m *kafkasync.Message) {
 			m.Seq, m.Pipeline, m.Table = 1<<53-1, "größe", "public.\"größe\""
@@ -62,11 +64,13 @@ func TestAppendHeaders_MatchesGoldenFile(t *testing.T) {
 			fmt.Fprintf(&got, "%s: %s\n", h.Key, h.Value)
 		}
 	}
+
 	if *update {
 		if err := os.WriteFile(headersFile, []byte(got.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(headersFile)
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +85,7 @@ func TestHeaders_RoundTrip(t *testing.T) {
 		if kind == "both" {
 			m.Delay = 0 // a delay message has no header for it
 		}
+
 		headers, _ := m.AppendHeaders(nil, nil)
 		var got kafkasync.Message
 		for _, h := range headers {
@@ -107,12 +112,13 @@ func TestAppendHeaders_SharesBufferAcrossMessages(t *testing.T) {
 		}
 		headers, buf = m.AppendHeaders(headers, buf)
 	}
+
 	for i, h := range headers {
 		if got := h.Key + "=" + string(h.Value); got != want[i] {
 			t.Errorf("header %d: got %s, want %s", i, got, want[i])
 		}
 		if cap(h.Value) != len(h.Value) {
-			t.Errorf("header %d: an append to its value would write into the next one's", i)
+			t.Errorf("header %d: got spare capacity, want none: an append would overwrite the next value", i)
 		}
 	}
 	if len(headers) != len(want) {
@@ -149,14 +155,35 @@ func TestSetHeader_RejectsInvalidValues(t *testing.T) {
 		{"seq", "", `header seq has the invalid value "": expected a whole number from 0 to 9007199254740991`},
 		{"seq", "-1", `header seq has the invalid value "-1": expected a whole number from 0 to 9007199254740991`},
 		{"seq", "1.5", `header seq has the invalid value "1.5": expected a whole number from 0 to 9007199254740991`},
-		{"seq", "9007199254740992", `header seq has the invalid value "9007199254740992": expected a whole number from 0 to 9007199254740991`},
-		{"xid", "4294967296", `header xid has the invalid value "4294967296": expected a whole number from 0 to 4294967295`},
+		{
+			"seq",
+			"9007199254740992",
+			`header seq has the invalid value "9007199254740992": expected a whole number from 0 to 9007199254740991`,
+		},
+		{
+			"xid",
+			"4294967296",
+			`header xid has the invalid value "4294967296": expected a whole number from 0 to 4294967295`,
+		},
 		{"ts", "now", `header ts has the invalid value "now": expected a whole number from 0 to 9007199254740991`},
 		{"delay", "5m", `header delay has the invalid value "5m": expected a whole number from 0 to 9223372036854`},
-		{"delay", "9223372036855", `header delay has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`},
-		{"delayed", "9223372036855", `header delayed has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`},
-		{"delayed", fmt.Sprint(uint64(math.MaxUint64)), `header delayed has the invalid value "18446744073709551615": expected a whole number from 0 to 9223372036854`},
+		{
+			"delay",
+			"9223372036855",
+			`header delay has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`,
+		},
+		{
+			"delayed",
+			"9223372036855",
+			`header delayed has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`,
+		},
+		{
+			"delayed",
+			fmt.Sprint(uint64(math.MaxUint64)),
+			`header delayed has the invalid value "18446744073709551615": expected a whole number from 0 to 9223372036854`,
+		},
 	}
+
 	for _, tt := range tests {
 		m := messages()["instant"]
 		before := fmt.Sprintf("%+v", m)
@@ -176,6 +203,7 @@ func TestSetHeader_CopiesValue(t *testing.T) {
 	if err := m.SetHeader("pipeline", value); err != nil {
 		t.Fatal(err)
 	}
+
 	copy(value, "XXXX")
 	if m.Pipeline != "shop" {
 		t.Errorf("got %s after the record's memory was used again, want shop", m.Pipeline)
@@ -191,6 +219,7 @@ func FuzzSetHeader(f *testing.F) {
 			f.Add(h.Key, h.Value)
 		}
 	}
+
 	f.Add("delay", []byte("+05"))
 	f.Fuzz(func(t *testing.T, key string, value []byte) {
 		m := kafkasync.Message{Op: kafkasync.Created}
@@ -200,6 +229,7 @@ func FuzzSetHeader(f *testing.F) {
 		if m.Committed.IsZero() {
 			m.Committed = time.UnixMilli(0).UTC()
 		}
+
 		headers, _ := m.AppendHeaders(nil, nil)
 		var again kafkasync.Message
 		for _, h := range headers {
@@ -210,6 +240,7 @@ func FuzzSetHeader(f *testing.F) {
 				t.Errorf("header %s: got %q, want %q", key, h.Value, value)
 			}
 		}
+
 		if fmt.Sprintf("%+v", again) != fmt.Sprintf("%+v", m) {
 			t.Errorf("got %+v, want %+v", again, m)
 		}

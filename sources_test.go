@@ -20,9 +20,11 @@ const (
 
 func TestSources_NoPackageHasTooManyFiles(t *testing.T) {
 	for dir, files := range filesOfSourcePackages(t) {
-		files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(file) == "doc.go" }) // has no code
+		// doc.go has no code.
+		files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(file) == "doc.go" })
 		if len(files) > maxFilesInSourcePackage {
-			t.Errorf("%s: got %d files besides tests and doc.go, want at most %d", dir, len(files), maxFilesInSourcePackage)
+			t.Errorf("%s: got %d files besides tests and doc.go, want at most %d",
+				dir, len(files), maxFilesInSourcePackage)
 		}
 	}
 }

@@ -19,19 +19,33 @@ func TestMain(m *testing.M) { devtest.Main(m) }
 
 func TestParseFlags_RejectsInvalidValuesAndCombinations(t *testing.T) {
 	for _, args := range []string{
-		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
+		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s",
+		"-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",
 		"-source oracle", "-peer maxwell", "-peer debezium -only readers",
 		"-many 40", "-many 0x5", "-restarts 4x", "-brokers redpanda", "-only many -source mysql",
-		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit", "-peer pgsync -only edits",
+		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql",
+		"-peer pgsync -only commit", "-peer pgsync -only edits",
 	} {
 		if o, err := parseFlags(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
 		}
 	}
-	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits", "-only background", "-only many,restarts -many 3x5,4x1 -brokers embedded"} {
+
+	for _, args := range []string{
+		"",
+		"-only latency",
+		"-only commit -peer debezium",
+		"-rows 20001 -txs 0",
+		"-only commit -rows 10",
+		"-source mariadb",
+		"-only stores -peer pgsync",
+		"-only edits",
+		"-only background",
+		"-only many,restarts -many 3x5,4x1 -brokers embedded",
+	} {
 		if _, err := parseFlags(strings.Fields(args), io.Discard); err != nil {
-			t.Errorf("got %v for %q", err, args)
+			t.Errorf("%q: got %v, want no error", args, err)
 		}
 	}
 }
@@ -41,62 +55,116 @@ func TestParseFlags_RejectsInvalidValuesAndCombinations(t *testing.T) {
 func TestBench_RunsEndToEnd(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.ComponentKafka)
+
 	binary := filepath.Join(t.TempDir(), "kafkasync")
 	tier.Claim(t, "binary kafkasync")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/kafkasync/kafkasync/cmd/kafkasync").CombinedOutput(); err != nil {
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary,
+		"github.com/kafkasync/kafkasync/cmd/kafkasync")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)
 	}
+
 	tests := []struct {
 		name, args string
 		want       []string
 	}{
 		{"postgres", "-rest 0 -cluster-for 0 -products 0 -rows 3000 -txs 500 -rounds 1 -rate 200 -latency 2s", []string{
-			"| one UPDATE of 3000 rows | pg_recvlogical to /dev/null |", "| one UPDATE of 3000 rows | kafkasync to Kafka |",
-			"| 500 transactions of one row | pg_recvlogical to /dev/null |", "| 500 transactions of one row | kafkasync to Kafka |",
+			"| one UPDATE of 3000 rows | pg_recvlogical to /dev/null |",
+			"| one UPDATE of 3000 rows | kafkasync to Kafka |",
+			"| 500 transactions of one row | pg_recvlogical to /dev/null |",
+			"| 500 transactions of one row | kafkasync to Kafka |",
 			"| librdkafka alone |", "400 messages a round",
 			"| all 3000 rows that exist | kafkasync's backfill |",
 		}},
-		{"debezium", "-rest 0 -peer debezium -only commit,latency -rows 3000 -txs 0 -rounds 1 -rate 200 -latency 2s", []string{
-			"\n| kafkasync to Kafka | ", "\n| Debezium " + devstack.DebeziumVersion + " | ", "\n| Debezium " + devstack.DebeziumVersion + ", tuned | ",
-		}},
+		{
+			"debezium", "-rest 0 -peer debezium -only commit,latency -rows 3000 -txs 0 -rounds 1 -rate 200 -latency 2s",
+			[]string{
+				"\n| kafkasync to Kafka | ", "\n| Debezium " + devstack.DebeziumVersion + " | ",
+				"\n| Debezium " + devstack.DebeziumVersion + ", tuned | ",
+			},
+		},
 		{"stores", "-rest 0 -peer pgsync -only stores -products 2000 -rounds 1", []string{
-			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
+			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | " +
+				"`_bulk` alone | the database alone | PGSync 7.3 |",
 			"| a renamed category of 1% of the products, s | ",
 		}},
-		{"before", "-rest 0 -only commit,indexers -rows 3000 -txs 0 -products 200 -rounds 1 -before " + binary, []string{
-			"\n| the earlier kafkasync | ", "| | kafkasync | the earlier kafkasync |",
-		}},
-		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -cluster-delay 1s -statement 3000 -sasl-ssl -rounds 1", []string{
+		{
+			"before", "-rest 0 -only commit,indexers -rows 3000 -txs 0 -products 200 -rounds 1 -before " + binary,
+			[]string{
+				"\n| the earlier kafkasync | ", "| | kafkasync | the earlier kafkasync |",
+			},
+		},
+		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -cluster-delay 1s " +
+			"-statement 3000 -sasl-ssl -rounds 1", []string{
 			"| `one` | 1 | 500 | ", " rows/s | ", "delay messages from ", " times the rows/s |",
 		}},
 		{"delays", "-rest 0 -only delays -delays 1s -cluster-for 1s -statement 3000", []string{
-			"| 1s | one busy partition | 2000 | ", "| 1s | one statement | 3000 | ", "A backlog of 3000 delay messages drains",
+			"| 1s | one busy partition | 2000 | ", "| 1s | one statement | 3000 | ",
+			"A backlog of 3000 delay messages drains",
 		}},
-		{"table", "-rest 0 -only table -products 200 -rounds 1", []string{"| the refresh divided by the store's p50 | ", "| the store's rate divided by that of the `INSERT` | "}},
+		{
+			"table",
+			"-rest 0 -only table -products 200 -rounds 1",
+			[]string{
+				"| the refresh divided by the store's p50 | ",
+				"| the store's rate divided by that of the `INSERT` | ",
+			},
+		},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
-			"| | 3 stores of 20 rows, embedded |", "| a changed row that all stores read, p50 ms | ", "| SIGKILL: documents written | ",
+			"| | 3 stores of 20 rows, embedded |", "| a changed row that all stores read, p50 ms | ",
+			"| SIGKILL: documents written | ",
 		}},
-		{"tenants", "-rest 0 -only tenants -tenants 3", []string{"| | 3 tenants | the same rows in one schema |", "| from `kill -9` of the leader until an edit arrives, s | "}},
-		{"busy", "-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000", []string{"| `counter` | ", "| `pgbench` | ", "| through a small seller, p50 ms | "}},
-		{"cascades", "-rest 0 -only cascades -source mariadb -rows 10 -txs 0 -rounds 1 -cascade-rows 60000 -cascade-for 1s", []string{
+		{
+			"tenants",
+			"-rest 0 -only tenants -tenants 3",
+			[]string{
+				"| | 3 tenants | the same rows in one schema |",
+				"| from `kill -9` of the leader until an edit arrives, s | ",
+			},
+		},
+		{
+			"busy",
+			"-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000",
+			[]string{"| `counter` | ", "| `pgbench` | ", "| through a small seller, p50 ms | "},
+		},
+		{"cascades", "-rest 0 -only cascades -source mariadb -rows 10 -txs 0 -rounds 1 " +
+			"-cascade-rows 60000 -cascade-for 1s", []string{
 			"| 10.0 rows read; ", " followed, 0 missed |", "| left to a gap or a notice after 50001 rows read; ",
 		}},
-		{"overtake", "-rest 0 -only overtake -products 10000", []string{"| `Overtake: false` | ", "| `Overtake: true` | "}},
-		{"reindex", "-rest 0 -only reindex -products 20000", []string{"| the primary | ", "| a replica | ", "replay is paused"}},
-		{"large", "-rest 0 -only large -large 3000", []string{"| the initial load | ", "| a category with a third of the products is renamed | "}},
-		{"large on mariadb", "-rest 0 -source mariadb -only large -large 3000 -large-cases query,script,kill", []string{"| a plain script | ", "| a pass, "}},
+		{
+			"overtake",
+			"-rest 0 -only overtake -products 10000",
+			[]string{"| `Overtake: false` | ", "| `Overtake: true` | "},
+		},
+		{
+			"reindex",
+			"-rest 0 -only reindex -products 20000",
+			[]string{"| the primary | ", "| a replica | ", "replay is paused"},
+		},
+		{
+			"large",
+			"-rest 0 -only large -large 3000",
+			[]string{"| the initial load | ", "| a category with a third of the products is renamed | "},
+		},
+		{
+			"large on mariadb",
+			"-rest 0 -source mariadb -only large -large 3000 -large-cases query,script,kill",
+			[]string{"| a plain script | ", "| a pass, "},
+		},
 		// Of the rounds, only the part "readers" depends on the database. MariaDB stands in for
 		// MySQL, which takes longer to start.
 		{"mariadb", "-rest 0 -source mariadb -only readers -rows 3000 -txs 0 -rounds 1", []string{
 			"| MariaDB | 10.", "| one UPDATE of 3000 rows | kafkasync to Kafka |",
 		}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			o, err := parseFlags(append(strings.Fields(tt.args), "-binary", binary), io.Discard)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 			defer cancel()
 			o.out = filepath.Join(t.TempDir(), "out", "result.md")
@@ -104,6 +172,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			if err := run(ctx, o, &printed, t.Output()); err != nil {
 				t.Fatal(err)
 			}
+
 			written, err := os.ReadFile(o.out)
 			if err != nil || string(written) != printed.String() {
 				t.Errorf("got the file %q, %v, want what was printed: %s", written, err, printed.String())

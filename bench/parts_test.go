@@ -8,7 +8,8 @@ import (
 
 func TestParts_FlagsSelectThemInRunningOrder(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                                      "readers commit backfill latency table cluster overtake stores indexers edits many restarts tenants reindex large busy",
+		"": "readers commit backfill latency " +
+			"table cluster overtake stores indexers edits many restarts tenants reindex large busy",
 		"-source mysql":                         "readers commit backfill latency cluster large",
 		"-products 0 -cluster-for 0 -latency 0": "readers commit backfill",
 		"-only busy,gap,delays,commit":          "commit delays gap busy",

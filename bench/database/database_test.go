@@ -24,10 +24,12 @@ func TestParsePosition_AcceptsLSNsAndGTIDs(t *testing.T) {
 		{my, "mariadb:0-1-100", 100, true},
 		{my, "mariadb:", 0, false},
 	}
+
 	for _, tt := range tests {
 		got, err := tt.of.ParsePosition(tt.position)
 		if got != tt.want || (err == nil) != tt.ok {
-			t.Errorf("%T: ParsePosition(%q): got %d and error %v, want %d and success %t", tt.of, tt.position, got, err, tt.want, tt.ok)
+			t.Errorf("%T: ParsePosition(%q): got %d and error %v, want %d and success %t",
+				tt.of, tt.position, got, err, tt.want, tt.ok)
 		}
 	}
 }

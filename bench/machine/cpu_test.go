@@ -12,8 +12,9 @@ func TestParseCPUTime_HandlesParenthesesInName(t *testing.T) {
 	if want := 3 * time.Second; got != want || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
+
 	if _, err := parseCPUTime("4711 (x) S 1\n"); err == nil {
-		t.Error("got no error for a line that is cut short")
+		t.Error("got no error for a line that is cut short, want one")
 	}
 }
 
@@ -22,8 +23,9 @@ func TestParseBusyTime_ExcludesIdleTime(t *testing.T) {
 	if want := 1500 * time.Millisecond; got != want || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
+
 	if _, err := parseBusyTime("intr 1 2 3 4 5 6 7 8\n"); err == nil {
-		t.Error("got no error for another line")
+		t.Error("got no error for another line, want one")
 	}
 }
 
@@ -32,6 +34,7 @@ func TestCPUTime_GrowsWithWork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for deadline := time.Now().Add(time.Minute); ; {
 		now, err := CPUTime(os.Getpid())
 		if err != nil {
@@ -41,7 +44,7 @@ func TestCPUTime_GrowsWithWork(t *testing.T) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("got %v after a minute of work, as before", now)
+			t.Fatalf("got %v after a minute of work, want more than %v", now, before)
 		}
 	}
 }

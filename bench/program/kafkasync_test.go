@@ -12,12 +12,18 @@ func TestNewKafkasync_WritesFileThatKafkasyncAccepts(t *testing.T) {
 
 	for _, nodes := range [][]string{nil, {"a", "b", "c"}} {
 		k, err := NewKafkasync(t.Context(), "kafkasync", t.TempDir(), Config{
-			Name:     "shop",
-			Nodes:    nodes,
-			Token:    Token,
-			Kafka:    Keys{"brokers": []string{"127.0.0.1:9092"}, "config": Keys{}},
-			Pipeline: Keys{"source": Keys{"postgres": Keys{"url": "postgres://app@127.0.0.1/shop"}}, "backfill_rate": "20000"},
-			Stores:   []Keys{{"name": "search", "table": "public.t", "query": query, "opensearch": Keys{"url": "http://127.0.0.1:9200", "index": "t"}}},
+			Name:  "shop",
+			Nodes: nodes,
+			Token: Token,
+			Kafka: Keys{"brokers": []string{"127.0.0.1:9092"}, "config": Keys{}},
+			Pipeline: Keys{
+				"source":        Keys{"postgres": Keys{"url": "postgres://app@127.0.0.1/shop"}},
+				"backfill_rate": "20000",
+			},
+			Stores: []Keys{{
+				"name": "search", "table": "public.t", "query": query,
+				"opensearch": Keys{"url": "http://127.0.0.1:9200", "index": "t"},
+			}},
 		})
 		if err != nil {
 			t.Fatal(err)

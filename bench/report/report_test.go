@@ -10,13 +10,15 @@ func TestPercentile_ReturnsInputValueWithoutInterpolating(t *testing.T) {
 	for i := range values {
 		values[i] = time.Duration(1000 - i)
 	}
+
 	for p, want := range map[int]time.Duration{0: 1, 50: 500, 99: 990, 100: 1000} {
 		if got := Percentile(values, p); got != want {
 			t.Errorf("got %d for %d %%, want %d", got, p, want)
 		}
 	}
+
 	if got := Percentile(values[:1], 99); got != 1000 {
-		t.Errorf("got %d of one value, want it", got)
+		t.Errorf("got %d for a single value, want 1000", got)
 	}
 }
 

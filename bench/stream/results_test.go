@@ -28,13 +28,18 @@ func TestReport_ComparesCompetitorsUsingSamplesOfSameRound(t *testing.T) {
 	r := newResults()
 	for _, n := range []time.Duration{1, 10, 3} {
 		r.addSample(commitLabel, ours, sample{rows: 1000, took: n * time.Second, cpu: n * time.Millisecond, peak: 50e6})
-		r.addSample(commitLabel, "peer", sample{rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6})
+		r.addSample(commitLabel, "peer", sample{
+			rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6,
+		})
 		r.addLatency("peer", quiet, Latency{p50: 6 * float64(n), p99: 14 * float64(n)})
 		r.addLatency(ours, quiet, Latency{p50: float64(n), p99: 2 * float64(n)})
 	}
 
 	got := r.markdown([]string{ours, "peer"})
-	for _, want := range []string{"| " + ours + " | 333 | 3.0 | 50 | 3.0 | 6.0 | | |\n", "| peer | 83 (4.0) | 15.0 (5.0) | 100 (2.0) | 18.0 (6.0) | 42.0 (7.0) | | |\n"} {
+	for _, want := range []string{
+		"| " + ours + " | 333 | 3.0 | 50 | 3.0 | 6.0 | | |\n",
+		"| peer | 83 (4.0) | 15.0 (5.0) | 100 (2.0) | 18.0 (6.0) | 42.0 (7.0) | | |\n",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got\n%s\nwant %q in it", got, want)
 		}

@@ -36,14 +36,15 @@ func build(t *testing.T) string {
 	tier.Claim(t, "binary kafkasync")
 
 	program := filepath.Join(t.TempDir(), "kafkasync")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../../cmd/kafkasync").CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../../cmd/kafkasync")
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building the program: %v\n%s", err, out)
 	}
 	return program
 }
 
-// begin starts the demo as a user does.
-func begin(t *testing.T, program string, args ...string) *demoProcess {
+// startDemo starts the demo as a user does.
+func startDemo(t *testing.T, program string, args ...string) *demoProcess {
 	t.Helper()
 	// Not t.TempDir: the user postgres cannot enter its parent directory.
 	tmp, err := os.MkdirTemp("/tmp", "demo-test-") //nolint:usetesting // see above
@@ -53,6 +54,7 @@ func begin(t *testing.T, program string, args ...string) *demoProcess {
 	if err := os.Chmod(tmp, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	s := &demoProcess{tmp: tmp, stderr: &bytes.Buffer{}}
 	s.cmd = exec.CommandContext(t.Context(), program, append([]string{"demo"}, args...)...)
 	s.cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
@@ -61,10 +63,12 @@ func begin(t *testing.T, program string, args ...string) *demoProcess {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.printed = bufio.NewReader(out)
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if s.cmd.ProcessState == nil { // the test has failed before end
 			_ = s.cmd.Process.Kill()
@@ -77,8 +81,8 @@ func begin(t *testing.T, program string, args ...string) *demoProcess {
 	return s
 }
 
-// until returns the output up to the first line that contains text.
-func (s *demoProcess) until(t *testing.T, text string) string {
+// readUntil returns the output up to the first line that contains text.
+func (s *demoProcess) readUntil(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
 	for {
@@ -105,6 +109,7 @@ func (s *demoProcess) end(t *testing.T, signal os.Signal) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var exit *exec.ExitError
 	if err := s.cmd.Wait(); err != nil && !errors.As(err, &exit) {
 		t.Fatal(err)
@@ -112,9 +117,9 @@ func (s *demoProcess) end(t *testing.T, signal os.Signal) (int, string) {
 	return s.cmd.ProcessState.ExitCode(), string(rest)
 }
 
-// left lists the demo's files that still exist, and the command lines of its processes that still
+// leftovers lists the demo's remaining files, and the command lines of its processes that still
 // run.
-func (s *demoProcess) left(t *testing.T) []string {
+func (s *demoProcess) leftovers(t *testing.T) []string {
 	t.Helper()
 	var found []string
 	entries, err := os.ReadDir(s.tmp)
@@ -124,6 +129,7 @@ func (s *demoProcess) left(t *testing.T) []string {
 	for _, e := range entries {
 		found = append(found, e.Name())
 	}
+
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
 		t.Fatal(err)
@@ -145,6 +151,7 @@ func figure(t *testing.T, printed, name string) int {
 	if found == nil {
 		t.Fatalf("got %s, want a summary with a line %q", printed, name)
 	}
+
 	n, err := strconv.Atoi(strings.ReplaceAll(found[1], ",", ""))
 	if err != nil {
 		t.Fatal(err)
@@ -172,18 +179,23 @@ func run(t *testing.T, commands, text, more string) string {
 func TestDemo_RunsAndCleansUp(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	program := build(t)
+
 	for _, c := range []struct{ source, store, client string }{
-		{"postgres", "opensearch", "psql|-Atc"}, {"mysql", "redis", "/mysql |-N -e"}, {"mariadb", "redis", "/mariadb |-N -e"},
+		{"postgres", "opensearch", "psql|-Atc"},
+		{"mysql", "redis", "/mysql |-N -e"},
+		{"mariadb", "redis", "/mariadb |-N -e"},
 	} {
-		t.Run("counts every row of "+c.source+" and stays until Ctrl-C", func(t *testing.T) { countsAndStays(t, program, c.source, c.store, c.client) })
+		t.Run("counts every row of "+c.source+" and stays until Ctrl-C", func(t *testing.T) {
+			checkFullRun(t, program, c.source, c.store, c.client)
+		})
 	}
-	t.Run("interrupted, says so and leaves nothing", func(t *testing.T) { replaceErrorIfInterrupted(t, program) })
-	t.Run("killed, leaves nothing", func(t *testing.T) { killed(t, program) })
+	t.Run("interrupted, says so and leaves nothing", func(t *testing.T) { checkInterrupt(t, program) })
+	t.Run("killed, leaves nothing", func(t *testing.T) { checkKill(t, program) })
 }
 
-func countsAndStays(t *testing.T, program, source, store, client string) {
-	s := begin(t, program, "--source", source, "--store", store, "--keep", "--rows", strconv.Itoa(rows))
-	printed := s.until(t, "Status page of node c:")
+func checkFullRun(t *testing.T, program, source, store, client string) {
+	s := startDemo(t, program, "--source", source, "--store", store, "--keep", "--rows", strconv.Itoa(rows))
+	printed := s.readUntil(t, "Status page of node c:")
 
 	if strings.Contains(printed, "\x1b") {
 		t.Errorf("got %q, want no colours outside a terminal", printed)
@@ -206,7 +218,12 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	if got := figure(t, printed, "store"); got != rows+2 {
 		t.Errorf("store: got %d documents as in the tables, want all %d", got, rows+2)
 	}
-	for _, want := range []string{"started empty, and now has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "matches the join of products, categories and variants"} {
+	for _, want := range []string{
+		"started empty, and now has all 20,000 documents",
+		`"category":"category 1"`,
+		`"category":"teapots"`,
+		"matches the join of products, categories and variants",
+	} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("got %s, want %q", printed, want)
 		}
@@ -214,13 +231,13 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	expectFailover(t, printed)
 
 	_, commands, _ := strings.Cut(printed, "In other terminals:")
-	runsAsPrinted(t, s, commands, client)
+	checkPrintedCommands(t, s, commands, client)
 
 	exit, goodbye := s.end(t, syscall.SIGINT)
 	if exit != 0 || !strings.Contains(goodbye, "stopping the servers and nodes") {
 		t.Errorf("Ctrl-C: got exit %d, %q and on stderr %q, want 0 and a goodbye", exit, goodbye, s.stderr)
 	}
-	if left := s.left(t); len(left) != 0 {
+	if left := s.leftovers(t); len(left) != 0 {
 		t.Errorf("got %q after the end, want nothing", left)
 	}
 }
@@ -229,31 +246,37 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 // came back.
 func expectFailover(t *testing.T, printed string) {
 	t.Helper()
-	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), the leader.* node ([abc]) has taken over automatically.*` +
-		`while node ([abc]) was down\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, (?:as a follower of node [abc]|and is the leader again)\n.*\n  failover time `).
+	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), the leader.*` +
+		` node ([abc]) has taken over automatically.*` +
+		`while node ([abc]) was down\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, ` +
+		`(?:as a follower of node [abc]|and is the leader again)\n.*\n  failover time `).
 		FindStringSubmatch(printed)
 	if story == nil {
-		t.Fatalf("got %s, want that the leader was killed, another node took over, and the first one followed", printed)
+		t.Fatalf("got %s, want the kill of the leader, a takeover, and the return of the killed node", printed)
 	}
+
 	killed, pid := story[2], story[1]
 	if story[3] == killed || story[4] != killed || story[5] != killed || story[6] == pid {
-		t.Errorf("got %q, want that a node other than %s took over, and that this one came back as another process than %s", story[1:], killed, pid)
+		t.Errorf("got %q, want a takeover from %s, and its return as another process than %s", story[1:], killed, pid)
 	}
 }
 
-// runsAsPrinted runs the commands that the demo prints.
-func runsAsPrinted(t *testing.T, s *demoProcess, commands, client string) {
+// checkPrintedCommands runs the commands that the demo prints.
+func checkPrintedCommands(t *testing.T, s *demoProcess, commands, client string) {
 	t.Helper()
 	client, option, _ := strings.Cut(client, "|")
 	if got := run(t, commands, "consume products", "--from-beginning --limit 1"); !strings.Contains(got, `{"id":`) {
 		t.Errorf("the printed consume: got %q, want a message", got)
 	}
-	if got, want := run(t, commands, client, option+" 'SELECT count(*) FROM products'"), strconv.Itoa(rows+2); strings.TrimSpace(got) != want {
+	got := run(t, commands, client, option+" 'SELECT count(*) FROM products'")
+	if want := strconv.Itoa(rows + 2); strings.TrimSpace(got) != want {
 		t.Errorf("the printed client of the database: got %q, want %s rows", got, want)
 	}
-	if got := run(t, commands, regexp.MustCompile(`(redis-cli|curl) `).FindString(commands), ""); !strings.Contains(got, "200-blue") {
+	got = run(t, commands, regexp.MustCompile(`(redis-cli|curl) `).FindString(commands), "")
+	if !strings.Contains(got, "200-blue") {
 		t.Errorf("the printed client of the store: got %q, want a document with its new variant", got)
 	}
+
 	run(t, commands, "store verify", "")
 	// Try again for a while, because on a very busy machine the leader may just be changing.
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -265,36 +288,40 @@ func runsAsPrinted(t *testing.T, s *demoProcess, commands, client string) {
 			t.Fatalf("the printed status: got %q for a minute, want a pipeline that streams", got)
 		}
 	}
+
 	run(t, commands, "kill -9", "")
-	s.until(t, " is back after ")
+	s.readUntil(t, " is back after ")
 }
 
-func replaceErrorIfInterrupted(t *testing.T, program string) {
-	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "streams changes from Postgres")
+func checkInterrupt(t *testing.T, program string) {
+	s := startDemo(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
+	s.readUntil(t, "streams changes from Postgres")
+
 	exit, _ := s.end(t, syscall.SIGTERM)
-	if exit != 1 || !strings.Contains(s.stderr.String(), "the demo was interrupted, and has stopped its servers and nodes") {
-		t.Errorf("got exit %d and %q, want 1 and that it was interrupted", exit, s.stderr)
+	if exit != 1 ||
+		!strings.Contains(s.stderr.String(), "the demo was interrupted, and has stopped its servers and nodes") {
+		t.Errorf("got exit %d and %q, want 1 and a message about the interruption", exit, s.stderr)
 	}
-	if left := s.left(t); len(left) != 0 {
+	if left := s.leftovers(t); len(left) != 0 {
 		t.Errorf("got %q after the end, want nothing", left)
 	}
 }
 
-func killed(t *testing.T, program string) {
-	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "streams changes from Postgres")
-	// at least two directories and their processes; fewer means that left misses some
-	if left := s.left(t); len(left) < 4 {
+func checkKill(t *testing.T, program string) {
+	s := startDemo(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
+	s.readUntil(t, "streams changes from Postgres")
+	// at least two directories and their processes; fewer means that leftovers misses some
+	if left := s.leftovers(t); len(left) < 4 {
 		t.Fatalf("got %q while it runs, want its folders and processes", left)
 	}
+
 	s.end(t, syscall.SIGKILL)
 	// The guards clean up only after the demo's process has ended.
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); len(s.left(t)) != 0; {
+	for deadline := time.Now().Add(time.Minute); len(s.leftovers(t)) != 0; {
 		if now := <-tick.C; now.After(deadline) {
-			t.Fatalf("got %q a minute after the kill, want nothing", s.left(t))
+			t.Fatalf("got %q a minute after the kill, want nothing", s.leftovers(t))
 		}
 	}
 }
@@ -318,7 +345,8 @@ func TestRun_RejectsUnknownStore(t *testing.T) {
 func TestDemo_RejectsTableSizeBelow1000Rows(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: 999, Out: &out})
-	if err == nil || !strings.Contains(err.Error(), "the row count 999 is too low: the minimum is 1000") || out.Len() != 0 {
+	if err == nil || !strings.Contains(err.Error(), "the row count 999 is too low: the minimum is 1000") ||
+		out.Len() != 0 {
 		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
 	}
 }

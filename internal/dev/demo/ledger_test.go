@@ -31,7 +31,8 @@ func arrives(t *testing.T, l *messageLog, pos string, ids ...int) {
 }
 
 func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
-	first, second := changed(0x10, 0x20, 1, 2), changed(0x20, 0x40, 1, 2, 3)
+	first := changed(0x10, 0x20, 1, 2)
+	second := changed(0x20, 0x40, 1, 2, 3)
 	tests := []struct {
 		name    string
 		arrive  func(*testing.T, *messageLog)
@@ -50,7 +51,12 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 			arrives(t, l, "0/18", 1, 2, 2)
 			arrives(t, l, "0/30", 1, 3)
 		}, deliveryTally{rows: 5, messages: 5, repeated: 1, lost: 1}, "1 of 5 changed rows did not arrive"},
-		{"nothing", func(*testing.T, *messageLog) {}, deliveryTally{rows: 5, lost: 5}, "5 of 5 changed rows did not arrive"},
+		{
+			"nothing",
+			func(*testing.T, *messageLog) {},
+			deliveryTally{rows: 5, lost: 5},
+			"5 of 5 changed rows did not arrive",
+		},
 		{"a row that was not changed", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2, 9)
 			arrives(t, l, "0/20", 1, 2, 3)
@@ -61,14 +67,17 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 			arrives(t, l, "0/40", 1)
 		}, deliveryTally{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newMessageLog(parseLSN)
 			tt.arrive(t, l)
+
 			got := l.tallyDeliveries(first, second)
 			if got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
+
 			verdict := ""
 			if err := got.checkMessagesMatchChanges(); err != nil {
 				verdict = err.Error()
@@ -81,7 +90,8 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 }
 
 func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
-	l, c := newMessageLog(parseLSN), changed(0x10, 0x20, 1)
+	l := newMessageLog(parseLSN)
+	c := changed(0x10, 0x20, 1)
 	add := func(m kafkasync.Message) {
 		t.Helper()
 		m.Topic, m.Op = topic, kafkasync.Refreshed
@@ -89,6 +99,7 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	one, two := []byte(`{"id":1}`), []byte(`{"id":2}`)
 	add(kafkasync.Message{Value: one, Seq: 1, Delay: delay})
 	add(kafkasync.Message{Value: two, Seq: 2, Delay: delay})
@@ -97,19 +108,23 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 	add(kafkasync.Message{Value: []byte(`{"id":3}`), Seq: 4})
 	arrives(t, l, "0/18", 1)
 	if rows, first, over := l.backfillProgress(); rows != 3 || len(first) != 4 || over {
-		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
+		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and not over",
+			rows, len(first), over)
 	}
 	if got, want := l.tallyDeliveries(c), (deliveryTally{rows: 1, messages: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+
 	add(kafkasync.Message{Value: one, Seq: 5, Sweep: 1}) // the sweep, which has no delay message
 	if _, _, over := l.backfillProgress(); !over {
-		t.Error("the last message of the backfill is there, want it over")
+		t.Error("got a running backfill after its last message, want it over")
 	}
+
 	add(kafkasync.Message{Value: one, Seq: 1, Delayed: delay})
 	if delayMessages, behind := l.delayCounts(); delayMessages != 0 || behind != 1 {
 		t.Errorf("got %d delay messages of changes and %d rows that wait, want 0 and 1", delayMessages, behind)
 	}
+
 	add(kafkasync.Message{Value: two, Seq: 3, Delayed: delay})
 	if _, behind := l.delayCounts(); behind != 0 {
 		t.Errorf("got %d rows that wait, want none", behind)
@@ -117,8 +132,10 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 }
 
 func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
-	l, c := newMessageLog(parseLSN), changed(0x10, 0x20, 1, 2)
+	l := newMessageLog(parseLSN)
+	c := changed(0x10, 0x20, 1, 2)
 	committed := time.Now().Add(-time.Hour)
+
 	for _, value := range []string{"1", "2", "1"} {
 		m := kafkasync.Message{Pos: "0/18", Value: []byte(value), Committed: committed}
 		if value == "1" {
@@ -128,6 +145,7 @@ func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if got := l.timeToReceiveAllRows(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
@@ -145,19 +163,28 @@ func TestMessageLog_RejectsMessageWithoutWALPosition(t *testing.T) {
 
 func TestFormatDuration_UsesMillisecondsOrSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		-time.Second: "1 ms", 0: "1 ms", 12 * time.Millisecond: "12 ms", 999 * time.Millisecond: "999 ms", 3840 * time.Millisecond: "3.8 s",
+		-time.Second: "1 ms", 0: "1 ms", 12 * time.Millisecond: "12 ms", 999 * time.Millisecond: "999 ms",
+		3840 * time.Millisecond: "3.8 s",
 	} {
 		if got := formatDuration(d); got != want {
-			t.Errorf("span(%d): got %q, want %q", d, got, want)
+			t.Errorf("formatDuration(%d): got %q, want %q", d, got, want)
 		}
 	}
 }
 
 func TestMessageLog_CountsRowsAwaitingDelayMessage(t *testing.T) {
 	l := newMessageLog(parseLSN)
+
 	arrive := func(id int, seq int64, delayed time.Duration) {
 		t.Helper()
-		m := kafkasync.Message{Topic: topic, Pos: "0/18", Value: fmt.Appendf(nil, `{"id":%d}`, id), Seq: seq, Committed: time.Now(), Delayed: delayed}
+		m := kafkasync.Message{
+			Topic:     topic,
+			Pos:       "0/18",
+			Value:     fmt.Appendf(nil, `{"id":%d}`, id),
+			Seq:       seq,
+			Committed: time.Now(),
+			Delayed:   delayed,
+		}
 		if delayed == 0 {
 			m.Delay = time.Second
 		}
@@ -165,21 +192,27 @@ func TestMessageLog_CountsRowsAwaitingDelayMessage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	check := func(delayMessages, behind int) {
 		t.Helper()
-		if t1, b := l.delayCounts(); t1 != delayMessages || b != behind {
-			t.Errorf("got %d delay messages and %d rows that wait, want %d and %d", t1, b, delayMessages, behind)
+		if gotMessages, gotBehind := l.delayCounts(); gotMessages != delayMessages || gotBehind != behind {
+			t.Errorf("got %d delay messages and %d rows that wait, want %d and %d",
+				gotMessages, gotBehind, delayMessages, behind)
 		}
 	}
+
 	arrive(1, 1, 0)
 	arrive(2, 2, 0)
 	check(0, 2)
+
 	arrive(1, 3, 0) // again
 	arrive(1, 1, time.Second)
 	check(1, 2) // the delay message of an older message does not count
+
 	arrive(1, 3, time.Second)
 	arrive(2, 2, time.Second)
 	check(3, 0)
+
 	if got := l.messageCount(); got != 3 {
 		t.Errorf("got %d messages, want 3: a delay message is none", got)
 	}
@@ -198,12 +231,14 @@ func TestMessageLog_DetectsFirstMessageAfterFailover(t *testing.T) {
 			if got := l.failoverTime(); !got.IsZero() {
 				t.Fatalf("got %s, want none yet", got)
 			}
+
 			before := time.Now()
 			first(t, l)
 			got := l.failoverTime()
 			if got.Before(before) || got.After(time.Now()) {
 				t.Errorf("got %s, want the time of the message, %s", got, before)
 			}
+
 			arrives(t, l, "0/18", 1)
 			if again := l.failoverTime(); again != got {
 				t.Errorf("got %s after one more, want %s still", again, got)

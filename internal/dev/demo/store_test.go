@@ -25,6 +25,7 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 		"1": []byte(`{"name":"pot","price":9.00,"category":"tea","skus":["b","a"]}`),
 		"2": []byte(`{"name":"cup","price":1,"category":null,"skus":null}`),
 	}
+
 	for _, test := range []struct {
 		name, id, body string
 		want           storeComparison
@@ -33,18 +34,27 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 		{"missing", "2", "", storeComparison{2, 1, 1}},
 		{"too much", "3", `{}`, storeComparison{2, 0, 3}},
 		{"an old price", "1", `{"name":"pot","price":10,"category":"tea","skus":["a","b"]}`, storeComparison{2, 1, 2}},
-		{"an old category", "1", `{"name":"pot","price":9,"category":"old","skus":["a","b"]}`, storeComparison{2, 1, 2}},
+		{
+			"an old category",
+			"1",
+			`{"name":"pot","price":9,"category":"old","skus":["a","b"]}`,
+			storeComparison{2, 1, 2},
+		},
 		{"a variant too few", "1", `{"name":"pot","price":9,"category":"tea","skus":["a"]}`, storeComparison{2, 1, 2}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				bodies := maps.Clone(right)
-				if bodies[test.id] = []byte(test.body); test.body == "" {
+				bodies[test.id] = []byte(test.body)
+				if test.body == "" {
 					delete(bodies, test.id)
 				}
-				got, err := awaitDocumentsMatch(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
+
+				dest := fixed{bodies: bodies}
+				got, err := awaitDocumentsMatch(t.Context(), newScreen(io.Discard), dest, want, time.Second)
 				if err != nil || got != test.want || (got.checkStoreMatchesTables() == nil) != (test.name == "equal") {
-					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.checkStoreMatchesTables(), err, test.want)
+					t.Errorf("got %+v, the verdict %v and %v, want %+v",
+						got, got.checkStoreMatchesTables(), err, test.want)
 				}
 			})
 		})
@@ -56,8 +66,11 @@ func TestAwaitDocumentsMatch_PrintsProgress(t *testing.T) {
 		var out strings.Builder
 		scr := newScreen(&out)
 		scr.printLine("sent")
-		_, err := awaitDocumentsMatch(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
-		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
+
+		documents := map[string]document{"1": {Name: "pot"}}
+		_, err := awaitDocumentsMatch(t.Context(), scr, fixed{}, documents, 2*quietPeriod+time.Second)
+		want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2)
+		if err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)
 		}
 	})

@@ -61,10 +61,11 @@ func query(t *testing.T, url, sql string) string {
 func TestInstall_IsSilentWhenInstalled(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	all := []devstack.Component{ // those that other tests of make test install as well
-		devstack.ComponentPostgres, devstack.PostgresComponent("18"), devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
-		devstack.ComponentPgBouncer, devstack.ComponentPrometheus,
+		devstack.ComponentPostgres, devstack.PostgresComponent("18"), devstack.ComponentKafka,
+		devstack.ComponentMySQL, devstack.ComponentMariaDB, devstack.ComponentPgBouncer, devstack.ComponentPrometheus,
 	}
 	install(t, all...)
+
 	var log bytes.Buffer
 	if err := devstack.Install(t.Context(), &log, all...); err != nil {
 		t.Fatal(err)

@@ -44,6 +44,7 @@ func victim(what string) int {
 		}
 		dir, addr = p.Dir(), p.All[0].Addr()
 	}
+
 	if _, err := fmt.Fprintln(os.Stdout, dir, addr); err != nil {
 		return 1
 	}
@@ -54,13 +55,16 @@ func victim(what string) int {
 // startVictim returns the running victim, its stdin, and its server's directory and address.
 func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir, addr string) {
 	t.Helper()
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd = exec.CommandContext(t.Context(), exe)
 	cmd.Env = append(os.Environ(), "DEVSTACK_VICTIM="+what)
 	cmd.Stderr = os.Stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -69,9 +73,11 @@ func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
 		t.Fatalf("waiting for the victim's server: %v", err)
@@ -91,6 +97,7 @@ func TestCleanupProcess_StopsServerAfterParentIsKilled(t *testing.T) {
 			if n := len(processesIn(t, dir)); n == 0 {
 				t.Fatal("got no process in the server's folder, want the server")
 			}
+
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
@@ -104,6 +111,7 @@ func TestCleanupProcess_StopsServerAfterParentExitsWithoutClose(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres)
 	cmd, stdin, dir, addr := startVictim(t, "postgres")
+
 	if err := stdin.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -116,6 +124,7 @@ func TestCleanupProcess_StopsServerAfterParentExitsWithoutClose(t *testing.T) {
 func TestClose_RemovesProcessesAndDir(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{})
+
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -144,6 +153,7 @@ func processesIn(t *testing.T, dir string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var found []string
 	for _, link := range links {
 		if cwd, err := os.Readlink(link); err == nil && strings.HasPrefix(cwd, dir) {

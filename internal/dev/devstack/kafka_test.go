@@ -24,8 +24,10 @@ func TestKafka_KeepsRecordsAndAddressAcrossRestarts(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	addr := k.Brokers()
 	produce(t, addr, "before")
+
 	for _, stop := range []func() error{k.Stop, k.Kill} {
 		if err := stop(); err != nil {
 			t.Fatal(err)
@@ -37,6 +39,7 @@ func TestKafka_KeepsRecordsAndAddressAcrossRestarts(t *testing.T) {
 			t.Errorf("got %q at %s, want before at %s", got, k.Brokers(), addr)
 		}
 	}
+
 	if !strings.Contains(k.Log(), "Kafka Server started") {
 		t.Errorf("log: got %q, want what the server printed", k.Log())
 	}
@@ -72,7 +75,9 @@ func first(t *testing.T, addr string) string {
 func TestKafka_StartErrorIncludesLog(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentKafka)
-	_, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Settings: map[string]string{"num.partitions": "-1"}})
+	cfg := devstack.KafkaConfig{Settings: map[string]string{"num.partitions": "-1"}}
+
+	_, err := devstack.StartKafka(t.Context(), cfg)
 	if err == nil || !strings.Contains(err.Error(), "num.partitions") {
 		t.Errorf("got %v, want what the server said", err)
 	}

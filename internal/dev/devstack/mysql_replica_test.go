@@ -31,25 +31,35 @@ func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 		Password: `it's \ "me"`, TLS: []string{"127.0.0.1"},
 		Settings: map[string]string{"max_allowed_packet": "33554432", "require_secure_transport": "ON"},
 	}
-	onBoth(t, cfg, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, cfg, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
-		if err := m.Exec(ctx, "", "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY); INSERT INTO shop.t VALUES (1)"); err != nil {
+		err := m.Exec(ctx, "", "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY); "+
+			"INSERT INTO shop.t VALUES (1)")
+		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := startReplica(t, m, devstack.MySQLConfig{Settings: map[string]string{"wait_timeout": "1234"}})
-		if got := ask(t, r, "SELECT n, @@max_allowed_packet, @@global.wait_timeout FROM shop.t"); got != "1 33554432 1234" {
+		got := queryRow(t, r, "SELECT n, @@max_allowed_packet, @@global.wait_timeout FROM shop.t")
+		if got != "1 33554432 1234" {
 			t.Errorf("replica: got %q, want the primary's row and settings, and its own", got)
 		}
-		if got, ours := ask(t, r, "SELECT @@server_id"), ask(t, m, "SELECT @@server_id"); got == ours {
+		if got, ours := queryRow(t, r, "SELECT @@server_id"), queryRow(t, m, "SELECT @@server_id"); got == ours {
 			t.Errorf("got server_id %s twice, want another", got)
 		}
-		if err := firstOf(func() error { return m.SetSemiSync(ctx, true) }, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
+
+		err = firstOf(
+			func() error { return m.SetSemiSync(ctx, true) },
+			func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") },
+		)
+		if err != nil {
 			t.Fatal(err)
 		}
+
 		// Kill the primary right after the commit: the transaction is at least in the replica's
 		// relay log.
 		addr := r.Addr()
-		err := firstOf(
+		err = firstOf(
 			m.Kill,
 			func() error { return r.Promote(ctx) },
 			func() error { return r.Exec(ctx, "shop", "INSERT INTO t VALUES (3)") },
@@ -59,7 +69,8 @@ func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := ask(t, r, "SELECT count(*) FROM shop.t"); got != "4" || r.Addr() != addr {
+
+		if got := queryRow(t, r, "SELECT count(*) FROM shop.t"); got != "4" || r.Addr() != addr {
 			t.Errorf("promoted: got %s rows at %s, want 4 at %s", got, r.Addr(), addr)
 		}
 	})
@@ -67,33 +78,37 @@ func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 
 func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.Exec(ctx, "", "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY)"); err != nil {
 			t.Fatal(err)
 		}
+
 		r := startReplica(t, m, devstack.MySQLConfig{})
-		if got := ask(t, r, "SELECT @@global.read_only"); got != "1" {
+		if got := queryRow(t, r, "SELECT @@global.read_only"); got != "1" {
 			t.Errorf("read_only of the replica: got %s, want 1", got)
 		}
 		if err := firstOf(func() error { return m.SetSemiSync(ctx, true) }, r.Kill); err != nil {
 			t.Fatal(err)
 		}
+
 		commit := make(chan error, 1)
 		go func() { commit <- m.Exec(ctx, "shop", "INSERT INTO t VALUES (1)") }()
 		waits := "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync%'"
-		eventually(t, func() bool { return ask(t, m, waits) == "1" })
+		eventually(t, func() bool { return queryRow(t, m, waits) == "1" })
 		select {
 		case err := <-commit:
-			t.Errorf("the commit did not wait: %v", err)
+			t.Errorf("got the end of the commit (%v), want it to wait for the replica", err)
 		default:
 		}
+
 		if err := r.Start(ctx); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-commit; err != nil {
 			t.Fatal(err)
 		}
+
 		executed, err := m.ExecutedGTIDs(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -101,23 +116,30 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 		if err := r.WaitForGTIDs(ctx, executed); err != nil {
 			t.Fatal(err)
 		}
-		if got := ask(t, r, "SELECT count(*) FROM shop.t WHERE n = 1"); got != "1" {
+		if got := queryRow(t, r, "SELECT count(*) FROM shop.t WHERE n = 1"); got != "1" {
 			t.Errorf("replica: got %s rows, want 1", got)
 		}
-		if err := firstOf(func() error { return m.SetSemiSync(ctx, false) }, r.Kill, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
-			t.Errorf("without semi-synchronous commits: %v", err)
+
+		err = firstOf(
+			func() error { return m.SetSemiSync(ctx, false) },
+			r.Kill,
+			func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") },
+		)
+		if err != nil {
+			t.Errorf("without semi-synchronous commits: got %v, want no error", err)
 		}
 	})
 }
 
 func TestReplica_ReportsPurgedBinlog(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		if err := m.Exec(ctx, "", "CREATE DATABASE shop; FLUSH BINARY LOGS"); err != nil {
 			t.Fatal(err)
 		}
+
 		// MariaDB silently keeps a binlog file until crash recovery no longer needs it.
 		eventually(t, func() bool {
 			if err := m.Exec(ctx, "", "PURGE BINARY LOGS TO 'binlog.000002'"); err != nil {
@@ -126,13 +148,15 @@ func TestReplica_ReportsPurgedBinlog(t *testing.T) {
 			logs, err := m.Query(ctx, "", "SHOW BINARY LOGS")
 			return err == nil && len(logs) == 1
 		})
+
 		r, err := m.StartReplica(ctx, devstack.MySQLConfig{})
 		if err == nil {
 			r.Close()
 			t.Fatal("got a replica, want none")
 		}
-		if !strings.Contains(err.Error(), "purged") && !strings.Contains(err.Error(), "not in the master's binlog") && !strings.Contains(err.Error(), "missing") {
-			t.Errorf("got %v, want that the log is purged", err)
+		if !strings.Contains(err.Error(), "purged") && !strings.Contains(err.Error(), "not in the master's binlog") &&
+			!strings.Contains(err.Error(), "missing") {
+			t.Errorf("got %v, want an error about the purged binlog", err)
 		}
 	})
 }

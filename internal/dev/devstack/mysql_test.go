@@ -49,16 +49,16 @@ func startMySQL(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devstac
 	return m
 }
 
-// onBoth runs a test on a server of each flavour.
-func onBoth(t *testing.T, cfg devstack.MySQLConfig, test func(t *testing.T, m *devstack.MySQL)) {
+// onEachFlavour runs a test on a server of each flavour.
+func onEachFlavour(t *testing.T, cfg devstack.MySQLConfig, test func(t *testing.T, m *devstack.MySQL)) {
 	t.Helper()
 	for flavour := range flavours {
 		t.Run(flavour, func(t *testing.T) { test(t, startMySQL(t, flavour, cfg)) })
 	}
 }
 
-// ask returns the columns of a query's only row, with spaces between them.
-func ask(t *testing.T, m *devstack.MySQL, sql string) string {
+// queryRow returns the columns of a query's only row, with spaces between them.
+func queryRow(t *testing.T, m *devstack.MySQL, sql string) string {
 	t.Helper()
 	rows, err := m.Query(t.Context(), "", sql)
 	if err != nil {
@@ -72,7 +72,7 @@ func ask(t *testing.T, m *devstack.MySQL, sql string) string {
 
 func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "shop"); err != nil {
 			t.Fatal(err)
@@ -80,10 +80,13 @@ func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 		if err := m.Exec(ctx, "shop", "CREATE TABLE t (n INT PRIMARY KEY); INSERT INTO t VALUES (1)"); err != nil {
 			t.Fatal(err)
 		}
-		addr, executed := m.Addr(), "SELECT @@gtid_executed"
+
+		addr := m.Addr()
+		executed := "SELECT @@gtid_executed"
 		if m.Flavour() == "mariadb" {
 			executed = "SELECT @@gtid_binlog_pos"
 		}
+
 		for name, again := range map[string]func() error{
 			"stop":    func() error { return firstOf(m.Stop, func() error { return m.Start(ctx) }) },
 			"restart": func() error { return m.Restart(ctx) },
@@ -92,17 +95,19 @@ func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 			if err := m.Exec(ctx, "shop", "UPDATE t SET n = n + 1"); err != nil {
 				t.Fatal(err)
 			}
-			rows, before := ask(t, m, "SELECT n FROM shop.t"), ask(t, m, executed)
+			rows := queryRow(t, m, "SELECT n FROM shop.t")
+			before := queryRow(t, m, executed)
 			if err := again(); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			if got := ask(t, m, "SELECT n FROM shop.t"); got != rows || m.Addr() != addr {
+			if got := queryRow(t, m, "SELECT n FROM shop.t"); got != rows || m.Addr() != addr {
 				t.Errorf("%s: got %s at %s, want %s at %s", name, got, m.Addr(), rows, addr)
 			}
-			if got := ask(t, m, executed); got != before || before == "" {
+			if got := queryRow(t, m, executed); got != before || before == "" {
 				t.Errorf("%s: got GTIDs %q, want %q", name, got, before)
 			}
 		}
+
 		if err := m.Start(ctx); err == nil || !strings.Contains(err.Error(), "running already") {
 			t.Errorf("second start: got %v, want an error", err)
 		}
@@ -112,13 +117,19 @@ func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	cfg := devstack.MySQLConfig{
-		Settings: map[string]string{"binlog_row_image": "MINIMAL", "binlog_row_metadata": "MINIMAL", "init_connect": `SET @said = 'it''s "\ #1"'`},
+		Settings: map[string]string{
+			"binlog_row_image":    "MINIMAL",
+			"binlog_row_metadata": "MINIMAL",
+			"init_connect":        `SET @said = 'it''s "\ #1"'`,
+		},
 		Password: `s3cret/@:'"\`,
 	}
-	onBoth(t, cfg, func(t *testing.T, m *devstack.MySQL) {
-		if got := ask(t, m, "SELECT @@global.binlog_row_image, @@global.binlog_row_metadata, @@global.init_connect"); got != "MINIMAL MINIMAL "+cfg.Settings["init_connect"] {
+	onEachFlavour(t, cfg, func(t *testing.T, m *devstack.MySQL) {
+		got := queryRow(t, m, "SELECT @@global.binlog_row_image, @@global.binlog_row_metadata, @@global.init_connect")
+		if got != "MINIMAL MINIMAL "+cfg.Settings["init_connect"] {
 			t.Errorf("got %q, want the settings", got)
 		}
+
 		users := map[string]string{"root": cfg.Password}
 		for _, plugin := range flavours[m.Flavour()].plugins {
 			users[plugin[:6]] = `it's \ "` + plugin
@@ -126,6 +137,7 @@ func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for user, password := range users {
 			conn, err := m.ConnectAs(t.Context(), user, password, "")
 			if err != nil {
@@ -133,8 +145,9 @@ func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 				continue
 			}
 			conn.Close()
-			if _, err := m.ConnectAs(t.Context(), user, "guess", ""); err == nil || !strings.Contains(err.Error(), "Access denied") {
-				t.Errorf("%s with another password: got %v, want that it is refused", user, err)
+			_, err = m.ConnectAs(t.Context(), user, "guess", "")
+			if err == nil || !strings.Contains(err.Error(), "Access denied") {
+				t.Errorf("%s with another password: got %v, want Access denied", user, err)
 			}
 		}
 	})
@@ -142,10 +155,11 @@ func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 
 func TestMySQL_BundledMysqlbinlogCanReadServersBinlog(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		if err := m.CreateDatabase(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
+
 		tool := map[string]string{"mysql": "mysqlbinlog", "mariadb": "mariadb-binlog"}[m.Flavour()]
 		cmd, err := m.Command(t.Context(), tool, "data/binlog.000001")
 		if err != nil {
@@ -174,13 +188,21 @@ func TestMySQL_ReusesPermanentDir(t *testing.T) {
 	for name := range flavours {
 		// These settings need another layout than the data directory that is usually copied, and no
 		// binlog.
-		cfg := devstack.MySQLConfig{Dir: t.TempDir(), Password: "x", Settings: map[string]string{"innodb_page_size": "8192", "skip_log_bin": "1"}}
+		cfg := devstack.MySQLConfig{
+			Dir:      t.TempDir(),
+			Password: "x",
+			Settings: map[string]string{"innodb_page_size": "8192", "skip_log_bin": "1"},
+		}
 		first := startMySQL(t, name, cfg)
 		if err := firstOf(func() error { return first.CreateDatabase(t.Context(), "kept") }, first.Close); err != nil {
 			t.Fatal(err)
 		}
+
 		second := startMySQL(t, name, cfg)
-		if got := ask(t, second, "SELECT schema_name, @@innodb_page_size, @@log_bin FROM information_schema.schemata WHERE schema_name = 'kept'"); got != "kept 8192 0" {
+		got := queryRow(t, second, "SELECT schema_name, @@innodb_page_size, @@log_bin "+
+			"FROM information_schema.schemata "+
+			"WHERE schema_name = 'kept'")
+		if got != "kept 8192 0" {
 			t.Errorf("%s: got %q, want kept 8192 0", name, got)
 		}
 	}
@@ -188,11 +210,12 @@ func TestMySQL_ReusesPermanentDir(t *testing.T) {
 
 func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "a`b"); err != nil {
 			t.Fatal(err)
 		}
+
 		user, err := m.Connect(ctx, "a`b")
 		if err != nil {
 			t.Fatal(err)
@@ -204,10 +227,12 @@ func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := m.DropDatabase(ctx, "a`b"); err != nil {
 			t.Fatal(err)
 		}
-		if got := ask(t, m, "SELECT count(*) FROM information_schema.schemata WHERE schema_name = 'a`b'"); got != "0" {
+		got := queryRow(t, m, "SELECT count(*) FROM information_schema.schemata WHERE schema_name = 'a`b'")
+		if got != "0" {
 			t.Errorf("databases: got %s, want 0", got)
 		}
 	})
@@ -215,18 +240,24 @@ func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
 
 func TestMySQL_SupportsMutualTLS(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	cfg := devstack.MySQLConfig{TLS: []string{"127.0.0.1"}, Settings: map[string]string{"require_secure_transport": "ON"}}
-	onBoth(t, cfg, func(t *testing.T, m *devstack.MySQL) {
+	cfg := devstack.MySQLConfig{
+		TLS:      []string{"127.0.0.1"},
+		Settings: map[string]string{"require_secure_transport": "ON"},
+	}
+	onEachFlavour(t, cfg, func(t *testing.T, m *devstack.MySQL) {
 		// Query verifies the server's certificate and its name.
-		if got := ask(t, m, "SHOW SESSION STATUS LIKE 'Ssl_version'"); !strings.HasPrefix(got, "Ssl_version TLSv1.") {
+		got := queryRow(t, m, "SHOW SESSION STATUS LIKE 'Ssl_version'")
+		if !strings.HasPrefix(got, "Ssl_version TLSv1.") {
 			t.Errorf("got %q, want TLS", got)
 		}
+
 		if err := m.Exec(t.Context(), "", "CREATE USER cdc@'%' REQUIRE SUBJECT '/CN=cdc'"); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := m.ConnectAs(t.Context(), "cdc", "", ""); err == nil {
-			t.Error("got a connection without a client certificate")
+			t.Error("got a connection without a client certificate, want a refusal")
 		}
+
 		config, err := m.TLSConfig()
 		if err != nil {
 			t.Fatal(err)
@@ -240,6 +271,7 @@ func TestMySQL_SupportsMutualTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		config.Certificates = []tls.Certificate{cert}
+
 		conn, err := client.Connect(m.Addr(), "cdc", "", "", func(c *client.Conn) error {
 			c.SetTLSConfig(config)
 			return nil
@@ -248,23 +280,24 @@ func TestMySQL_SupportsMutualTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		conn.Close()
+
 		plain, err := client.Connect(m.Addr(), "cdc", "", "")
 		if err == nil {
 			plain.Close()
-			t.Error("got a connection without TLS")
+			t.Error("got a connection without TLS, want a refusal")
 		}
 	})
 }
 
 func TestMySQL_RefusesTLSByDefault(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
+	onEachFlavour(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		_, err := client.Connect(m.Addr(), "root", "", "", func(c *client.Conn) error {
 			c.UseSSL(true)
 			return nil
 		})
 		if err == nil || !strings.Contains(err.Error(), "does not support TLS") {
-			t.Errorf("got %v, want that it takes no TLS", err)
+			t.Errorf("got %v, want an error about the lack of TLS", err)
 		}
 	})
 }

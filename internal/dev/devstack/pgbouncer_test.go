@@ -14,6 +14,7 @@ func TestPgBouncer_AcceptsAnyRoleAndReusesServerConnections(t *testing.T) {
 	if err := p.Exec(t.Context(), "postgres", "CREATE ROLE cdc LOGIN"); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := devstack.StartPgBouncer(t.Context(), p, devstack.PgBouncerConfig{Mode: "transaction"})
 	if err != nil {
 		t.Fatal(err)
@@ -23,12 +24,15 @@ func TestPgBouncer_AcceptsAnyRoleAndReusesServerConnections(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	url := "postgres://cdc@" + b.Addr() + "/postgres?default_query_exec_mode=exec"
 	first := query(t, url, "SELECT pg_backend_pid()::text || current_user")
 	if second := query(t, url, "SELECT pg_backend_pid()::text || current_user"); second != first {
 		t.Errorf("got %s and %s, want one backend for two clients", first, second)
 	}
-	if got := query(t, b.URL("postgres")+"?default_query_exec_mode=exec", "SELECT current_user::text"); got != "postgres" {
+
+	got := query(t, b.URL("postgres")+"?default_query_exec_mode=exec", "SELECT current_user::text")
+	if got != "postgres" {
 		t.Errorf("got %s, want postgres", got)
 	}
 }

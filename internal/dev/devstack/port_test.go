@@ -15,6 +15,7 @@ func TestFreeAddress_NeverRepeats(t *testing.T) {
 			t.Fatalf("got %s (%v), want an address that nobody has got before", address, err)
 		}
 		given[address] = true
+
 		server, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatalf("listening at a claimed address: %v", err)
@@ -44,6 +45,7 @@ func TestStartWithFreePort_RetriesWhenPortIsTaken(t *testing.T) {
 				tries++
 				return test.errs[tries-1]
 			})
+
 			if tries != test.tries || !errors.Is(err, test.err) {
 				t.Errorf("got %d tries and %v, want %d and %v", tries, err, test.tries, test.err)
 			}

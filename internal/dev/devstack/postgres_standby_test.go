@@ -28,15 +28,21 @@ func startStandby(t *testing.T, p *devstack.Postgres, cfg devstack.PostgresConfi
 
 func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	p := startPostgres(t, devstack.PostgresConfig{Password: `it's \ "me"`, Settings: map[string]string{"work_mem": "5MB"}})
+	p := startPostgres(t, devstack.PostgresConfig{
+		Password: `it's \ "me"`, Settings: map[string]string{"work_mem": "5MB"},
+	})
 	ctx := t.Context()
 	if err := p.Exec(ctx, "postgres", "CREATE TABLE t AS SELECT generate_series(1, 1000) AS n"); err != nil {
 		t.Fatal(err)
 	}
+
 	s := startStandby(t, p, devstack.PostgresConfig{Settings: map[string]string{"log_statement": "all"}})
-	if got := query(t, s.URL("postgres"), "SELECT concat_ws(' ', pg_is_in_recovery(), current_setting('work_mem'), current_setting('log_statement'))"); got != "t 5MB all" {
+	got := query(t, s.URL("postgres"), "SELECT concat_ws(' ', pg_is_in_recovery(), current_setting('work_mem'), "+
+		"current_setting('log_statement'))")
+	if got != "t 5MB all" {
 		t.Errorf("standby: got %q, want recovery, the primary's settings and its own", got)
 	}
+
 	if err := p.Exec(ctx, "postgres", "INSERT INTO t VALUES (1001)"); err != nil {
 		t.Fatal(err)
 	}
@@ -46,11 +52,17 @@ func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
 	if got := query(t, p.URL("postgres"), "SELECT application_name FROM pg_stat_replication"); got != s.StandbySlot() {
 		t.Errorf("replication: got %q, want %q", got, s.StandbySlot())
 	}
+
 	addr := s.Addr()
-	if err := firstOf(p.Kill, func() error { return s.Promote(ctx) }, func() error { return s.Restart(ctx, devstack.Fast) }); err != nil {
+	err := firstOf(
+		p.Kill,
+		func() error { return s.Promote(ctx) },
+		func() error { return s.Restart(ctx, devstack.Fast) },
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
-	got := query(t, s.URL("postgres"), "WITH i AS (INSERT INTO t VALUES (0)) SELECT count(*)::text FROM t")
+	got = query(t, s.URL("postgres"), "WITH i AS (INSERT INTO t VALUES (0)) SELECT count(*)::text FROM t")
 	if got != "1001" || s.Addr() != addr {
 		t.Errorf("promoted: got %s rows at %s, want 1001 at %s", got, s.Addr(), addr)
 	}
@@ -63,16 +75,21 @@ func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
 	if got := query(t, p.URL("postgres"), "SHOW server_version"); !strings.HasPrefix(got, "18.") {
 		t.Errorf("got version %s, want 18", got)
 	}
+
 	s := startStandby(t, p, devstack.PostgresConfig{})
 	ctx := t.Context()
-	lsn := query(t, p.URL("postgres"), "SELECT lsn::text FROM pg_create_logical_replication_slot('s', 'pgoutput', false, false, true)")
+	lsn := query(t, p.URL("postgres"), "SELECT lsn::text FROM pg_create_logical_replication_slot('s', 'pgoutput', "+
+		"false, false, true)")
 	if err := s.WaitSlotSynced(ctx, "s", lsn); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := firstOf(p.Kill, func() error { return s.Promote(ctx) }); err != nil {
 		t.Fatal(err)
 	}
-	if got := query(t, s.URL("postgres"), "SELECT slot_name::text FROM pg_replication_slots WHERE invalidation_reason IS NULL"); got != "s" {
+	got := query(t, s.URL("postgres"), "SELECT slot_name::text FROM pg_replication_slots "+
+		"WHERE invalidation_reason IS NULL")
+	if got != "s" {
 		t.Errorf("slots of the promoted standby: got %q, want s", got)
 	}
 }
@@ -86,6 +103,7 @@ func TestPostgres_SupportsMutualTLS(t *testing.T) {
 	if err := p.Exec(t.Context(), "postgres", "CREATE ROLE cdc LOGIN"); err != nil {
 		t.Fatal(err)
 	}
+
 	cert, key, err := p.ClientCertificate("cdc")
 	if err != nil {
 		t.Fatal(err)
@@ -94,8 +112,9 @@ func TestPostgres_SupportsMutualTLS(t *testing.T) {
 	if got := query(t, url+"&sslcert="+cert+"&sslkey="+key, "SELECT current_user::text"); got != "cdc" {
 		t.Errorf("got %q, want cdc", got)
 	}
+
 	if conn, err := pgx.Connect(t.Context(), url); err == nil {
-		t.Error("got a connection without a client certificate")
+		t.Error("got a connection without a client certificate, want a refusal")
 		_ = conn.Close(context.WithoutCancel(t.Context()))
 	}
 }

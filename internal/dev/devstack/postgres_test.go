@@ -23,6 +23,7 @@ func TestPostgres_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 	if got := query(t, p.URL("shop"), "SELECT current_setting('wal_level')"); got != "logical" {
 		t.Errorf("wal_level: got %q, want logical", got)
 	}
+
 	query(t, p.URL("shop"), "SELECT slot_name::text FROM pg_create_logical_replication_slot('s', 'pgoutput')")
 	addr := p.Addr()
 	for name, again := range map[string]func() error{
@@ -34,10 +35,12 @@ func TestPostgres_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 		if err := again(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := query(t, p.URL("shop"), "SELECT slot_name::text FROM pg_replication_slots"); got != "s" || p.Addr() != addr {
+		got := query(t, p.URL("shop"), "SELECT slot_name::text FROM pg_replication_slots")
+		if got != "s" || p.Addr() != addr {
 			t.Errorf("%s: got slot %q at %s, want s at %s", name, got, p.Addr(), addr)
 		}
 	}
+
 	if err := p.Start(ctx); err == nil || !strings.Contains(err.Error(), "running already") {
 		t.Errorf("second start: got %v, want an error", err)
 	}
@@ -59,9 +62,11 @@ func TestPostgres_AppliesSettingsPasswordAndHBA(t *testing.T) {
 		HBA:      []string{"host shop reader 127.0.0.1/32 reject"},
 		Password: "s3cret/@:",
 	})
-	if got := query(t, p.URL("postgres"), "SELECT current_setting('wal_level') || current_setting('max_replication_slots')"); got != "replica1" {
+	got := query(t, p.URL("postgres"), "SELECT current_setting('wal_level') || current_setting('max_replication_slots')")
+	if got != "replica1" {
 		t.Errorf("settings: got %q, want replica1", got)
 	}
+
 	wrong := strings.Replace(p.URL("postgres"), "s3cret", "guess", 1)
 	for url, want := range map[string]string{
 		wrong: "password authentication failed",
@@ -80,6 +85,7 @@ func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
 	if err := p.CreateDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
+
 	query(t, p.URL("shop"), "SELECT slot_name::text FROM pg_create_logical_replication_slot('s', 'test_decoding')")
 	reader := p.Command(t.Context(), "pg_recvlogical", "-d", p.URL("shop"), "-S", "s", "--start", "-f", "-")
 	if err := reader.Start(); err != nil {
@@ -89,6 +95,7 @@ func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
 	eventually(t, func() bool {
 		return query(t, p.URL("shop"), "SELECT (active_pid IS NOT NULL)::text FROM pg_replication_slots") == "true"
 	})
+
 	if err := p.DropDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +108,9 @@ func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
 func TestPostgres_StartErrorIncludesLog(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres)
-	_, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Settings: map[string]string{"wal_level": "sideways"}})
+	cfg := devstack.PostgresConfig{Settings: map[string]string{"wal_level": "sideways"}}
+
+	_, err := devstack.StartPostgres(t.Context(), cfg)
 	if err == nil || !strings.Contains(err.Error(), `invalid value for parameter "wal_level"`) {
 		t.Errorf("got %v, want what the server said", err)
 	}
@@ -117,6 +126,7 @@ func TestPostgres_KeepsDataWhenRestartedInSameDirectory(t *testing.T) {
 	if err := os.Chmod(filepath.Dir(parent), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	first := startPostgres(t, devstack.PostgresConfig{Dir: dir})
 	if err := first.CreateDatabase(t.Context(), "kept"); err != nil {
 		t.Fatal(err)
@@ -124,6 +134,7 @@ func TestPostgres_KeepsDataWhenRestartedInSameDirectory(t *testing.T) {
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	second := startPostgres(t, devstack.PostgresConfig{Dir: dir})
 	if got := query(t, second.URL("kept"), "SELECT current_database()"); got != "kept" {
 		t.Errorf("got %q, want kept", got)
@@ -140,7 +151,7 @@ func eventually(t *testing.T, ok func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatal("did not come true within 30 s")
+			t.Fatal("got a false condition for 30 s, want it to come true")
 		}
 	}
 }
@@ -151,6 +162,6 @@ func TestPostgres_HasUniqueSystemIdentifier(t *testing.T) {
 	const ask = "SELECT system_identifier::text FROM pg_control_system()"
 	one := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask)
 	if other := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask); other == one {
-		t.Errorf("got the identifier %s twice", one)
+		t.Errorf("got the identifier %s twice, want two identifiers", one)
 	}
 }

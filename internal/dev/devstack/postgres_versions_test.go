@@ -18,9 +18,11 @@ mkdir -p "$2/bin" && echo '#!/bin/sh' >"$2/bin/postgres" && chmod u+x "$2/bin/po
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
+
 	if err := installFromConda(t.Context(), dir, "postgresql=16"); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, path := range []string{dir, filepath.Join(dir, "bin"), filepath.Join(dir, "bin", "postgres")} {
 		file, err := os.Stat(path)
 		if err != nil {

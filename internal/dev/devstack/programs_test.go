@@ -17,7 +17,9 @@ import (
 
 // scripts starts two programs, which run the same shell script in the directories left and right.
 // script returns it; it is called for each attempt to start them.
-func scripts(ctx context.Context, ready bool, script func(dir string, ports [][]int) string) (*devstack.Programs, error) {
+func scripts(
+	ctx context.Context, ready bool, script func(dir string, ports [][]int) string,
+) (*devstack.Programs, error) {
 	return devstack.StartPrograms(ctx, devstack.ProgramsConfig{
 		Name: "Scripts", Names: []string{"left", "right"}, Ports: 2,
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
@@ -46,11 +48,15 @@ func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	p, other := both.All[1], both.All[0]
 	if p.Name() != "right" || p.Dir() != filepath.Join(both.Dir(), "right") || p.Addr() == other.Addr() {
 		t.Errorf("got %s at %s in %s, want right with an address and a folder of its own", p.Name(), p.Addr(), p.Dir())
 	}
-	first, ended, untouched := p.PID(), p.Ended(), other.PID()
+
+	first := p.PID()
+	ended := p.Ended()
+	untouched := other.PID()
 	if err := p.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -58,12 +64,14 @@ func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
 	if p.PID() != 0 || other.PID() != untouched {
 		t.Errorf("got processes %d and %d after Kill, want none and %d", p.PID(), other.PID(), untouched)
 	}
+
 	if err := p.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if second := p.PID(); second == 0 || second == first {
 		t.Errorf("got process %d after %d, want another one", second, first)
 	}
+
 	all := []<-chan struct{}{p.Ended(), other.Ended()}
 	if err := both.Close(); err != nil {
 		t.Fatal(err)
@@ -72,7 +80,7 @@ func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
 		select {
 		case <-ended:
 		case <-time.After(time.Minute):
-			t.Fatal("got a program that outlives Close")
+			t.Fatal("got a program that outlives Close, want none")
 		}
 	}
 	if _, err := os.Stat(both.Dir()); !errors.Is(err, fs.ErrNotExist) {
@@ -84,6 +92,7 @@ func TestStartPrograms_FailsIfOneExits(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
+
 	_, err := scripts(t.Context(), false, func(string, [][]int) string {
 		return `case $PWD in *right) echo no such thing >&2; exit 1;; esac; exec sleep 600`
 	})
@@ -98,6 +107,7 @@ func TestStartPrograms_FailsIfOneExits(t *testing.T) {
 func TestStartPrograms_RetriesWithNewPortsAndEmptyDir(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Setenv("TMPDIR", t.TempDir())
+
 	var tries [][]int
 	_, err := scripts(t.Context(), false, func(dir string, ports [][]int) string {
 		tries = append(tries, slices.Concat(ports...))
@@ -105,13 +115,16 @@ func TestStartPrograms_RetriesWithNewPortsAndEmptyDir(t *testing.T) {
 			t.Errorf("try %d: got %v for what the one before wrote, want it gone", len(tries), err)
 		}
 		if len(tries) == 1 {
-			return `case $PWD in *right) : >state; echo "listen tcp 127.0.0.1:7: bind: address already in use"; exit 1;; esac; exec sleep 600`
+			return `case $PWD in *right) : >state; echo "listen tcp 127.0.0.1:7: bind: address already in use"; ` +
+				`exit 1;; esac; exec sleep 600`
 		}
 		return "echo another failure; exit 1"
 	})
+
 	if err == nil || !strings.Contains(err.Error(), "another failure") || len(tries) != 2 {
 		t.Fatalf("got %v after %d tries, want the failure of the second one", err, len(tries))
 	}
+
 	for _, ports := range tries {
 		slices.Sort(ports)
 		if len(slices.Compact(slices.Clone(ports))) != 4 {

@@ -17,10 +17,12 @@ func TestSharedKafka_StartsOnceAndStopsWhenSharingEnds(t *testing.T) {
 	}
 	defer share.Close()
 	t.Setenv(devstack.ShareVariable, share.URL())
+
 	listens := func(address string) bool {
 		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
 		return err == nil && conn.Close() == nil
 	}
+
 	var brokers [2]string
 	for i := range brokers {
 		k, err := devstack.SharedKafka(t.Context())
@@ -32,9 +34,11 @@ func TestSharedKafka_StartsOnceAndStopsWhenSharingEnds(t *testing.T) {
 		}
 		brokers[i] = k.Brokers()
 	}
+
 	if brokers[0] != brokers[1] || !listens(brokers[0]) {
 		t.Errorf("got the brokers %q, want one that still runs", brokers)
 	}
+
 	if err := share.Close(); err != nil || listens(brokers[0]) {
 		t.Errorf("got %v or a broker that still runs, want it stopped", err)
 	}

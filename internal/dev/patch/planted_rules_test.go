@@ -64,7 +64,8 @@ Fails-with: too cheap
 		"a compile error": {`TestPrice(t *testing.T) { "too cheap" }`, `the result ""`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			path, diff := filepath.Join(t.TempDir(), "shop.patch"), fmt.Sprintf(text, tt.test)
+			path := filepath.Join(t.TempDir(), "shop.patch")
+			diff := fmt.Sprintf(text, tt.test)
 			if err := os.WriteFile(path, []byte(diff), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -20,9 +20,10 @@ const repoRoot = "../../.."
 func smallRepo(text string) fstest.MapFS {
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
 	return fstest.MapFS{
-		"README.md":       file("# Home\n\n[The manual](docs/README.md)\n"),
-		"CHANGELOG.md":    file("# Changelog\n\n## v1.0\n"),
-		"docs/README.md":  file("# Manual\n\n## Guides\n\n[News](../CHANGELOG.md#v10) [Guide](../manual/guide.md)\n\n## More\n\n[Guide](../manual/guide.md) [News](../CHANGELOG.md)\n"),
+		"README.md":    file("# Home\n\n[The manual](docs/README.md)\n"),
+		"CHANGELOG.md": file("# Changelog\n\n## v1.0\n"),
+		"docs/README.md": file("# Manual\n\n## Guides\n\n[News](../CHANGELOG.md#v10) [Guide](../manual/guide.md)\n\n" +
+			"## More\n\n[Guide](../manual/guide.md) [News](../CHANGELOG.md)\n"),
 		"manual/guide.md": file("# Guide\n\n" + text + "\n"),
 		"manual/other.md": file("# Other\n"),
 		"manual/page.png": file("a picture"),
@@ -40,6 +41,7 @@ func TestCollect_SendsLinksToOtherFilesToGitHub(t *testing.T) {
 		{"`IDs[int64](batch)`", "`IDs[int64](batch)`"},
 		{"```go\n`\nIDs[int64](batch)\n```", "```go\n`\nIDs[int64](batch)\n```"},
 	}
+
 	for _, tt := range tests {
 		files, err := collect(smallRepo(tt.text))
 
@@ -90,15 +92,17 @@ func TestBuild_FailsOnMistake(t *testing.T) {
 		{"missing anchor outside docs", "[a](../CHANGELOG.md#gone)", "#gone"},
 		{"page outside the navigation", "[a](other.md)", "manual/other.md"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var log strings.Builder
 			err := build(t.Context(), smallRepo(tt.text), t.TempDir(), &log)
 
 			if (err == nil) != (tt.want == "") {
-				t.Fatalf("got %v after\n%s", err, &log)
+				t.Fatalf("got %v, want an error: %t, after\n%s", err, tt.want != "", &log)
 			}
-			if got := colors.ReplaceAllString(log.String(), ""); err != nil && !strings.Contains(got+err.Error(), tt.want) {
+			got := colors.ReplaceAllString(log.String(), "")
+			if err != nil && !strings.Contains(got+err.Error(), tt.want) {
 				t.Errorf("got %v after\n%s\nwant a mention of %s", err, got, tt.want)
 			}
 		})
@@ -124,6 +128,7 @@ func TestBuild_MakesSearchableSiteWithGitHubAnchors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	maps.DeleteFunc(files, func(name string, _ []byte) bool { return !isPage(name) })
 	if len(files) < 30 {
 		t.Fatalf("got %d pages, want those of the whole manual", len(files))
@@ -142,11 +147,12 @@ func TestBuild_MakesSearchableSiteWithGitHubAnchors(t *testing.T) {
 			t.Errorf("%s: got the anchors %q, want %q; no two headings may be equal", name, got, want)
 		}
 
-		if got, want := strings.Count(html, `<pre class="mermaid">`), strings.Count(string(markdown), "```mermaid\n"); got != want {
-			t.Errorf("%s: got %d diagrams, want %d", name, got, want)
+		diagrams := strings.Count(html, `<pre class="mermaid">`)
+		if want := strings.Count(string(markdown), "```mermaid\n"); diagrams != want {
+			t.Errorf("%s: got %d diagrams, want %d", name, diagrams, want)
 		}
 		if !strings.Contains(index, `"location":"`+address) {
-			t.Errorf("%s: the search index lacks this page", name)
+			t.Errorf("%s: got a search index without this page, want it included", name)
 		}
 	}
 }

@@ -23,6 +23,7 @@ func TestIsListed_NeedsBothTestAndNeed(t *testing.T) {
 		{"e2e.TestOld", "redis", false},
 		{"redis.TestAny", "redis", true},
 	}
+
 	for _, tt := range tests {
 		if got := isListed(list, tt.test, tt.need); got != tt.want {
 			t.Errorf("%s needs %s: got %t, want %t", tt.test, tt.need, got, tt.want)
@@ -45,6 +46,7 @@ func read(t *testing.T, file string) string {
 func testFiles(t *testing.T) map[string]string {
 	t.Helper()
 	files := map[string]string{}
+
 	err := fs.WalkDir(repository(), ".", func(file string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -56,6 +58,7 @@ func testFiles(t *testing.T) map[string]string {
 		}
 		return nil
 	})
+
 	if err != nil || len(files) < 500 {
 		t.Fatalf("got %d test files and %v, want all of them", len(files), err)
 	}
@@ -90,7 +93,7 @@ func TestFilesThatBuildBinaries_ClaimThem(t *testing.T) {
 	builds := regexp.MustCompile(`"go", .*"(build|test|install|run|-C)"`)
 	for file, text := range testFiles(t) {
 		if builds.MatchString(text) && !strings.Contains(text, "tier.Claim(") {
-			t.Errorf("%s runs the compiler: want it to call tier.Claim", file)
+			t.Errorf("%s: got a run of the compiler without tier.Claim, want a claim", file)
 		}
 	}
 }
@@ -104,13 +107,13 @@ func TestAreas_AreInMakefileAndContributing(t *testing.T) {
 
 	want := "?= " + strings.Join(names, " ") + "\n"
 	if !strings.Contains(read(t, "Makefile"), want) {
-		t.Errorf("Makefile: want AREA %s", want)
+		t.Errorf("Makefile: got no such list of areas, want AREA %s", want)
 	}
 
 	contributing := read(t, "CONTRIBUTING.md")
 	for _, name := range names {
 		if !strings.Contains(contributing, "\n| `"+name+"` |") {
-			t.Errorf("CONTRIBUTING.md: want a row for the area %s", name)
+			t.Errorf("CONTRIBUTING.md: got no row for the area %s, want one", name)
 		}
 	}
 }

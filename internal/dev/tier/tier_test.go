@@ -78,6 +78,7 @@ func TestSet_SkipsTestUnlessRunSelectsItsTier(t *testing.T) {
 		{name: "space", list: "smoke, kafka", declares: Smoke, want: "failed"},
 		{name: "trailing comma", list: "smoke,", declares: Smoke, want: "failed"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv(Variable, tt.list)
@@ -104,6 +105,7 @@ func TestClaim_RefusesWhatGateDoesNotList(t *testing.T) {
 		{Kafka, "passed"},
 		{Soak, "passed"},
 	}
+
 	for _, tt := range tests {
 		t.Run(string(tt.declares), func(t *testing.T) {
 			t.Setenv(Variable, string(tt.declares))

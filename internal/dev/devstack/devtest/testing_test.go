@@ -29,18 +29,20 @@ func TestDatabase_IsDroppedAfterTest(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot('left', 'pgoutput')"); err != nil {
+		_, err = conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot('left', 'pgoutput')")
+		if err != nil {
 			t.Fatal(err)
 		}
 		if other := devtest.Database(t); other == url {
 			t.Errorf("got %s twice, want another database", other)
 		}
 	})
+
 	_, err := pgx.Connect(t.Context(), url)
 	const invalidCatalogName = "3D000"
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || pg.Code != invalidCatalogName {
-		t.Errorf("got %v, want that the database does not exist", err)
+		t.Errorf("got %v, want an error about the missing database", err)
 	}
 }
 
@@ -50,6 +52,7 @@ func TestDatabaseOnMySQL_IsDroppedAfterTest(t *testing.T) {
 		if got := server.Flavour(); got != flavour {
 			t.Errorf("got a %s, want a %s", got, flavour)
 		}
+
 		var name string
 		t.Run("the test, with a NAME/that needs care", func(t *testing.T) {
 			name = devtest.DatabaseOnMySQL(t, server)
@@ -61,10 +64,11 @@ func TestDatabaseOnMySQL_IsDroppedAfterTest(t *testing.T) {
 				t.Errorf("got %s twice, want another database", other)
 			}
 		})
+
 		const unknownDatabase = 1049
 		var refused *mysql.MyError
 		if _, err := server.Connect(t.Context(), name); !errors.As(err, &refused) || refused.Code != unknownDatabase {
-			t.Errorf("%s: got %v, want that the database does not exist", flavour, err)
+			t.Errorf("%s: got %v, want an error about the missing database", flavour, err)
 		}
 	}
 }
@@ -73,7 +77,8 @@ func TestServers_AreSharedBetweenTests(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	postgres, kafka, mysql, mariadb := devtest.Postgres(t), devtest.Kafka(t), devtest.MySQL(t), devtest.MariaDB(t)
 	t.Run("with another test", func(t *testing.T) {
-		if devtest.Postgres(t) != postgres || devtest.Kafka(t) != kafka || devtest.MySQL(t) != mysql || devtest.MariaDB(t) != mariadb {
+		if devtest.Postgres(t) != postgres || devtest.Kafka(t) != kafka ||
+			devtest.MySQL(t) != mysql || devtest.MariaDB(t) != mariadb {
 			t.Error("got two servers, want one")
 		}
 	})
@@ -95,10 +100,12 @@ func TestTimeout_ReportsWhichTestHangs(t *testing.T) {
 		var never chan int
 		<-never
 	}
+
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
 	cmd.Env = append(os.Environ(), child+"=1", "DEVTEST_LIMIT=5s")
 	out, err := cmd.CombinedOutput()
 	said, _, _ := strings.Cut(string(out), "all goroutines:")
+
 	for _, want := range []string{t.Name() + " still runs after 5s", "[chan receive", "testing_test.go:"} {
 		if err == nil || !strings.Contains(said, want) {
 			t.Errorf("got %v and\n%s\nwant %q in it", err, said, want)
@@ -113,9 +120,11 @@ func TestEventually_ReportsProblemBeforeTestTimeout(t *testing.T) {
 	if os.Getenv(child) != "" {
 		devtest.Until(t, time.Hour, "what never comes", func() bool { return false })
 	}
+
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
 	cmd.Env = append(os.Environ(), child+"=1", "DEVTEST_LIMIT=1m")
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "waited in vain: what never comes") {
+	out, err := cmd.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "waited in vain: what never comes") {
 		t.Errorf("got %v and\n%s\nwant what it has waited for", err, out)
 	}
 }

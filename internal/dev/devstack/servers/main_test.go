@@ -31,10 +31,12 @@ func runUntilInterrupted(t *testing.T, source, want string) {
 	if err := os.WriteFile(file, []byte(mark+"name: old\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	// The default address must be in use, by this test if not by another process.
 	if taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:7480"); err == nil {
 		defer taken.Close()
 	}
+
 	ctx, interrupt := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	done := make(chan error, 1)
@@ -54,10 +56,11 @@ func runUntilInterrupted(t *testing.T, source, want string) {
 		t.Errorf("got http.listen %s and %s, want a free address that is printed", listen, welcome)
 	}
 	if free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", cfg.HTTP.Listen); err != nil {
-		t.Errorf("the address in the file is not free: %v", err)
+		t.Errorf("listening at the address in the file: got %v, want it free", err)
 	} else {
 		free.Close()
 	}
+
 	brokers := cfg.Kafka.Brokers[0]
 	if !strings.Contains(welcome, "kcat -b "+brokers) {
 		t.Errorf("got %s, want a kcat command for %s", welcome, brokers)
@@ -118,7 +121,7 @@ func shell(t *testing.T, line string) string {
 func TestRun_RejectsUnknownDatabase(t *testing.T) {
 	err := run(t.Context(), []string{"-dir", t.TempDir(), "-source", "oracle"}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "want postgres, mysql or mariadb") {
-		t.Errorf("got %v, want to hear what there is", err)
+		t.Errorf("got %v, want a list of the supported databases", err)
 	}
 }
 
@@ -128,6 +131,7 @@ func TestRun_DoesNotOverwriteConfigFileItDidNotWrite(t *testing.T) {
 	if err := os.WriteFile(file, []byte("name: mine\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	err := run(t.Context(), []string{"-dir", dir}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "was not written by this program") {
 		t.Errorf("got %v, want a refusal", err)

@@ -34,12 +34,14 @@ func makeBuildServers(t *testing.T, flags ...string) (clone string) {
 	must(t, err)
 	entries, err := os.ReadDir(root)
 	must(t, err)
+
 	clone = t.TempDir()
 	for _, e := range entries {
 		if name := e.Name(); name != "bin" && name != "kafkasync.yaml" && name != "servers.env" {
 			must(t, os.Symlink(filepath.Join(root, name), filepath.Join(clone, name)))
 		}
 	}
+
 	shell(t, "go build -ldflags='-s -w' -o '"+clone+"/bin/kafkasync' ../../../../cmd/kafkasync")
 	r, w := io.Pipe()
 	go func() { _ = w.CloseWithError(run(t.Context(), append(flags, "-dir", clone), w)) }()
@@ -48,6 +50,7 @@ func makeBuildServers(t *testing.T, flags ...string) (clone string) {
 		must(t, err)
 	})
 	readUntil(t, bufio.NewReader(r), "Ctrl-C stops the servers")
+
 	// Other tests use the default port.
 	shell(t, "echo LISTEN="+devtest.FreeAddress(t)+" >>'"+clone+"/servers.env'")
 	return clone
@@ -77,6 +80,7 @@ func followTutorial(t *testing.T, clone, path string) {
 	if len(steps) < 7 {
 		t.Fatalf("got %d steps, want those of the whole tutorial", len(steps))
 	}
+
 	const separator = "end of step\n"
 	var script, stderr strings.Builder
 	script.WriteString("trap 'tail -n +1 *.log >&2; kill -9 0' ERR TERM\n") // 0 is the shell's own group
@@ -87,16 +91,20 @@ func followTutorial(t *testing.T, clone, path string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // it may compile the library
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script.String())
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = clone, &stderr, &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = clone
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+t.TempDir(), "PSQLRC="+os.DevNull)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("got %v after\n%s\nand on stderr\n%s", err, out, &stderr)
+		t.Fatalf("got %v, want success, after\n%s\nand on stderr\n%s", err, out, &stderr)
 	}
+
 	for i, got := range strings.Split(string(out), separator)[:len(steps)] {
 		commands, want := steps[i][1], steps[i][2]
-		if !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(want), `\.\.\.`, ".*") + "$").MatchString(got) {
+		pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(want), `\.\.\.`, ".*") + "$"
+		if !regexp.MustCompile(pattern).MatchString(got) {
 			t.Errorf("%s\ngot\n%s\nwant\n%s", commands, got, want)
 		}
 	}
