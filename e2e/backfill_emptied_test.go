@@ -18,6 +18,7 @@ import (
 func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.T) {
 	tier.Set(t, tier.Repair)
 	t.Parallel()
+
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name == "mariadb" { // its row estimate is queried like that of MySQL
@@ -27,40 +28,52 @@ func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.
 			}
 			// each subtest waits for the slot to be recreated, and for the next check of the table
 			t.Parallel()
+
 			const rows = 1500
-			p, topic := start(t), devtest.Topic(t)
+			p := start(t)
+			topic := devtest.Topic(t)
 			for _, table := range []string{"items", "parts"} {
-				p.exec(fmt.Sprintf("CREATE TABLE %s (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s", table, insertSQL(table, 1, rows)))
+				p.exec(fmt.Sprintf("CREATE TABLE %s (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s",
+					table, insertSQL(table, 1, rows)))
 			}
-			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
-			site.addToken(t)
-			n := site.start(t)
+
+			rules := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)
+			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
+				withBackfill(p.pipeline(rules)))
+
+			sandbox.addToken(t)
+			n := sandbox.start(t)
 			n.awaitState(t, "streaming")
-			items, parts := startMirrorOfView(t, p, "items", -1, "items", topic), startMirrorOfView(t, p, "parts", -1, "parts", topic)
-			site.awaitMirrors(t, items, parts)
+
+			items := startMirrorOfView(t, p, "items", -1, "items", topic)
+			parts := startMirrorOfView(t, p, "parts", -1, "parts", topic)
+			sandbox.awaitMirrors(t, items, parts)
 
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
 			p.exec("TRUNCATE items; DELETE FROM parts WHERE id <= 1400")
 			p.loseUnread()
-			site.start(t).awaitAutoRecovery(t)
-			site.awaitBackfillError(t, p.schema+".items has shrunk from 1,500 to 0 rows; ")
-			site.awaitBackfillError(t, p.schema+".parts has shrunk from 1,500 to 100 rows; ")
+			sandbox.start(t).awaitAutoRecovery(t)
+			sandbox.awaitBackfillError(t, p.schema+".items has shrunk from 1,500 to 0 rows; ")
+			sandbox.awaitBackfillError(t, p.schema+".parts has shrunk from 1,500 to 100 rows; ")
+
 			if have := len(items.all()) + len(parts.all()); have != 2*rows {
-				t.Fatalf("the stores have %d rows, want all %d", have, 2*rows)
+				t.Fatalf("got %d rows in the mirrors, want all %d", have, 2*rows)
 			}
 
-			if out, errs, code := site.command(t, "backfill", "start", p.name, "--table", p.schema+".items", "--watch"); code != 0 {
-				t.Fatalf("ordering a backfill: got exit status %d:\n%s%s", code, out, errs)
+			out, errs, code := sandbox.command(t, "backfill", "start", p.name, "--table", p.schema+".items", "--watch")
+			if code != 0 {
+				t.Fatalf("starting a backfill: got exit status %d, want 0:\n%s%s", code, out, errs)
 			}
+
 			p.exec("DELETE FROM parts; " + insertSQL("parts", 2, rows))
 			if p.schema == "public" {
 				p.exec("ANALYZE parts") // as autovacuum would within minutes
 			}
-			site.awaitMirrors(t, items, parts)
-			site.awaitStatus(t, "both tables as healed", func(s *api.Status) bool {
+
+			sandbox.awaitMirrors(t, items, parts)
+			sandbox.awaitStatus(t, "both tables as healed", func(s *api.Status) bool {
 				return len(s.Repairs) == 2 && s.Repairs[0].State == api.Healed && s.Repairs[1].State == api.Healed
 			})
 		})
@@ -68,15 +81,15 @@ func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.
 }
 
 // awaitBackfillError waits until a backfill reports an error that starts with why.
-func (s *site) awaitBackfillError(t *testing.T, why string) {
+func (s *sandbox) awaitBackfillError(t *testing.T, why string) {
 	t.Helper()
 	s.awaitStatus(t, "a backfill that waits: "+why, func(s *api.Status) bool {
 		return slices.ContainsFunc(s.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
 	})
 }
 
-// awaitStatus waits until the status satisfies is.
-func (s *site) awaitStatus(t *testing.T, what string, is func(*api.Status) bool) {
+// awaitStatus waits until the status satisfies the condition.
+func (s *sandbox) awaitStatus(t *testing.T, what string, condition func(*api.Status) bool) {
 	t.Helper()
 	// A repair counts as healed after two checks of the consumers, which are up to a minute apart
 	// if Kafka was slow.
@@ -85,8 +98,9 @@ func (s *site) awaitStatus(t *testing.T, what string, is func(*api.Status) bool)
 		switch {
 		case err != nil:
 			return err.Error()
-		case !is(&status):
-			return fmt.Sprintf("the status has the backfills %+v and the repairs %+v, want %s", status.Backfills, status.Repairs, what)
+		case !condition(&status):
+			return fmt.Sprintf("the status has the backfills %+v and the repairs %+v, want %s",
+				status.Backfills, status.Repairs, what)
 		}
 		return ""
 	})

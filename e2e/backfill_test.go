@@ -37,7 +37,7 @@ func newPostgresDB(t *testing.T) *sourceDB { return newPostgresDBOn(t, devtest.P
 
 func newPostgresDBOn(t *testing.T, server *devstack.Postgres) *sourceDB {
 	url := devtest.DatabaseOnPostgres(t, server)
-	name := "mirror" + strconv.Itoa(int(sites.Add(1)))
+	name := "mirror" + strconv.Itoa(int(lastID.Add(1)))
 	db := &pgClient{url: url}
 	return &sourceDB{
 		name:       name,
@@ -54,7 +54,9 @@ func newPostgresDBOn(t *testing.T, server *devstack.Postgres) *sourceDB {
 // server to release the slot.
 func awaitSlotReleased(t testing.TB, url, slot string) {
 	t.Helper()
-	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool { return !hasReader(t, url, slot) })
+	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool {
+		return !hasReader(t, url, slot)
+	})
 }
 
 func hasReader(t testing.TB, url, slot string) bool {
@@ -79,7 +81,10 @@ func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, erro
 		}
 		var id int64
 		var row string
-		_, err = pgx.ForEachRow(rows, []any{&id, &row}, func() error { found[id] = row; return nil })
+		_, err = pgx.ForEachRow(rows, []any{&id, &row}, func() error {
+			found[id] = row
+			return nil
+		})
 		return err
 	})
 	return found, err
@@ -87,7 +92,7 @@ func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, erro
 
 // newMySQLDB starts a dedicated server, because tests purge its binlog.
 func newMySQLDB(t *testing.T, flavour string) *sourceDB {
-	server := ownMySQL(t, flavour, nil)
+	server := startDedicatedMySQL(t, flavour, nil)
 	executeMySQL(t, server, "", "CREATE DATABASE shop")
 
 	db := mysqlDB(t, server, "shop")
@@ -110,7 +115,9 @@ func mysqlDB(t *testing.T, server *devstack.MySQL, database string) *sourceDB {
 }
 
 // mysqlRows returns a function that runs a two-column query.
-func mysqlRows(server *devstack.MySQL, database string) func(ctx context.Context, sql string) (map[int64]string, error) {
+func mysqlRows(
+	server *devstack.MySQL, database string,
+) func(ctx context.Context, sql string) (map[int64]string, error) {
 	return func(ctx context.Context, sql string) (map[int64]string, error) {
 		found := map[int64]string{}
 		rows, err := server.Query(ctx, database, sql)
@@ -152,7 +159,10 @@ func startMirror(t *testing.T, p *sourceDB, table, topic string) *mirror {
 func startMirrorOfView(t *testing.T, p *sourceDB, from string, kept int64, table, topic string) *mirror {
 	t.Helper()
 	m := &mirror{table: p.schema + "." + table, from: from, permanentRows: kept, read: p.rows, cfg: consumer.Config{
-		Brokers: []string{devtest.Kafka(t).Brokers()}, Topics: []string{topic + "-" + table}, Name: topic, RetryMin: 10 * time.Millisecond,
+		Brokers:  []string{devtest.Kafka(t).Brokers()},
+		Topics:   []string{topic + "-" + table},
+		Name:     topic,
+		RetryMin: 10 * time.Millisecond,
 	}}
 	m.begin(t)
 	return m
@@ -162,18 +172,27 @@ func startMirrorOfView(t *testing.T, p *sourceDB, from string, kept int64, table
 func (m *mirror) begin(t testing.TB) {
 	t.Helper()
 	m.rows, m.version = map[int64]string{}, map[int64]int64{}
+
 	c, err := consumer.New(m.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	var done sync.WaitGroup
 	done.Go(func() {
-		err := c.Run(ctx, consumer.Sync[int64, string]{Table: m.table, Load: m.load, Upsert: m.upsert, Delete: m.remove, Stale: m.stale})
+		err := c.Run(ctx, consumer.Sync[int64, string]{
+			Table:  m.table,
+			Load:   m.load,
+			Upsert: m.upsert,
+			Delete: m.remove,
+			Stale:  m.stale,
+		})
 		if ctx.Err() == nil {
 			t.Errorf("the consumer of %s has ended: %v", m.table, err)
 		}
 	})
+
 	t.Cleanup(func() {
 		stop()
 		done.Wait()
@@ -204,7 +223,8 @@ func (m *mirror) remove(_ context.Context, missing []consumer.Ref[int64]) error 
 	defer m.mu.Unlock()
 	for _, r := range missing {
 		if r.ID <= m.permanentRows {
-			m.violations = append(m.violations, fmt.Sprintf("the row %d exists and was deleted for %+v", r.ID, r.Message))
+			m.violations = append(m.violations, fmt.Sprintf("the row %d exists and was deleted for %+v",
+				r.ID, r.Message))
 		}
 		if r.Version >= m.version[r.ID] {
 			delete(m.rows, r.ID)
@@ -231,11 +251,13 @@ func (m *mirror) diff(ctx context.Context) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if maps.Equal(m.rows, want) {
 		return ""
 	}
+
 	var lacks, old, extra []int64
 	for id, row := range want {
 		if is, has := m.rows[id]; !has {
@@ -249,9 +271,11 @@ func (m *mirror) diff(ctx context.Context) string {
 			extra = append(extra, id)
 		}
 	}
+
 	show := func(ids []int64) string { return fmt.Sprintf("%d (%v)", len(ids), ids[:min(5, len(ids))]) }
 	slices.Sort(lacks)
-	return fmt.Sprintf("of %d rows, the mirror of %s lacks %s, has %s as they were, and %s that do not exist", len(want), m.table, show(lacks), show(old), show(extra))
+	return fmt.Sprintf("of %d rows, the mirror of %s lacks %s, has %s that are stale, and %s that do not exist",
+		len(want), m.table, show(lacks), show(old), show(extra))
 }
 
 // writeRandomRows deletes, updates and inserts some rows. It deletes no permanent row.
@@ -282,34 +306,38 @@ func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testin
 			for first := 1; first <= rows; first += 10_000 {
 				p.exec(insertSQL("items", first, min(rows, first+9999)))
 			}
+
 			topic := devtest.Topic(t)
-			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 2s}", p.schema, topic)), "backfill: off", "backfill: all", 1))
-			site.addToken(t)
-			n := site.start(t)
+			rules := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 2s}", p.schema, topic)
+			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
+				withBackfill(p.pipeline(rules)))
+			sandbox.addToken(t)
+
+			n := sandbox.start(t)
 			items := startMirror(t, p, "items", topic)
 			for round := range 20 {
 				writeRandomRows(p, r, "items", round)
 			}
 			n.awaitState(t, "streaming")
-			site.awaitMirrors(t, items) // backfilled during writes
+			sandbox.awaitMirrors(t, items) // backfilled during writes
 
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
+
 			for round := range 20 {
 				writeRandomRows(p, r, "items", 100+round)
 				if round == 10 {
 					p.loseUnread()
 				}
 			}
-			n = site.start(t)
+
+			n = sandbox.start(t)
 			n.awaitAutoRecovery(t)
-			site.awaitMirrors(t, items) // repaired without a command
+			sandbox.awaitMirrors(t, items) // repaired without a command
 
 			p.exec("CREATE TABLE late (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("late", 1, 500))
-			// created while the pipeline ran
-			site.awaitMirrors(t, items, startMirror(t, p, "late", topic))
+			sandbox.awaitMirrors(t, items, startMirror(t, p, "late", topic)) // created while the pipeline ran
 		})
 	}
 }
@@ -318,17 +346,18 @@ func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testin
 func (n *node) awaitAutoRecovery(t testing.TB) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
-		return contains("the log", n.Log(), "resuming the pipeline after a loss of WAL or binlog")
+		return missingText("the log", n.Log(), "resuming the pipeline after a loss of WAL or binlog")
 	})
 	n.awaitState(t, "streaming")
 }
 
 // awaitMirrors waits until the mirrors equal their tables and no gap is open.
-func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
+func (s *sandbox) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 	t.Helper()
 	for _, m := range mirrors {
 		m.awaitEqual(t, 10*time.Minute)
 	}
+
 	// The sweep of a reloaded table waits for a minute without new rows.
 	eventually(t, 4*time.Minute, func() string {
 		status, err := s.fullStatus(t.Context())
@@ -340,6 +369,7 @@ func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 		}
 		return ""
 	})
+
 	for _, m := range mirrors { // a gap closes once its sweep is in Kafka, not once it is handled
 		m.awaitEqual(t, 10*time.Minute)
 	}
@@ -359,6 +389,7 @@ func (m *mirror) awaitEqual(t testing.TB, limit time.Duration) {
 		}
 		return m.diff(t.Context())
 	})
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.violations) > 0 {

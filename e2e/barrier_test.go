@@ -26,16 +26,20 @@ type barrierSource struct {
 func TestBarrierAt_BlocksUntilConsumerHasHandledGivenLSNOrGTID(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
+
 	t.Run("postgres", func(t *testing.T) {
-		url, topic := devtest.Database(t), devtest.Topic(t)
+		url := devtest.Database(t)
+		topic := devtest.Topic(t)
 		testBarrierAt(t, topic, barrierSource{
 			pipelineText("shop", url, fmt.Sprintf("- {match: public.items, topic: %s, delay: 0}", topic)),
 			func(sql string) { execute(t, url, sql) },
 			func() string { return query[string](t, url, "SELECT (pg_current_wal_insert_lsn() - 1)::text") },
 		})
 	})
+
 	onMySQLAndMariaDB(t, func(t *testing.T, server *devstack.MySQL) {
-		database, topic := devtest.DatabaseOnMySQL(t, server), devtest.Topic(t)
+		database := devtest.DatabaseOnMySQL(t, server)
+		topic := devtest.Topic(t)
 		variable := map[string]string{"mysql": "gtid_executed", "mariadb": "gtid_binlog_pos"}[server.Flavour()]
 		testBarrierAt(t, topic, barrierSource{
 			mysqlPipeline(server, fmt.Sprintf("- {match: %s.items, topic: %s, delay: 0}", database, topic)),
@@ -60,16 +64,18 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 	t.Helper()
 	p.execute("CREATE TABLE items (id int PRIMARY KEY)")
 	brokers := devtest.Kafka(t).Brokers()
-	site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions), p.pipeline)
-	n := site.start(t)
+	sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, partitions), p.pipeline)
+	n := sandbox.start(t)
 	n.awaitState(t, "streaming")
+
 	cfg := consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic}
-	from := consumer.Publisher{Nodes: []string{site.http}, Pipeline: "shop"}
-	passes := func(pos string, limit time.Duration) error {
+	from := consumer.Publisher{Nodes: []string{sandbox.http}, Pipeline: "shop"}
+	barrierAt := func(pos string, limit time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
 		return consumer.BarrierAt(ctx, cfg, from, pos)
 	}
+
 	var handled sync.Map // keys
 	release := make(chan struct{})
 	startConsumer(t, cfg, func(batch []kafkasync.Message) {
@@ -80,41 +86,50 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 			handled.Store(string(m.Key), true)
 		}
 	})
+
 	p.execute("INSERT INTO items VALUES (1)")
-	err := passes(p.position(), time.Minute)
-	if _, is := handled.Load("1"); err != nil || !is {
-		t.Fatalf("got %v, row 1 handled: %t, want to pass when it is", err, is)
+	err := barrierAt(p.position(), time.Minute)
+	if _, ok := handled.Load("1"); err != nil || !ok {
+		t.Fatalf("got %v and row 1 handled = %t, want no error and true", err, ok)
 	}
 
 	n.kill(t)
 	p.execute("INSERT INTO items VALUES (2)")
 	pos := p.position()
+
 	if err := consumer.Barrier(t.Context(), cfg); err != nil {
-		t.Errorf("got %v of the barrier for what is in Kafka, want it to be open", err)
+		t.Errorf("Barrier while the node is down: got %v, want no error", err)
 	}
-	if err := passes(pos, time.Second); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "until everything up to") {
-		t.Errorf("got %v while the node is away, want that the time is over", err)
+
+	if err := barrierAt(pos, time.Second); !errors.Is(err, context.DeadlineExceeded) ||
+		!strings.Contains(err.Error(), "until everything up to") {
+		t.Errorf("BarrierAt while the node is down: got %v, want a timeout", err)
 	}
-	n = site.start(t)
+
+	n = sandbox.start(t)
 	n.awaitState(t, "streaming")
 	if err := from.Await(t.Context(), pos); err != nil {
-		t.Errorf("got %v, want that it is published", err)
+		t.Errorf("Await after the restart: got %v, want no error", err)
 	}
+
 	// On a busy machine, the second can pass before the barrier has read the offsets.
 	eventually(t, time.Minute, func() string {
-		err := passes(pos, time.Second)
+		err := barrierAt(pos, time.Second)
 		if err == nil {
 			t.Error("got an open barrier while the handler is busy, want it closed")
-		} else if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not caught up to offset") {
-			return fmt.Sprintf("got %v while the handler is busy, want that the time is over", err)
+		} else if !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "has not caught up to offset") {
+			return fmt.Sprintf("got %v while the handler is busy, want a timeout", err)
 		}
 		return ""
 	})
+
 	close(release)
-	err = passes(pos, time.Minute)
-	if _, is := handled.Load("2"); err != nil || !is {
-		t.Errorf("got %v, row 2 handled: %t, want to pass when it is", err, is)
+	err = barrierAt(pos, time.Minute)
+	if _, ok := handled.Load("2"); err != nil || !ok {
+		t.Errorf("got %v and row 2 handled = %t, want no error and true", err, ok)
 	}
+
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
@@ -127,6 +142,7 @@ func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Me
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	ended := make(chan error, 1)
 	go func() {
@@ -135,6 +151,7 @@ func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Me
 			return nil
 		}))
 	}()
+
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; !errors.Is(err, context.Canceled) {

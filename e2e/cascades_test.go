@@ -30,8 +30,8 @@ const cascadeQuery = `SELECT p.id, CONCAT_WS('|', p.shop_id, p.brand, p.category
   (SELECT SUM(s.size) FROM stocks s WHERE s.product_id = p.id)) AS text
 FROM products p`
 
-// cascadeWorld is a node with a store and a consumer, beside the workload of package cascadetest.
-type cascadeWorld struct {
+// cascadeFixture is a node with a store and a consumer, beside the workload of package cascadetest.
+type cascadeFixture struct {
 	t       *testing.T
 	seed    uint64
 	db      *migratedDB
@@ -40,10 +40,10 @@ type cascadeWorld struct {
 
 	transacting sync.RWMutex // see alter
 
-	site   *site
-	node   *node
-	copies map[string]*tableCopy
-	app    *httpReceiver
+	sandbox *sandbox
+	node    *node
+	copies  map[string]*tableCopy
+	app     *httpReceiver
 }
 
 func TestCascades_ConsumerAndStoreEndEqualWithoutResend(t *testing.T) {
@@ -52,7 +52,7 @@ func TestCascades_ConsumerAndStoreEndEqualWithoutResend(t *testing.T) {
 
 	for name, native := range map[string]string{"mariadb": "", "mysql": "OFF", "mysql native": "ON"} {
 		t.Run(name, func(t *testing.T) {
-			w := newCascadeWorld(t, cascadeServer(t, native))
+			w := newCascadeFixture(t, cascadeServer(t, native))
 			for range 3 {
 				w.write(100)
 				w.awaitEqual("the workload")
@@ -64,7 +64,7 @@ func TestCascades_ConsumerAndStoreEndEqualWithoutResend(t *testing.T) {
 				}
 			}
 
-			status, err := w.site.status(t.Context())
+			status, err := w.sandbox.status(t.Context())
 			must(t, err)
 
 			if c := status.Pipelines[0].Cascades; c.Missed > 0 || (c.Followed > 0) != (native != "OFF") {
@@ -73,7 +73,8 @@ func TestCascades_ConsumerAndStoreEndEqualWithoutResend(t *testing.T) {
 			if r := status.Stores[0].Reconciliation; r != nil && (r.Regular != "" || r.Written+r.Deleted > 0) {
 				t.Errorf("got %+v, want a store that needs no pass", r)
 			}
-			w.site.awaitMetrics(t, fmt.Sprintf(`kafkasync_pipeline_cascades_total{pipeline=%q,result="missed"} 0`, w.db.name))
+			w.sandbox.awaitMetrics(t,
+				fmt.Sprintf(`kafkasync_pipeline_cascades_total{pipeline=%q,result="missed"} 0`, w.db.name))
 		})
 	}
 }
@@ -89,19 +90,22 @@ func TestCascades_ConsumerAndStoreEndEqualAfterFaults(t *testing.T) {
 			must(t, err)
 			t.Cleanup(func() { noError(t, replica.Close()) })
 
-			w := newCascadeWorld(t, server)
+			w := newCascadeFixture(t, server)
 			must(t, server.SetSemiSync(t.Context(), true))
 			w.write(60)
 			w.awaitEqual("a semi-synchronous replica")
 
 			w.during(func() {
 				w.node.kill(t)
-				w.node = w.site.start(t)
+				w.node = w.sandbox.start(t)
 			})
 			w.awaitEqual("a kill")
 
 			w.during(func() {
-				for _, ddl := range []string{"ALTER TABLE items ADD note int INVISIBLE", "CREATE INDEX by_n ON carts (n)", "ALTER TABLE items DROP note"} {
+				for _, ddl := range []string{
+					"ALTER TABLE items ADD note int INVISIBLE", "CREATE INDEX by_n ON carts (n)",
+					"ALTER TABLE items DROP note",
+				} {
 					sleep(t, 300*time.Millisecond)
 					w.alter(ddl)
 				}
@@ -117,20 +121,21 @@ func TestCascades_ConsumerAndStoreEndEqualAfterFaults(t *testing.T) {
 // cascadeServer starts MySQL with a value of innodb_native_foreign_keys, or MariaDB for "".
 func cascadeServer(t *testing.T, native string) *devstack.MySQL {
 	if native == "" {
-		return ownMySQL(t, "mariadb", nil)
+		return startDedicatedMySQL(t, "mariadb", nil)
 	}
-	return ownMySQL(t, "mysql", map[string]string{"loose_innodb_native_foreign_keys": native})
+	return startDedicatedMySQL(t, "mysql", map[string]string{"loose_innodb_native_foreign_keys": native})
 }
 
-// newCascadeWorld starts everything, and waits for the initial snapshot and the store's load.
-func newCascadeWorld(t *testing.T, server *devstack.MySQL) *cascadeWorld {
+// newCascadeFixture starts everything, and waits for the initial snapshot and the store's load.
+func newCascadeFixture(t *testing.T, server *devstack.MySQL) *cascadeFixture {
 	db := newMigratedMySQL(t, server.Flavour(), server)
-	w := &cascadeWorld{
+	w := &cascadeFixture{
 		t: t, seed: testSeed(t), db: db, session: db.connect(),
 		writers: []sqlSession{db.connect(), db.connect(), db.connect(), db.connect()},
 		copies:  map[string]*tableCopy{},
 		app:     &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 	}
+
 	w.run(strings.Join(cascadetest.Schema(), "; "))
 	w.addLastingRows()
 	w.write(40)
@@ -159,16 +164,16 @@ func newCascadeWorld(t *testing.T, server *devstack.MySQL) *cascadeWorld {
 	t.Cleanup(target.Close)
 
 	brokers := devtest.Kafka(t).Brokers()
-	w.site = newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", brokers), pipeline)
-	w.site.addToken(t)
+	w.sandbox = newSandbox(t, hurriedBuild, kafkaSection(brokers, 1), pipeline)
+	w.sandbox.addToken(t)
 
-	text, err := os.ReadFile(w.site.file)
+	text, err := os.ReadFile(w.sandbox.file)
 	must(t, err)
-	w.site.write(t, fmt.Sprintf("%sstores:\n- name: app\n  table: %s.products\n  query: |\n%s\n  http: {url: %q}\n",
+	w.sandbox.write(t, fmt.Sprintf("%sstores:\n- name: app\n  table: %s.products\n  query: |\n%s\n  http: {url: %q}\n",
 		text, db.schema, indent(indent(cascadeQuery)), target.URL))
 
-	w.node = w.site.start(t)
-	w.site.awaitFollowing(t)
+	w.node = w.sandbox.start(t)
+	w.sandbox.awaitFollowing(t)
 	startCopying(t, consumer.Config{Brokers: []string{brokers}, Topics: topics, Name: topic}, db.connect(), w.copies)
 
 	w.awaitEqual("the start")
@@ -177,9 +182,10 @@ func newCascadeWorld(t *testing.T, server *devstack.MySQL) *cascadeWorld {
 
 // addLastingRows adds rows that the workload leaves alone. Without them a table could lose half its
 // rows during an outage, and its repair would wait for an operator.
-func (w *cascadeWorld) addLastingRows() {
+func (w *cascadeFixture) addLastingRows() {
 	w.run("INSERT brands VALUES ('z', 0); " +
-		"INSERT categories WITH RECURSIVE c (id) AS (SELECT 1001 UNION SELECT id + 1 FROM c WHERE id < 1150) SELECT id, NULL, 0 FROM c; " +
+		"INSERT categories WITH RECURSIVE c (id) AS (SELECT 1001 UNION SELECT id + 1 FROM c " +
+		"WHERE id < 1150) SELECT id, NULL, 0 FROM c; " +
 		"INSERT tags SELECT 'z', id, 0 FROM categories; " +
 		"INSERT products SELECT id, NULL, NULL, NULL, 0 FROM categories; " +
 		"INSERT variants SELECT id, 1, 0 FROM categories; " +
@@ -189,7 +195,10 @@ func (w *cascadeWorld) addLastingRows() {
 
 // copyQuery returns a consumer's query. A product includes its items, which touch it.
 func copyQuery(table cascadetest.Table) string {
-	key := map[string]string{"tags": `concat('["', brand, '",', id, ']')`, "variants": "concat('[', product_id, ',', size, ']')"}[table.Name]
+	key := map[string]string{
+		"tags":     `concat('["', brand, '",', id, ']')`,
+		"variants": "concat('[', product_id, ',', size, ']')",
+	}[table.Name]
 	if key == "" {
 		key = "concat(" + table.Columns[0] + ")"
 	}
@@ -201,7 +210,7 @@ func copyQuery(table cascadetest.Table) string {
 	return fmt.Sprintf("SELECT %s, concat_ws('|', %s) FROM %s", key, values, table.Name)
 }
 
-func (w *cascadeWorld) run(sql string) [][]string {
+func (w *cascadeFixture) run(sql string) [][]string {
 	w.t.Helper()
 	rows, err := w.session(sql)
 	must(w.t, err)
@@ -209,7 +218,7 @@ func (w *cascadeWorld) run(sql string) [][]string {
 }
 
 // write runs transactions on each writer.
-func (w *cascadeWorld) write(transactions int) {
+func (w *cascadeFixture) write(transactions int) {
 	w.seed += 1_000_000
 
 	var writing sync.WaitGroup
@@ -227,13 +236,14 @@ func (w *cascadeWorld) write(transactions int) {
 	writing.Wait()
 }
 
-func (w *cascadeWorld) transact(session sqlSession, statements []string) error {
+func (w *cascadeFixture) transact(session sqlSession, statements []string) error {
 	w.transacting.RLock()
 	defer w.transacting.RUnlock()
 
 	for _, sql := range statements {
 		_, err := session(sql)
-		if refusal, ok := errors.AsType[*gomysql.MyError](err); err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
+		refusal, ok := errors.AsType[*gomysql.MyError](err)
+		if err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
 			return fmt.Errorf("%s: %w", sql, err)
 		}
 	}
@@ -243,7 +253,7 @@ func (w *cascadeWorld) transact(session sqlSession, statements []string) error {
 // alter runs DDL between the writers' transactions, with which it could deadlock. So it can wait
 // only for kafkasync. An unused view lasts for 25 s, which the timeout tells from a second or two
 // even on a busy machine.
-func (w *cascadeWorld) alter(ddl string) {
+func (w *cascadeFixture) alter(ddl string) {
 	w.transacting.Lock()
 	defer w.transacting.Unlock()
 
@@ -251,7 +261,7 @@ func (w *cascadeWorld) alter(ddl string) {
 }
 
 // during runs a fault beside the workload.
-func (w *cascadeWorld) during(fault func()) {
+func (w *cascadeFixture) during(fault func()) {
 	var writing sync.WaitGroup
 	writing.Go(func() { w.write(150) })
 	defer writing.Wait()
@@ -261,7 +271,7 @@ func (w *cascadeWorld) during(fault func()) {
 
 // freezeWithUsedView stops the process just after a lookup. The server must then free the view's
 // locks, and end all views, by itself.
-func (w *cascadeWorld) freezeWithUsedView() {
+func (w *cascadeFixture) freezeWithUsedView() {
 	w.run("INSERT IGNORE shops VALUES (100); INSERT carts VALUES (100, 100, 0)")
 	before := w.cascades()
 
@@ -290,14 +300,14 @@ func (w *cascadeWorld) freezeWithUsedView() {
 	})
 }
 
-func (w *cascadeWorld) cascades() api.Cascades {
-	p, err := w.site.pipeline(w.t.Context())
+func (w *cascadeFixture) cascades() api.Cascades {
+	p, err := w.sandbox.pipeline(w.t.Context())
 	must(w.t, err)
 	return *p.Cascades
 }
 
 // awaitEqual waits until no repair is under way, and the consumer and the store equal the database.
-func (w *cascadeWorld) awaitEqual(after string) {
+func (w *cascadeFixture) awaitEqual(after string) {
 	w.t.Helper()
 	want := map[string]map[string]any{}
 	for _, row := range w.run(strings.Replace(cascadeQuery, "p.id", "concat(p.id)", 1)) {
@@ -308,7 +318,7 @@ func (w *cascadeWorld) awaitEqual(after string) {
 	eventually(w.t, settleLimit, func() string {
 		sleep(w.t, 200*time.Millisecond)
 
-		status, err := w.site.status(w.t.Context())
+		status, err := w.sandbox.status(w.t.Context())
 		if err != nil || len(status.Gaps) > 0 {
 			return fmt.Sprintf("after %s: got the gaps %+v (%v), want them repaired", after, status.Gaps, err)
 		}
@@ -325,7 +335,7 @@ func (w *cascadeWorld) awaitEqual(after string) {
 		w.app.mu.Lock()
 		defer w.app.mu.Unlock()
 
-		if diff := differenceOf(w.app.docs, want); diff != "" {
+		if diff := diffDocuments(w.app.docs, want); diff != "" {
 			return fmt.Sprintf("after %s: got a stale store: %s", after, diff)
 		}
 		return ""

@@ -29,8 +29,15 @@ type auditor struct {
 }
 
 func newAuditor(c *chaos) *auditor {
-	a := &auditor{chaos: c, read: offsets{}, order: newOrderChecker(), delays: newDelayChecker(), earlier: map[uint64]bool{}}
-	p, err := c.any().pipeline(c.t.Context())
+	a := &auditor{
+		chaos:   c,
+		read:    offsets{},
+		order:   newOrderChecker(),
+		delays:  newDelayChecker(),
+		earlier: map[uint64]bool{},
+	}
+
+	p, err := c.anyNode().pipeline(c.t.Context())
 	c.must(err)
 	a.epoch = p.Epoch
 	return a
@@ -41,34 +48,40 @@ func newAuditor(c *chaos) *auditor {
 func (a *auditor) audit() {
 	c := a.chaos
 	c.t.Helper()
-	p, err := c.any().pipeline(c.t.Context())
+	p, err := c.anyNode().pipeline(c.t.Context())
 	c.must(err)
 	a.readNew()
+
 	held := c.db.committedAfter(c.t, a.newest)
 	e := &evidence{
 		ledgerTopic: c.load.topic("ledger"), lsn: c.db.position, messages: a.messages, samples: c.samples.take(),
 		earlier: a.earlier, bulks: c.bulks,
 	}
+
 	var problems, wrong []string
-	e.excused, problems = c.load.excuses(c.store.without(c.any().gaps(c.t)))
+	e.excused, problems = c.load.excuses(c.store.otherGaps(c.anyNode().gaps(c.t)))
 	e.committed, wrong = c.load.ledger.resolve(held)
 	problems = append(problems, wrong...)
+
 	txs, wrong := e.transactions()
 	problems = append(problems, wrong...)
 	whole, wrong := e.compare(txs)
 	problems = append(problems, wrong...)
-	problems = append(problems, e.early(whole)...)
+
+	problems = append(problems, e.earlyConfirmations(whole)...)
 	problems = append(problems, a.order.problems(1+int(p.Epoch-a.epoch))...)
 	problems = append(problems, a.delays.problems()...)
 	problems = append(problems, c.bulks.violations...)
 	problems = append(problems, c.backfills.problems()...)
 	problems = append(problems, c.seen.problems()...)
+
 	a.count(e, whole)
 	c.stats.logRound(c.t, problems)
-	report(c.t, problems)
+	reportProblems(c.t, problems)
 	if len(problems) > 0 {
 		c.t.FailNow() // the current state is more useful for debugging than further faults
 	}
+
 	a.resetRound(whole, held, p.Epoch)
 }
 
@@ -77,8 +90,9 @@ func (a *auditor) readNew() {
 	c := a.chaos
 	to := endOffsets(c.t, c.brokers, append(c.load.topicNames(), c.bulks.topic)...)
 	a.named = map[string]bool{}
+
 	readBetween(c.t, c.brokers, a.read, to, func(r *kgo.Record) {
-		m := parse(c.t, r)
+		m := parseRecord(c.t, r)
 		if m.Op == kafkasync.Refreshed { // a backfill message has no position
 			if m.Delayed != 0 {
 				a.delays.delayed(&m, 0)
@@ -88,11 +102,13 @@ func (a *auditor) readNew() {
 			c.backfills.take(&m)
 			return
 		}
+
 		lsn := a.lsn(m.Pos)
 		if m.Delayed != 0 {
 			a.delays.delayed(&m, lsn)
 			return
 		}
+
 		a.instants++
 		a.delays.instant(&m, lsn)
 		a.order.follow(&m, lsn)
@@ -100,6 +116,7 @@ func (a *auditor) readNew() {
 			c.bulks.take(&m, lsn)
 			return
 		}
+
 		if m.Topic == c.load.topic("ledger") && !a.named[string(m.Key)] && !a.earlier[lsn] {
 			a.named[string(m.Key)] = true
 			a.fresh = append(a.fresh, m.appended)
@@ -121,18 +138,21 @@ func (a *auditor) lsn(pos string) uint64 {
 
 // count adds the round to the statistics.
 func (a *auditor) count(e *evidence, whole []completedTx) {
-	c, due := a.chaos, 0
+	c := a.chaos
+	due := 0
 	for _, ops := range e.verified {
 		for _, n := range ops {
 			due += n
 		}
 	}
+
 	for _, done := range whole {
 		if c.bulks.began[done.tx] {
 			due += c.bulks.rows
 			c.stats.bulkUpdates++
 		}
 	}
+
 	slices.SortFunc(a.fresh, time.Time.Compare)
 	c.stats.count(len(whole), due, a.instants-due)
 	c.stats.silences(a.fresh, c.bulks)
@@ -143,10 +163,13 @@ func (a *auditor) resetRound(whole []completedTx, held []int64, epoch uint64) {
 	for _, done := range whole {
 		a.earlier[done.lsn] = true
 	}
+
 	if len(held) > 0 {
 		a.newest = max(a.newest, slices.Max(held))
 	}
-	a.epoch, a.messages, a.fresh, a.instants = epoch, nil, nil, 0
+
+	a.epoch = epoch
+	a.messages, a.fresh, a.instants = nil, nil, 0
 	a.chaos.load.ledger = newLedger()
 	clear(a.chaos.bulks.progress)
 }
@@ -155,10 +178,13 @@ func (a *auditor) resetRound(whole []completedTx, held []int64, epoch uint64) {
 func (a *auditor) awaitDelayMessages() {
 	c := a.chaos
 	c.t.Helper()
+
 	var missing []string
-	last, moved := -1, time.Now()
+	last := -1
+	moved := time.Now()
 	// several times the longest delay plus the session timeout of a killed group member
 	const patience = time.Minute
+
 	for {
 		a.readNew()
 		missing = a.delays.missing(time.Now().Add(time.Hour))
@@ -170,8 +196,9 @@ func (a *auditor) awaitDelayMessages() {
 		}
 		sleep(c.t, 200*time.Millisecond)
 	}
+
 	if len(missing) > 0 {
 		c.t.Log(c.describeDelayers(a.delays.pendingTopics()))
 	}
-	report(c.t, append(a.delays.problems(), missing...))
+	reportProblems(c.t, append(a.delays.problems(), missing...))
 }

@@ -34,16 +34,25 @@ type chaosCluster struct {
 }
 
 // newChaosCluster starts Kafka and writes the config files. It starts no node.
-func newChaosCluster(t testing.TB, f flavour, db chaosDB) *chaosCluster {
+func newChaosCluster(t testing.TB, f buildVariant, db chaosDB) *chaosCluster {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
-	a := &chaosCluster{t: t, db: db, load: db.writers(), network: newFaultyNetwork(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
+	a := &chaosCluster{
+		t:       t,
+		db:      db,
+		load:    db.writers(),
+		network: newFaultyNetwork(t),
+		disks:   map[string]*disk{},
+		frozen:  map[string]*node{},
+	}
+
 	fronts := a.startKafka(t)
 	a.testCluster = newTestCluster(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")
 	for i, id := range nodeIDs {
-		a.disks[id] = newDisk(t, a.sites[id].dir)
+		a.disks[id] = newDisk(t, a.sandboxes[id].dir)
 		a.connect(t, id, fronts[i])
 	}
+
 	for _, id := range nodeIDs {
 		a.writeConfigVersion(id, 0)
 	}
@@ -63,6 +72,7 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	for range nodeIDs {
 		fronts = append(fronts, devtest.FreeAddress(t))
 	}
+
 	var err error
 	a.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		Fronts: fronts,
@@ -72,6 +82,7 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { noError(t, a.kafka.Close()) })
 	a.brokers = a.kafka.Brokers()
 	return fronts
@@ -84,11 +95,15 @@ func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	server := devtest.FreeAddress(t)
 	a.network.proxy(t, tcpProxy{address: server, server: a.db.addr(), to: toDatabase, from: this})
 	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.BrokerAddrForProxy(kafka), to: toKafka, from: this})
-	a.sites[id].env = append(a.sites[id].env, "DATABASE="+server, "KAFKA="+kafka)
+	a.sandboxes[id].env = append(a.sandboxes[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
-	listens, reached := a.raft[id], devtest.FreeAddress(t)
-	a.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string { return a.dialingNode(t, c) }})
-	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens), fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
+	listens := a.raft[id]
+	reached := devtest.FreeAddress(t)
+	a.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string {
+		return a.dialingNode(t, c)
+	}})
+	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens),
+		fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
 	a.raft[id] = reached
 }
 
@@ -115,11 +130,13 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 		header   = 16
 		inodeAt  = header + 4 + 48 + 16
 	)
+
 	fd, err := syscall.Socket(syscall.AF_NETLINK, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, inDiag)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, syscall.Close(fd)) }()
+
 	req := make([]byte, header+8+48)
 	order := endian.NativeEndian
 	order.PutUint32(req, uint32(len(req)))
@@ -127,16 +144,20 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	order.PutUint16(req[6:], syscall.NLM_F_REQUEST)
 	req[header], req[header+1] = syscall.AF_INET, syscall.IPPROTO_TCP
 	order.PutUint32(req[header+4:], math.MaxUint32) // match every socket state
+
 	id := req[header+8:]
-	client, here := conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr)
+	client := conn.RemoteAddr().(*net.TCPAddr)
+	here := conn.LocalAddr().(*net.TCPAddr)
 	endian.BigEndian.PutUint16(id, uint16(client.Port))
 	endian.BigEndian.PutUint16(id[2:], uint16(here.Port))
 	copy(id[4:], client.IP.To4())
 	copy(id[20:], here.IP.To4())
 	order.PutUint64(id[40:], math.MaxUint64) // no cookie
+
 	if err := syscall.Sendto(fd, req, 0, &syscall.SockaddrNetlink{Family: syscall.AF_NETLINK}); err != nil {
 		return 0, err
 	}
+
 	answer := make([]byte, 4096)
 	n, _, err := syscall.Recvfrom(fd, answer, 0)
 	switch {
@@ -147,12 +168,13 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	case n < inodeAt+4:
 		return 0, fmt.Errorf("got %d bytes about a connection, want %d", n, inodeAt+4)
 	}
+
 	return order.Uint32(answer[inodeAt:]), nil
 }
 
 // owner returns the node that has a socket open.
 func (a *chaosCluster) owner(socket string) string {
-	for id, s := range a.sites {
+	for id, s := range a.sandboxes {
 		dir := fmt.Sprintf("/proc/%d/fd", s.pid.Load())
 		files, _ := os.ReadDir(dir) // the process may have exited
 		for _, f := range files {

@@ -30,7 +30,10 @@ func faults() []fault {
 		{"SIGSTOP of a follower", (*chaos).freezeFollower, 1000 * ms, 8000 * ms, true, false},
 		{"the leader does not hear the others", (*chaos).isolateLeader, 1000 * ms, 8000 * ms, true, false},
 		{"a follower does not hear the others", (*chaos).isolateFollower, 1000 * ms, 8000 * ms, true, false},
-		{"the leader does not reach database and Kafka", (*chaos).cutLeaderFromServers, 1000 * ms, 8000 * ms, true, false},
+		{
+			"the leader does not reach database and Kafka", (*chaos).cutLeaderFromServers, 1000 * ms, 8000 * ms,
+			true, false,
+		},
 		{"two nodes are down", (*chaos).killTwo, 0, 5000 * ms, false, false},
 		{"a log store fails", (*chaos).breakLog, 500 * ms, 4000 * ms, true, false},
 		{"a disk is full", (*chaos).fillDisk, 500 * ms, 4000 * ms, true, false},
@@ -44,7 +47,7 @@ func faults() []fault {
 }
 
 // faultsOf returns one fault of each given kind.
-func faultsOf(t testing.TB, kinds ...string) (some []fault) {
+func faultsOf(t testing.TB, kinds ...string) (selected []fault) {
 	t.Helper()
 	all := faults()
 	for _, kind := range kinds {
@@ -52,9 +55,9 @@ func faultsOf(t testing.TB, kinds ...string) (some []fault) {
 		if i < 0 {
 			t.Fatalf("there is no fault %q", kind)
 		}
-		some = append(some, all[i])
+		selected = append(selected, all[i])
 	}
-	return some
+	return selected
 }
 
 func (c *chaos) killLeader() (string, func()) { return c.killOne(c.pickLeader()) }
@@ -65,6 +68,7 @@ func (c *chaos) killOne(id string) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
+
 	heal := c.markFaulty(id)
 	c.kill(c.t, id)
 	return id, func() {
@@ -82,7 +86,10 @@ func (c *chaos) killTwo() (string, func()) {
 	case other == "":
 		return one, undo
 	}
-	return one + " and " + other, func() { undo(); undoOther() }
+	return one + " and " + other, func() {
+		undo()
+		undoOther()
+	}
 }
 
 func (c *chaos) terminateLeader() (string, func()) {
@@ -90,6 +97,7 @@ func (c *chaos) terminateLeader() (string, func()) {
 	if id == "" {
 		return "", nil
 	}
+
 	heal := c.markFaulty(id)
 	c.terminate(c.t, id)
 	return id, func() {
@@ -104,6 +112,7 @@ func (c *chaos) isolateLeader() (string, func()) {
 	if undo == nil || !alone {
 		return id, undo
 	}
+
 	return id, func() {
 		// The isolated node can still reach Kafka, and must know that it may not publish.
 		eventually(c.t, time.Minute, func() string { return c.checkState(id, "waiting", "no leader is known") })
@@ -123,6 +132,7 @@ func (c *chaos) cutLeaderFromServers() (string, func()) {
 	if undo == nil {
 		return id, nil
 	}
+
 	return id, func() {
 		c.auditor.order.noteResume(time.Now().Truncate(time.Millisecond))
 		undo()
@@ -131,11 +141,11 @@ func (c *chaos) cutLeaderFromServers() (string, func()) {
 
 // checkState returns a problem unless a node reports the given pipeline state and error text.
 func (c *chaos) checkState(id, state string, parts ...string) string {
-	p, err := c.sites[id].pipeline(c.t.Context())
+	p, err := c.sandboxes[id].pipeline(c.t.Context())
 	if err != nil || p.State != state {
 		return fmt.Sprintf("node %s: the pipeline is %s (%v): %s; want %s", id, p.State, err, p.Error, state)
 	}
-	return contains("the pipeline's error", p.Error, parts...)
+	return missingText("the pipeline's error", p.Error, parts...)
 }
 
 // cut cuts a node's connections. All cuts heal together, when the last one ends.
@@ -143,11 +153,13 @@ func (c *chaos) cut(id string, how func(string)) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
+
 	heal := c.markFaulty(id)
 	how(id)
 	c.cuts++
 	return id, func() {
-		if c.cuts--; c.cuts == 0 {
+		c.cuts--
+		if c.cuts == 0 {
 			c.network.heal()
 		}
 		heal()
@@ -155,7 +167,7 @@ func (c *chaos) cut(id string, how func(string)) (string, func()) {
 }
 
 func (c *chaos) breakLog() (string, func()) {
-	return c.breakDisk((*disk).breakLog, (*disk).mendLog, "input/output error")
+	return c.breakDisk((*disk).breakLog, (*disk).repairLog, "input/output error")
 }
 
 func (c *chaos) fillDisk() (string, func()) {
@@ -164,24 +176,27 @@ func (c *chaos) fillDisk() (string, func()) {
 
 // breakDisk makes a node's disk fail. The node must exit at its next write and log the reason. The
 // returned function repairs the disk and restarts the node.
-func (c *chaos) breakDisk(begin, end func(*disk) error, says string) (string, func()) {
-	alone, id := c.noFaultActive(), c.pickNode()
+func (c *chaos) breakDisk(begin, end func(*disk) error, wantText string) (string, func()) {
+	alone := c.noFaultActive()
+	id := c.pickNode()
 	if id == "" {
 		return "", nil
 	}
+
 	heal := c.markFaulty(id)
 	c.must(begin(c.disks[id]))
 	n := c.nodes[id]
 	delete(c.nodes, id)
+
 	return id, func() {
 		if alone && !c.lost {
 			if code := n.exit(c.t); code != 1 {
 				c.t.Errorf("node %s: got exit status %d, want 1", id, code)
 			}
-			if problem := contains("the log of node "+id, oneLine(n.Tail(3)), "the Raft log in the data directory", "cannot be written", says, "restart this node"); problem != "" {
-				c.t.Error(problem)
-			}
+			checkContains(c.t, "the log of node "+id, oneLine(n.Tail(3)),
+				"the Raft log in the data directory", "cannot be written", wantText, "restart this node")
 		}
+
 		n.kill(c.t) // without a quorum it has nothing to write, so it is still running
 		c.must(end(c.disks[id]))
 		c.start(c.t, id)
@@ -197,10 +212,12 @@ func (c *chaos) loseData() (string, func()) {
 	if id == "" || c.lost { // losing a majority of the disks would need an operator
 		return "", nil
 	}
+
 	heal := c.markFaulty(id)
 	c.kill(c.t, id)
 	c.must(c.disks[id].wipe())
 	c.lost = true
+
 	return id, func() {
 		c.start(c.t, id)
 		heal()
@@ -223,6 +240,7 @@ func (c *chaos) stopKafka() (string, func()) {
 		how, who = c.kafka.Kill, "as in a power cut"
 	}
 	c.must(how())
+
 	c.servers++
 	return who, func() {
 		c.must(c.kafka.Start(c.t.Context()))
@@ -245,6 +263,7 @@ func (c *chaos) roll(between func(id string)) (string, func()) {
 	if len(c.faulty) > 0 {
 		return "", nil // an operator would wait for the current fault to end
 	}
+
 	for _, id := range nodeIDs {
 		c.terminate(c.t, id)
 		between(id)
@@ -253,8 +272,9 @@ func (c *chaos) roll(between func(id string)) (string, func()) {
 			c.awaitHealthy(c.t)
 			continue
 		}
+
 		eventually(c.t, time.Minute, func() string {
-			if code, body, err := c.sites[id].get(c.t.Context(), "/readyz"); err != nil || code != 200 {
+			if code, body, err := c.sandboxes[id].get(c.t.Context(), "/readyz"); err != nil || code != 200 {
 				return fmt.Sprintf("node %s: got %d %s (%v), want it to be ready", id, code, body, err)
 			}
 			return ""

@@ -13,18 +13,23 @@ func (c *chaos) freezeOne(id string) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
+
 	alone := c.noFaultActive()
 	heal := c.markFaulty(id)
 	c.freeze(id)
 	delete(c.nodes, id)
+
 	return id, func() {
 		if !alone || c.lost { // without this node, there may be no majority that has the data
 			c.wake(id, heal)
 			return
 		}
-		epoch, stays := c.epoch(), c.db.reader(c.t)
+
+		epoch := c.epoch()
+		stays := c.db.reader(c.t)
 		c.wake(id, heal)
 		c.awaitHealthy(c.t)
+
 		// Unless leadership has moved again, the resumed node must not have taken the replication
 		// stream from its successor.
 		if problem := stays(); problem != "" && c.epoch() == epoch {
@@ -36,7 +41,7 @@ func (c *chaos) freezeOne(id string) (string, func()) {
 // epoch returns the epoch of the newest lease.
 func (c *chaos) epoch() uint64 {
 	c.t.Helper()
-	p, err := c.any().pipeline(c.t.Context())
+	p, err := c.anyNode().pipeline(c.t.Context())
 	c.must(err)
 	return p.Epoch
 }
@@ -64,6 +69,7 @@ func (a *chaosCluster) signal(id string, sig syscall.Signal) {
 	if n == nil {
 		n = a.frozen[id]
 	}
+
 	n.signal(a.t, sig)
 	if sig == syscall.SIGSTOP {
 		a.frozen[id] = n

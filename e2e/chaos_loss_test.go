@@ -12,10 +12,11 @@ import (
 func (c *chaos) injectLosses() {
 	c.t.Helper()
 	c.store.verify() // the last round may have left its gap open
+
 	for _, loss := range []struct {
-		name   string
-		happen func()
-		heals  time.Duration // approximate duration of the repair
+		name  string
+		cause func()
+		heals time.Duration // approximate duration of the repair
 	}{
 		{"rows cannot be read", func() { c.db.deleteUnreadably(c.t) }, 5 * time.Second},
 		{"Kafka loses a topic", func() { deleteTopic(c.t, c.brokers, c.store.cfg.Topics[0]) }, 20 * time.Second},
@@ -24,11 +25,14 @@ func (c *chaos) injectLosses() {
 		c.stats.rounds++
 		c.store.resume(true) // keep the table: the backfill of a new one would also repair the loss
 		c.store.awaitWrites()
-		loss.happen()
+
+		loss.cause()
 		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)
-		sleep(c.t, upTo(c.rng, loss.heals)) // before, during or after the repair
+		sleep(c.t, randomDuration(c.rng, loss.heals)) // before, during or after the repair
+
 		c.inject(faultsOf(c.t, "kill -9 of the leader")[0])
 		c.awaitRecovered()
+
 		c.store.stopWriting()
 		c.awaitPublished()
 		c.store.verify()
@@ -52,8 +56,12 @@ const unreadableDeleteSQL = "DELETE FROM store WHERE id > 200 AND id % 50 = 7"
 // deleteUnreadably makes the WAL identify the deleted rows by a column other than their key.
 func (p *postgresDatabase) deleteUnreadably(t testing.TB) {
 	t.Helper()
-	execute(t, p.url, `BEGIN; ALTER TABLE store ADD other BIGINT; UPDATE store SET other = id; ALTER TABLE store ALTER other SET NOT NULL;
-		CREATE UNIQUE INDEX other ON store (other); ALTER TABLE store REPLICA IDENTITY USING INDEX other; `+unreadableDeleteSQL+`;
+	execute(t, p.url, `BEGIN;
+		ALTER TABLE store ADD other BIGINT;
+		UPDATE store SET other = id;
+		ALTER TABLE store ALTER other SET NOT NULL;
+		CREATE UNIQUE INDEX other ON store (other);
+		ALTER TABLE store REPLICA IDENTITY USING INDEX other; `+unreadableDeleteSQL+`;
 		ALTER TABLE store REPLICA IDENTITY DEFAULT; ALTER TABLE store DROP other; COMMIT`)
 }
 
@@ -75,7 +83,8 @@ func (s *chaosStore) awaitWrites() {
 
 func (p *postgresDatabase) loseUnread(t testing.TB) {
 	t.Helper()
-	execute(t, p.url, "SELECT pg_terminate_backend(active_pid, 5000) FROM pg_replication_slots WHERE active", "SELECT pg_drop_replication_slot('"+p.slot+"')")
+	execute(t, p.url, "SELECT pg_terminate_backend(active_pid, 5000) FROM pg_replication_slots WHERE active",
+		"SELECT pg_drop_replication_slot('"+p.slot+"')")
 }
 
 func (m *mysqlDatabase) loseUnread(t testing.TB) {

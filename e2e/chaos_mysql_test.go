@@ -24,13 +24,17 @@ func startMySQLDatabase(t testing.TB, flavour string, rows int) *mysqlDatabase {
 		// compresses long events; on MySQL, some writers compress whole transactions
 		settings["log_bin_compress"] = "ON"
 	}
-	server := ownMySQL(t, flavour, settings)
+
+	server := startDedicatedMySQL(t, flavour, settings)
 	if err := server.CreateDatabase(t.Context(), chaosName); err != nil {
 		t.Fatal(err)
 	}
-	executeMySQL(t, server, chaosName, mysqlSchema+"; CREATE TABLE big (id INT PRIMARY KEY, n INT NOT NULL DEFAULT 0); INSERT INTO big (id) VALUES (1)")
+
+	executeMySQL(t, server, chaosName, mysqlSchema+
+		"; CREATE TABLE big (id INT PRIMARY KEY, n INT NOT NULL DEFAULT 0); INSERT INTO big (id) VALUES (1)")
 	for n := 1; n < rows; n *= 2 {
-		executeMySQL(t, server, chaosName, fmt.Sprintf("INSERT INTO big (id) SELECT id + %d FROM big WHERE id <= %d", n, rows-n))
+		executeMySQL(t, server, chaosName,
+			fmt.Sprintf("INSERT INTO big (id) SELECT id + %d FROM big WHERE id <= %d", n, rows-n))
 	}
 	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), testSeed(t))}
 }
@@ -51,7 +55,8 @@ func (m *mysqlDatabase) restart(ctx context.Context, crash bool) error {
 
 func (m *mysqlDatabase) pipeline(address string, version int) string {
 	delays := [...]struct{ items, pairs string }{{"3s", "0"}, {"6s", "4s"}}[version%2]
-	return mysqlPipelineAt(chaosName, m.server.Flavour(), strings.Replace(m.server.URL(""), m.server.Addr(), address, 1),
+	return mysqlPipelineAt(chaosName, m.server.Flavour(),
+		strings.Replace(m.server.URL(""), m.server.Addr(), address, 1),
 		strings.NewReplacer("{items}", delays.items, "{pairs}", delays.pairs, "{p}", m.topics, "{db}", chaosName).Replace(`
 - {match: {db}.items, topic: '{p}-items', delay: {items}}
 - {match: {db}.pairs, topic: '{p}-pairs', delay: {pairs}}
@@ -61,9 +66,11 @@ func (m *mysqlDatabase) pipeline(address string, version int) string {
 }
 
 func (m *mysqlDatabase) access() appAccess {
-	return appAccess{schema: m.database, read: mysqlRows(m.server, m.database), write: func(ctx context.Context, sql string) error {
-		return m.server.Exec(ctx, m.database, sql)
-	}}
+	return appAccess{
+		schema: m.database,
+		read:   mysqlRows(m.server, m.database),
+		write:  func(ctx context.Context, sql string) error { return m.server.Exec(ctx, m.database, sql) },
+	}
 }
 
 func (m *mysqlDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
@@ -73,6 +80,7 @@ func (m *mysqlDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begins f
 		return false, err
 	}
 	defer s.close(ctx)
+
 	return s.attempt(rng, func(s *mysqlStep) error {
 		begins(s.id)
 		return s.run("UPDATE big SET n = n + 1")
@@ -114,11 +122,13 @@ func (m *mysqlDatabase) confirmedPosition() func(context.Context) (uint64, error
 func (m *mysqlDatabase) reader(t testing.TB) func() string {
 	t.Helper()
 	ask := func() (ids []string) {
-		for _, row := range queryMySQL(t, m.server, "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' ORDER BY id") {
+		const sql = "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' ORDER BY id"
+		for _, row := range queryMySQL(t, m.server, sql) {
 			ids = append(ids, row[0])
 		}
 		return ids
 	}
+
 	var newest string
 	eventually(t, time.Minute, func() string {
 		ids := ask()
@@ -128,6 +138,7 @@ func (m *mysqlDatabase) reader(t testing.TB) func() string {
 		newest = ids[len(ids)-1]
 		return ""
 	})
+
 	return func() string {
 		if ids := ask(); !slices.Contains(ids, newest) {
 			return fmt.Sprintf("the connections %v read the log, want %s among them, as before", ids, newest)

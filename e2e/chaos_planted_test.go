@@ -19,6 +19,7 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const folder = "../raftstate/testdata/"
 	bugs := []string{
 		folder + "skip_barrier.patch",
@@ -27,6 +28,7 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 		folder + "deposed_commits.patch " + folder + "ignore_epoch.patch",
 		"../internal/datapath/backfill/testdata/close_without_sweep.patch",
 	}
+
 	if os.Getenv(chaosMinutes) == "" {
 		// a short run tries only the first; the tests of raftstate cover all of its bugs
 		bugs = bugs[:1]
@@ -45,17 +47,19 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 			cmd.Env = append(os.Environ(), plantedBug+"="+bug, chaosMinutes+"=")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 			out, err := cmd.CombinedOutput()
+
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) {
 				t.Fatalf("got %v, want the run to fail:\n%s", err, out)
 			}
+
 			for _, sign := range signs {
 				if strings.Contains(string(out), sign) {
 					t.Logf("found by %q", sign)
 					return
 				}
 			}
-			t.Errorf("the run failed for another reason:\n%s", out)
+			t.Errorf("got a failure without a sign of the planted bug, want one of %q:\n%s", signs, out)
 		})
 	}
 }

@@ -32,10 +32,17 @@ func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, server.Close()) })
+
 	if err := server.CreateDatabase(t.Context(), chaosName); err != nil {
 		t.Fatal(err)
 	}
-	p := &postgresDatabase{load: newLoad(server.URL(chaosName), devtest.Topic(t), testSeed(t)), server: server, slot: "kafkasync_" + chaosName}
+
+	p := &postgresDatabase{
+		load:   newLoad(server.URL(chaosName), devtest.Topic(t), testSeed(t)),
+		server: server,
+		slot:   "kafkasync_" + chaosName,
+	}
+
 	execute(t, p.url, schema, "CREATE TABLE big (id int PRIMARY KEY, n int NOT NULL DEFAULT 0) WITH (fillfactor = 50)",
 		fmt.Sprintf("INSERT INTO big SELECT generate_series(1, %d)", rows))
 	return p
@@ -78,6 +85,7 @@ func (p *postgresDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begin
 		return false, err
 	}
 	defer func() { _ = conn.Close(ctx) }() // best effort
+
 	return p.transact(ctx, conn, rng, func(s *step, ctx context.Context) error {
 		begins(s.id)
 		_, err := s.tx.Exec(ctx, "UPDATE big SET n = n + 1")
@@ -102,7 +110,7 @@ func (p *postgresDatabase) endPosition(t testing.TB) uint64 {
 }
 
 func (p *postgresDatabase) confirmedPosition() func(context.Context) (uint64, error) {
-	return confirmed(p.url, p.slot)
+	return confirmedLSNReader(p.url, p.slot)
 }
 
 // reader identifies the WAL sender by its PID, start time and application name, which contains the
@@ -113,13 +121,16 @@ func (p *postgresDatabase) reader(t testing.TB) func() string {
 		return query[string](t, p.url, fmt.Sprintf(`SELECT coalesce((SELECT format('%%s since %%s, %%s', pid, backend_start, application_name)
 			FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid WHERE slot_name = '%s'), 'nobody')`, p.slot))
 	}
+
 	var before string
 	eventually(t, time.Minute, func() string {
-		if before = ask(); before == "nobody" {
+		before = ask()
+		if before == "nobody" {
 			return "nobody reads the slot"
 		}
 		return ""
 	})
+
 	return func() string {
 		if after := ask(); after != before {
 			return fmt.Sprintf("%s reads the slot, want %s, as before", after, before)

@@ -61,14 +61,16 @@ func (y *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
 // longestSilence returns the longest interval between from and until that contains none of the
 // moments. Time after until counts for the next fault.
 func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
-	longest, last := time.Duration(0), from
+	longest := time.Duration(0)
+	last := from
 	i, _ := slices.BinarySearchFunc(moments, from, time.Time.Compare)
 	for ; i < len(moments) && last.Before(until); i++ {
 		next := moments[i]
 		if next.After(until) {
 			next = until
 		}
-		longest, last = max(longest, next.Sub(last)), next
+		longest = max(longest, next.Sub(last))
+		last = next
 	}
 	return longest
 }
@@ -76,7 +78,7 @@ func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
 func (y *chaosStats) logRound(t testing.TB, problems []string) {
 	t.Helper()
 	y.problems += len(problems)
-	t.Logf("round %d is judged: %d transactions (%.0f/s) and %d changes until now, %d repeats, %d problems",
+	t.Logf("round %d is verified: %d transactions (%.0f/s) and %d changes until now, %d repeats, %d problems",
 		y.rounds, y.transactions, y.rate(), y.changes, y.repeats, len(problems))
 }
 
@@ -87,28 +89,37 @@ func (y *chaosStats) rate() float64 { return float64(y.transactions) / y.loaded.
 func (y *chaosStats) report(w *delayChecker, backfills int) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "chaos: %d rounds, %d lost or wrong\n", y.rounds, y.problems)
-	fmt.Fprintf(&text, "  %d transactions (%.0f/s) with %d changes; %d of them updated %d rows each; %d repeats (%.1f%%); %d backfills\n",
-		y.transactions, y.rate(), y.changes, y.bulkUpdates, y.rows, y.repeats, 100*float64(y.repeats)/float64(max(1, y.changes)), backfills)
+	fmt.Fprintf(&text, "  %d transactions (%.0f/s) with %d changes; %d of them updated %d rows each; "+
+		"%d repeats (%.1f%%); %d backfills\n",
+		y.transactions, y.rate(), y.changes, y.bulkUpdates, y.rows, y.repeats,
+		100*float64(y.repeats)/float64(max(1, y.changes)), backfills)
+
 	late := w.lateness()
-	fmt.Fprintf(&text, "  %d delay messages, none early; one of a later message stood in for %d; late by %s (median), %s (99%%), %s (99.9%%)\n", w.count, w.superseded, late[0], late[1], late[2])
-	fmt.Fprintf(&text, "  %-46s %5s %7s   %s\n", "fault", "times", "in bulk", "longest time without a new transaction in Kafka, where it came alone")
+	fmt.Fprintf(&text, "  %d delay messages, none early; one of a later message stood in for %d; "+
+		"late by %s (median), %s (99%%), %s (99.9%%)\n", w.count, w.superseded, late[0], late[1], late[2])
+
+	fmt.Fprintf(&text, "  %-46s %5s %7s   %s\n", "fault", "times", "in bulk",
+		"longest time without a new transaction in Kafka, where it came alone")
 	for _, f := range faults() {
-		times, inside, all := y.of(f.kind)
+		times, inside, all := y.summaryOf(f.kind)
 		if times == 0 {
 			fmt.Fprintf(&text, "  %-46s %5d\n", f.kind, 0)
 			continue
 		}
+
 		line := ""
 		if len(all) > 0 {
-			line = fmt.Sprintf("%s to %s, median %s (%d)", all[0].Round(time.Millisecond), all[len(all)-1].Round(time.Millisecond), all[len(all)/2].Round(time.Millisecond), len(all))
+			line = fmt.Sprintf("%s to %s, median %s (%d)",
+				all[0].Round(time.Millisecond), all[len(all)-1].Round(time.Millisecond),
+				all[len(all)/2].Round(time.Millisecond), len(all))
 		}
 		fmt.Fprintf(&text, "  %-46s %5d %7d   %s\n", f.kind, times, inside, line)
 	}
 	return text.String()
 }
 
-// of returns how often a kind of fault was injected, and the sorted silences that followed.
-func (y *chaosStats) of(kind string) (times, inside int, silences []time.Duration) {
+// summaryOf returns how often a kind of fault was injected, and the sorted silences that followed.
+func (y *chaosStats) summaryOf(kind string) (times, inside int, silences []time.Duration) {
 	for _, e := range y.incidents {
 		if e.kind != kind {
 			continue
@@ -134,21 +145,22 @@ const (
 // rare returns the kinds of fault that were injected fewer than minFaultsPerKind times.
 func (y *chaosStats) rare() (kinds []string) {
 	for _, f := range faults() {
-		if times, _, _ := y.of(f.kind); times < minFaultsPerKind {
+		if times, _, _ := y.summaryOf(f.kind); times < minFaultsPerKind {
 			kinds = append(kinds, fmt.Sprintf("%d of %q, want %d", times, f.kind, minFaultsPerKind))
 		}
 	}
 	return kinds
 }
 
-// valid fails a long run that had too few faults or too little load to prove anything.
-func (y *chaosStats) valid(t testing.TB, minutes int) {
+// checkValid fails a long run that had too few faults or too little load to prove anything.
+func (y *chaosStats) checkValid(t testing.TB, minutes int) {
 	t.Helper()
 	const rate = 300
+
 	lacks := y.rare()
 	inside := map[string]int{}
 	for _, f := range faults() {
-		if _, in, _ := y.of(f.kind); in > 0 {
+		if _, in, _ := y.summaryOf(f.kind); in > 0 {
 			inside[f.kind] = in
 		}
 	}
@@ -158,9 +170,11 @@ func (y *chaosStats) valid(t testing.TB, minutes int) {
 	if y.rate() < rate {
 		lacks = append(lacks, fmt.Sprintf("%.0f transactions a second, want %d", y.rate(), rate))
 	}
+
 	switch {
 	case len(lacks) == 0:
-		t.Logf("the run counts; faults inside a large transaction: %v of kinds %q", len(inside), slices.Sorted(maps.Keys(inside)))
+		t.Logf("the run counts; faults inside a large transaction: %v of kinds %q",
+			len(inside), slices.Sorted(maps.Keys(inside)))
 	case minutes < minValidMinutes:
 		t.Logf("the run is too short to count: %s", strings.Join(lacks, "; "))
 	default:
@@ -174,20 +188,25 @@ func (c *chaos) describeDelayers(owed map[time.Duration]map[string]bool) string 
 	var all strings.Builder
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
+
 	for _, delay := range slices.Sorted(maps.Keys(owed)) {
-		topics, group := slices.Sorted(maps.Keys(owed[delay])), fmt.Sprintf("%s-delayer-%d", c.sites["a"].name, delay.Milliseconds())
+		topics := slices.Sorted(maps.Keys(owed[delay]))
+		group := fmt.Sprintf("%s-delayer-%d", c.sandboxes["a"].name, delay.Milliseconds())
 		_, _ = fmt.Fprintf(&all, "messages with the delay %s are owed on %v\n", delay, topics)
+
 		for _, id := range nodeIDs {
-			status, err := c.sites[id].status(ctx)
+			status, err := c.sandboxes[id].status(ctx)
 			if err != nil {
 				_, _ = fmt.Fprintf(&all, "  node %s: %v\n", id, err)
 			}
 			for _, d := range status.Delays {
 				if d.DelayMS == delay.Milliseconds() {
-					_, _ = fmt.Fprintf(&all, "  node %s: %s: %d waiting, the next due at %v, %.0f s late, error %q\n", id, d.Topic, d.Waiting, d.NextDue, d.LateSeconds, d.Error)
+					_, _ = fmt.Fprintf(&all, "  node %s: %s: %d waiting, the next due at %v, %.0f s late, error %q\n",
+						id, d.Topic, d.Waiting, d.NextDue, d.LateSeconds, d.Error)
 				}
 			}
 		}
+
 		lags, err := consumer.Lag(ctx, consumer.Config{Brokers: []string{c.brokers}, Topics: topics, Name: group})
 		_, _ = fmt.Fprintf(&all, "  group %s: %+v (%v)\n", group, lags, err)
 		held, err := describeGroup(ctx, c.brokers, group)
@@ -203,23 +222,25 @@ func describeGroup(ctx context.Context, brokers, group string) (string, error) {
 		return "", err
 	}
 	defer client.Close()
+
 	request := kmsg.NewPtrDescribeGroupsRequest()
 	request.Groups = []string{group}
 	answer, err := request.RequestWith(ctx, client)
 	if err != nil || len(answer.Groups) != 1 {
 		return "", err
 	}
-	said := answer.Groups[0].State
+
+	output := answer.Groups[0].State
 	for i := range answer.Groups[0].Members {
 		m := &answer.Groups[0].Members[i]
 		var has kmsg.ConsumerMemberAssignment
 		if err := has.ReadFrom(m.MemberAssignment); err != nil {
-			return said, err
+			return output, err
 		}
-		said += fmt.Sprintf("; %s has", m.MemberID)
+		output += fmt.Sprintf("; %s has", m.MemberID)
 		for _, t := range has.Topics {
-			said += fmt.Sprintf(" %s%v", t.Topic, t.Partitions)
+			output += fmt.Sprintf(" %s%v", t.Topic, t.Partitions)
 		}
 	}
-	return said, nil
+	return output, nil
 }

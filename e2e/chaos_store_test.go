@@ -36,9 +36,19 @@ func newChaosStore(c *chaos) *chaosStore {
 	db := c.db.access()
 	s := &chaosStore{chaos: c, write: db.write, verified: true}
 	topic := c.load.topic("store")
-	s.mirror = &mirror{table: db.schema + ".store", from: "store", permanentRows: permanentRows, read: db.read, cfg: consumer.Config{
-		Brokers: []string{c.brokers}, Topics: []string{topic}, Name: topic, RetryMin: 10 * time.Millisecond, RetryMax: time.Second,
-	}}
+	s.mirror = &mirror{
+		table:         db.schema + ".store",
+		from:          "store",
+		permanentRows: permanentRows,
+		read:          db.read,
+		cfg: consumer.Config{
+			Brokers:  []string{c.brokers},
+			Topics:   []string{topic},
+			Name:     topic,
+			RetryMin: 10 * time.Millisecond,
+			RetryMax: time.Second,
+		},
+	}
 	s.begin(c.t)
 	return s
 }
@@ -68,10 +78,13 @@ func (s *chaosStore) endRound() {
 func (s *chaosStore) replaceTable() {
 	c := s.chaos
 	c.t.Helper()
-	s.rounds, s.verified = s.rounds+1, false
+	s.rounds++
+	s.verified = false
+
 	c.must(s.write(c.t.Context(), fmt.Sprintf(`CREATE TABLE draft (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s;
 		DELETE FROM draft WHERE id > %d AND id %% 9 = %d; UPDATE draft SET name = 'round %d';
-		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertSQL("draft", 1, storeRows), permanentRows, s.rounds%9, s.rounds)))
+		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`,
+		insertSQL("draft", 1, storeRows), permanentRows, s.rounds%9, s.rounds)))
 }
 
 // resume writes to the table until stopWriting.
@@ -93,10 +106,14 @@ func (s *chaosStore) disturb(rng *rand.Rand, inserts bool) {
 		case <-s.stop:
 			return
 		}
+
 		sql := fmt.Sprintf("UPDATE store SET name = 'change %d' WHERE id %% 500 = %d", s.wrote.Load(), rng.IntN(500))
-		if first := permanentRows + 1 + rng.IntN(storeRows-permanentRows-9); inserts {
-			sql = fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; %s", first, first+9, insertSQL("store", first, first+4), sql)
+		first := permanentRows + 1 + rng.IntN(storeRows-permanentRows-9)
+		if inserts {
+			sql = fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; %s",
+				first, first+9, insertSQL("store", first, first+4), sql)
 		}
+
 		if err := s.write(s.chaos.t.Context(), sql); err != nil {
 			s.failed = err
 			continue
@@ -111,6 +128,7 @@ func (s *chaosStore) stopWriting() {
 	c.t.Helper()
 	close(s.stop)
 	s.wait.Wait()
+
 	if s.wrote.Load() == 0 {
 		c.t.Errorf("nothing was written to %s: %v", s.table, s.failed)
 	}
@@ -118,8 +136,8 @@ func (s *chaosStore) stopWriting() {
 }
 
 func (s *chaosStore) openGaps() int {
-	gaps := s.chaos.any().gaps(s.chaos.t)
-	return len(gaps) - len(s.without(gaps))
+	gaps := s.chaos.anyNode().gaps(s.chaos.t)
+	return len(gaps) - len(s.otherGaps(gaps))
 }
 
 // verify waits until the mirror equals the table, which needs the gap's backfill, and until the gap
@@ -127,22 +145,24 @@ func (s *chaosStore) openGaps() int {
 func (s *chaosStore) verify() {
 	c := s.chaos
 	c.t.Helper()
+
 	const limit = 8 * time.Minute // consecutive repairs of a table are separated by a pause
 	s.awaitEqual(c.t, limit)
 	eventually(c.t, limit, func() string {
-		status, err := c.any().status(c.t.Context())
+		status, err := c.anyNode().status(c.t.Context())
 		if err != nil {
 			return err.Error()
 		}
-		if len(s.without(status.Gaps)) < len(status.Gaps) {
+		if len(s.otherGaps(status.Gaps)) < len(status.Gaps) {
 			return fmt.Sprintf("%s still has a gap: %+v; backfills: %+v", s.table, status.Gaps, status.Backfills)
 		}
 		return ""
 	})
+
 	s.verified = true
 }
 
-// without returns the gaps of all other tables.
-func (s *chaosStore) without(gaps []api.Gap) []api.Gap {
+// otherGaps returns the gaps of all other tables.
+func (s *chaosStore) otherGaps(gaps []api.Gap) []api.Gap {
 	return slices.DeleteFunc(slices.Clone(gaps), func(g api.Gap) bool { return g.Table == s.table })
 }

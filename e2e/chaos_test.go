@@ -53,22 +53,24 @@ func TestChaos(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	minutes := envInt(t, chaosMinutes, 0)
 	if minutes == 0 {
-		f := chaoticRaced
+		f := breakableDiskRaceBuild
 		if bug := os.Getenv(plantedBug); bug != "" {
-			f = chaotic.with(bug)
+			f = breakableDiskBuild.with(bug)
 		}
+
 		c := newChaos(t, f, sourceOfChaos(), shortRows)
 		c.runEachOnce(faults())
 		c.injectLosses()
 		c.end()
 		return
 	}
-	c := newChaos(t, chaotic, sourceOfChaos(), chaosRows)
+
+	c := newChaos(t, breakableDiskBuild, sourceOfChaos(), chaosRows)
 	c.load.pace = chaosWriters
 	c.runRandom(minutes)
 	c.injectLosses()
 	c.end()
-	c.stats.valid(t, minutes)
+	c.stats.checkValid(t, minutes)
 }
 
 // MySQL and MariaDB get the faults that matter most for the binlog. To give them all faults, run
@@ -77,8 +79,9 @@ func TestChaos_MySQLAndMariaDB(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for _, source := range []string{"mysql", "mariadb"} {
 		t.Run(source, func(t *testing.T) {
-			c := newChaos(t, chaoticRaced, source, fewRows)
-			c.runEachOnce(faultsOf(t, "kill -9 of the leader", "the database restarts, as in a crash", "SIGSTOP of the leader", "two nodes are down"))
+			c := newChaos(t, breakableDiskRaceBuild, source, fewRows)
+			c.runEachOnce(faultsOf(t, "kill -9 of the leader", "the database restarts, as in a crash",
+				"SIGSTOP of the leader", "two nodes are down"))
 			c.injectLosses()
 			c.end()
 		})
@@ -86,15 +89,19 @@ func TestChaos_MySQLAndMariaDB(t *testing.T) {
 }
 
 // newChaos starts the cluster. The large table is filled before capture begins.
-func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
+func newChaos(t testing.TB, f buildVariant, source string, rows int) *chaos {
 	t.Helper()
 	c := &chaos{faulty: map[string]bool{}, stats: &chaosStats{rows: rows}}
 	c.chaosCluster = newChaosCluster(t, f, startDatabase(t, source, rows))
 	c.rng = rand.New(rand.NewPCG(c.load.seed, 1))
-	c.bulks, c.backfills = newBulkChecker(c.load.topic("big"), rows), &backfillChecker{rows: rows}
+	c.bulks = newBulkChecker(c.load.topic("big"), rows)
+	c.backfills = &backfillChecker{rows: rows}
+
 	c.start(t, nodeIDs...)
 	c.awaitHealthy(t)
-	c.samples, c.seen = watchCluster(t, c.db.position, c.db.confirmedPosition(), c.sites["a"], c.sites["b"], c.sites["c"])
+
+	c.samples, c.seen = watchCluster(t, c.db.position, c.db.confirmedPosition(),
+		c.sandboxes["a"], c.sandboxes["b"], c.sandboxes["c"])
 	c.store = newChaosStore(c)
 	c.auditor = newAuditor(c)
 	return c
@@ -106,6 +113,7 @@ func (c *chaos) runEachOnce(all []fault) {
 	for i := range all {
 		all[i].minDuration, all[i].maxDuration = 300*time.Millisecond, 1500*time.Millisecond
 	}
+
 	const inARound = 6
 	for n, round := range slices.Collect(slices.Chunk(all, inARound)) {
 		c.round(round, n == 0, false)
@@ -116,7 +124,8 @@ func (c *chaos) runEachOnce(all []fault) {
 // its minimum count.
 func (c *chaos) runRandom(minutes int) {
 	c.t.Helper()
-	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until) || minutes >= minValidMinutes && len(c.stats.rare()) > 0; {
+	until := time.Now().Add(time.Duration(minutes) * time.Minute)
+	for time.Now().Before(until) || minutes >= minValidMinutes && len(c.stats.rare()) > 0 {
 		c.round(c.draw(3+c.rng.IntN(3)), c.rng.IntN(2) == 0, true)
 	}
 }
@@ -139,11 +148,13 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	c.load.start(c.t)
 	began := time.Now()
 	c.load.awaitProgress(c.t)
+
 	c.startBackfill()
 	if bulk {
 		c.bulkUpdate()
 	}
 	c.store.beginRound()
+
 	for len(cards) > 0 {
 		first, inner := cards[0], 0
 		cards = cards[1:]
@@ -154,6 +165,7 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 		case c.rng.IntN(3) == 0:
 			inner = min(len(cards), 1)
 		}
+
 		c.inject(first, cards[:inner]...)
 		cards = cards[inner:]
 		// otherwise the next fault hits while the cluster is still recovering
@@ -161,10 +173,12 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 			c.awaitRecovered()
 		}
 	}
+
 	c.awaitRecovered()
 	c.load.finish(c.t)
 	c.store.stopWriting()
 	c.stats.loaded += time.Since(began)
+
 	c.awaitPublished()
 	c.awaitBackfills()
 	c.auditor.audit()
@@ -183,34 +197,43 @@ func (c *chaos) awaitRecovered() {
 // two minutes without progress fail the test.
 func (c *chaos) awaitPublished() {
 	c.t.Helper()
+
 	end := c.db.endPosition(c.t)
 	var last string
-	moved, inspected := time.Now(), time.Time{}
+	moved := time.Now()
+	inspected := time.Time{}
+
 	eventually(c.t, 20*time.Minute, func() string {
 		ids := c.healthyNodes()
 		if len(ids) == 0 {
-			return "there is nobody to ask"
+			return "no node is healthy"
 		}
-		p, err := c.sites[ids[0]].pipeline(c.t.Context())
+		p, err := c.sandboxes[ids[0]].pipeline(c.t.Context())
 		switch {
 		case err != nil:
 			return err.Error()
 		case p.State == "stopped":
 			c.t.Fatalf("the pipeline has stopped: %s", p.Error)
 		}
+
 		at, err := c.db.position(p.Position)
 		if err == nil && at >= end {
 			return ""
 		}
+
 		if time.Since(inspected) > 5*time.Second {
 			now := fmt.Sprint(p.Position, endOffsets(c.t, c.brokers, c.bulks.topic).total())
-			if inspected = time.Now(); now != last {
+			inspected = time.Now()
+			if now != last {
 				last, moved = now, inspected
 			}
 		}
-		problem := fmt.Sprintf("the pipeline is %s at %s (%v), want it to be %d places further: %s", p.State, p.Position, err, end-at, p.Error)
+
+		problem := fmt.Sprintf("the pipeline is %s at %s (%v), want it to be %d further: %s",
+			p.State, p.Position, err, end-at, p.Error)
 		if time.Since(moved) > 2*time.Minute {
-			c.t.Fatalf("nothing has moved for two minutes: %s\n%s", problem, cmp.Or(c.nodes[c.currentLeader()], c.nodes[ids[0]]).stacks(c.t))
+			c.t.Fatalf("nothing has moved for two minutes: %s\n%s",
+				problem, cmp.Or(c.nodes[c.currentLeader()], c.nodes[ids[0]]).stacks(c.t))
 		}
 		return problem
 	})
@@ -222,42 +245,46 @@ func (c *chaos) inject(f fault, meanwhile ...fault) {
 	// A node that lost its data does not count toward a quorum until it has caught up.
 	alone := c.noFaultActive() && !c.lost && len(meanwhile) == 0
 	e := &incident{kind: f.kind, at: time.Now(), alone: alone}
+
 	who, undo := f.inject(c)
 	if who == "" {
-		c.t.Logf("%s: there is nobody to do it to, its turn comes later", f.kind)
+		c.t.Logf("%s: postponed, because no node is eligible", f.kind)
 		c.deck = slices.Concat([]fault{f}, meanwhile, c.deck)
 		return
 	}
+
 	e.who = who
 	c.stats.incidents = append(c.stats.incidents, e)
 	c.t.Logf("%s  %s: %s", e.at.Format("15:04:05.000"), f.kind, who)
 
 	for _, m := range meanwhile {
-		sleep(c.t, upTo(c.rng, time.Second))
+		sleep(c.t, randomDuration(c.rng, time.Second))
 		c.inject(m)
 	}
 	if undo == nil {
 		return
 	}
 
-	sleep(c.t, f.minDuration+upTo(c.rng, f.maxDuration-f.minDuration))
+	sleep(c.t, f.minDuration+randomDuration(c.rng, f.maxDuration-f.minDuration))
 	if alone && f.tolerated {
 		c.awaitPublished() // the other nodes must keep publishing
 	}
 	undo()
-	c.t.Logf("%s  %s: %s: that is over", time.Now().Format("15:04:05.000"), f.kind, who)
+	c.t.Logf("%s  %s: %s: ended", time.Now().Format("15:04:05.000"), f.kind, who)
 }
 
 // bulkUpdate updates every row of the large table, and returns once some of the messages are in
 // Kafka.
 func (c *chaos) bulkUpdate() {
 	c.t.Helper()
+
 	before := endOffsets(c.t, c.brokers, c.bulks.topic).total()
 	for committed := false; !committed; {
 		var err error
 		committed, err = c.db.bulkUpdate(c.t.Context(), c.rng, func(tx int64) { c.bulks.began[tx] = true })
 		c.must(err)
 	}
+
 	part := before + 1 + c.rng.Int64N(int64(c.bulks.rows)/2)
 	eventually(c.t, 10*time.Minute, func() string {
 		if end := endOffsets(c.t, c.brokers, c.bulks.topic).total(); end < part {
@@ -274,6 +301,7 @@ func (c *chaos) end() {
 	c.samples.end()
 	c.t.Log(c.stats.report(c.auditor.delays, c.backfills.verified))
 	c.logWarnings(c.t)
+
 	for _, id := range nodeIDs {
 		c.terminate(c.t, id)
 	}
@@ -284,7 +312,7 @@ func (c *chaos) currentLeader() string {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
 	for _, id := range c.healthyNodes() {
-		if status, err := c.sites[id].status(ctx); err == nil && status.Cluster.Leader != "" {
+		if status, err := c.sandboxes[id].status(ctx); err == nil && status.Cluster.Leader != "" {
 			return status.Cluster.Leader
 		}
 	}
@@ -304,7 +332,8 @@ func (c *chaos) healthyNodes() (ids []string) {
 // pickLeader returns the leader, or a random healthy node if the leader is unknown or faulty. It
 // returns "" if no node is healthy.
 func (c *chaos) pickLeader() string {
-	leader, ids := c.currentLeader(), c.healthyNodes()
+	leader := c.currentLeader()
+	ids := c.healthyNodes()
 	switch {
 	case slices.Contains(ids, leader):
 		return leader

@@ -30,9 +30,11 @@ type sentRow struct {
 func (f *backfillChecker) take(m *message) {
 	id, err := strconv.Atoi(string(m.Key))
 	if err != nil || id < 1 || id > f.rows {
-		f.violations = append(f.violations, fmt.Sprintf("%s: a backfill published %q, which is no row", where(m), m.Key))
+		f.violations = append(f.violations, fmt.Sprintf("%s: a backfill published %q, which is no row",
+			locationOf(m), m.Key))
 		return
 	}
+
 	f.sent = append(f.sent, sentRow{id, m.Seq})
 	if m.Sweep != 0 {
 		f.sweeps = append(f.sweeps, m.Message)
@@ -43,8 +45,10 @@ func (f *backfillChecker) take(m *message) {
 func (f *backfillChecker) problems() []string {
 	wrong := f.violations
 	if len(f.sweeps) == 0 {
-		wrong = append(wrong, fmt.Sprintf("a backfill has ended, and %d of its messages are in Kafka, but no sweep: LOST", len(f.sent)))
+		wrong = append(wrong,
+			fmt.Sprintf("a backfill has ended, and %d of its messages are in Kafka, but no sweep: LOST", len(f.sent)))
 	}
+
 	for _, sweep := range f.sweeps {
 		seen := make([]bool, f.rows+1)
 		left := f.rows
@@ -54,14 +58,17 @@ func (f *backfillChecker) problems() []string {
 				left--
 			}
 		}
+
 		first := 1
 		for first <= f.rows && seen[first] {
 			first++
 		}
 		if left > 0 {
-			wrong = append(wrong, fmt.Sprintf("a backfill from seq %d to %d passed over %d rows, the first %d: LOST", sweep.Sweep, sweep.Seq, left, first))
+			wrong = append(wrong, fmt.Sprintf("a backfill from seq %d to %d passed over %d rows, the first %d: LOST",
+				sweep.Sweep, sweep.Seq, left, first))
 		}
 	}
+
 	f.verified += len(f.sweeps)
 	f.sent, f.sweeps, f.violations = nil, nil, nil
 	return wrong
@@ -71,8 +78,10 @@ func (f *backfillChecker) problems() []string {
 // that faults interrupt it.
 func (c *chaos) startBackfill() {
 	c.t.Helper()
-	if out, errs, code := c.any().command(c.t, "backfill", "start", chaosName, "--table", "*.big", "--rate", strconv.Itoa(c.backfills.rows/8)); code != 0 {
-		c.t.Fatalf("starting a backfill: got exit status %d:\n%s%s", code, out, errs)
+	out, errs, code := c.anyNode().command(c.t, "backfill", "start", chaosName, "--table",
+		"*.big", "--rate", strconv.Itoa(c.backfills.rows/8))
+	if code != 0 {
+		c.t.Fatalf("starting a backfill: got exit status %d, want 0:\n%s%s", code, out, errs)
 	}
 }
 
@@ -81,10 +90,11 @@ func (c *chaos) startBackfill() {
 func (c *chaos) awaitBackfills() {
 	c.t.Helper()
 	eventually(c.t, 10*time.Minute, func() string {
-		status, err := c.any().fullStatus(c.t.Context())
+		status, err := c.anyNode().fullStatus(c.t.Context())
 		if err != nil {
 			return err.Error()
 		}
+
 		for _, b := range status.Backfills {
 			switch b.State {
 			case "done":
@@ -101,26 +111,43 @@ func (c *chaos) awaitBackfills() {
 // A checker that never finds anything would let every run pass.
 func TestBackfillChecker_DetectsSkippedRows(t *testing.T) {
 	msg := func(id string, seq, sweep int64) message {
-		return message{Message: kafkasync.Message{Topic: "big", Key: []byte(id), Op: kafkasync.Refreshed, Seq: seq, Sweep: sweep}}
+		return message{
+			Message: kafkasync.Message{Topic: "big", Key: []byte(id), Op: kafkasync.Refreshed, Seq: seq, Sweep: sweep},
+		}
 	}
+
 	tests := []struct {
 		name     string
 		messages []message
 		want     string
 	}{
 		{"all rows", []message{msg("1", 11, 0), msg("2", 12, 0), msg("3", 13, 0), msg("1", 14, 10)}, ""},
-		{"a page came again", []message{msg("1", 11, 0), msg("2", 12, 0), msg("2", 15, 0), msg("3", 16, 0), msg("1", 17, 10)}, ""},
-		{"a row is missing", []message{msg("1", 11, 0), msg("3", 13, 0), msg("1", 14, 10)}, "passed over 1 rows, the first 2: LOST"},
-		{"a row came before it began", []message{msg("2", 9, 0), msg("1", 11, 0), msg("3", 13, 0), msg("1", 14, 10)}, "passed over 1 rows"},
+		{
+			"a page came again",
+			[]message{msg("1", 11, 0), msg("2", 12, 0), msg("2", 15, 0), msg("3", 16, 0), msg("1", 17, 10)},
+			"",
+		},
+		{
+			"a row is missing",
+			[]message{msg("1", 11, 0), msg("3", 13, 0), msg("1", 14, 10)},
+			"passed over 1 rows, the first 2: LOST",
+		},
+		{
+			"a row came before it began",
+			[]message{msg("2", 9, 0), msg("1", 11, 0), msg("3", 13, 0), msg("1", 14, 10)},
+			"passed over 1 rows",
+		},
 		{"the sweep is missing", []message{msg("1", 11, 0), msg("2", 12, 0), msg("3", 13, 0)}, "no sweep: LOST"},
 		{"a row that is none", []message{msg("4", 11, 0)}, "which is no row"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			f := &backfillChecker{rows: 3}
 			for i := range tt.messages {
 				f.take(&tt.messages[i])
 			}
+
 			got := strings.Join(f.problems(), "\n")
 			if tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 				t.Errorf("got %q, want %q in it", got, tt.want)

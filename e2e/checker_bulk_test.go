@@ -35,14 +35,17 @@ func newBulkChecker(topic string, rows int) *bulkChecker {
 func (b *bulkChecker) take(m *message, lsn uint64) {
 	id, err := strconv.Atoi(string(m.Key))
 	if err != nil || id < 1 || id > b.rows || m.Op != kafkasync.Updated {
-		b.violations = append(b.violations, fmt.Sprintf("%s: got %s %q, want the update of a row", where(m), m.Op, m.Key))
+		b.violations = append(b.violations, fmt.Sprintf("%s: got %s %q, want the update of a row",
+			locationOf(m), m.Op, m.Key))
 		return
 	}
+
 	s := b.progress[lsn]
 	if s == nil {
 		s = &bulkProgress{seen: make([]uint64, b.rows/64+1), left: b.rows, first: m.appended}
 		b.progress[lsn] = s
 	}
+
 	s.messages++
 	if s.seen[id/64]&(1<<(id%64)) == 0 {
 		s.seen[id/64] |= 1 << (id % 64)
@@ -80,6 +83,7 @@ func (b *bulkChecker) unknownPositions(txs map[string]*publishedTx, earlier map[
 	if b == nil {
 		return nil
 	}
+
 	known := map[uint64]bool{}
 	for _, p := range txs {
 		known[p.lsn] = true

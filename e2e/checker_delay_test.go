@@ -50,6 +50,7 @@ func (w *delayChecker) instant(m *message, lsn uint64) {
 func (w *delayChecker) delayed(m *message, lsn uint64) {
 	w.count++
 	r := rowOf(m)
+
 	left := w.pending[r][:0]
 	for _, d := range w.pending[r] {
 		switch {
@@ -61,6 +62,7 @@ func (w *delayChecker) delayed(m *message, lsn uint64) {
 			w.compare(m, lsn, d)
 		}
 	}
+
 	if len(left) == 0 {
 		delete(w.pending, r)
 		return
@@ -72,10 +74,12 @@ func (w *delayChecker) compare(m *message, lsn uint64, d pendingDelay) {
 	late := m.appended.Sub(d.appended) - d.delay
 	switch {
 	case m.Op != d.op || lsn != d.lsn || m.Delayed != d.delay:
-		w.violations = append(w.violations, fmt.Sprintf("%s: got the delay message of %s at %s after %s, want one of %s at %s after %s",
-			where(m), m.Op, m.Pos, m.Delayed, d.op, formatLSN(d.lsn), d.delay))
+		w.violations = append(w.violations,
+			fmt.Sprintf("%s: got the delay message of %s at %s after %s, want one of %s at %s after %s",
+				locationOf(m), m.Op, m.Pos, m.Delayed, d.op, formatLSN(d.lsn), d.delay))
 	case late < 0:
-		w.violations = append(w.violations, fmt.Sprintf("%s: the delay message came %s before its time", where(m), -late))
+		w.violations = append(w.violations, fmt.Sprintf("%s: the delay message came %s before its time",
+			locationOf(m), -late))
 	}
 	w.late = append(w.late, late)
 }
@@ -92,7 +96,10 @@ func (w *delayChecker) missing(by time.Time) (problems []string) {
 	for r, all := range w.pending {
 		for _, d := range all {
 			if d.appended.Add(d.delay).Before(by) {
-				problems = append(problems, fmt.Sprintf("%s of %s %q with seq %d at %s: neither its delay message nor that of a later message is in Kafka: NOT HEALED", d.op, r.topic, r.key, d.seq, formatLSN(d.lsn)))
+				problems = append(problems,
+					fmt.Sprintf("%s of %s %q with seq %d at %s: "+
+						"neither its delay message nor that of a later message is in Kafka: NOT HEALED",
+						d.op, r.topic, r.key, d.seq, formatLSN(d.lsn)))
 			}
 		}
 	}
@@ -129,25 +136,34 @@ func (w *delayChecker) lateness() [3]time.Duration {
 func TestDelayChecker_DetectsMissingAndEarlyMessages(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	msg := func(key string, seq int64, ms int) message {
-		return message{appended: begin.Add(time.Duration(ms) * time.Millisecond), Message: kafkasync.Message{Topic: "items", Key: []byte(key), Op: 'u', Seq: seq, Delay: 2 * time.Second}}
+		return message{
+			appended: begin.Add(time.Duration(ms) * time.Millisecond),
+			Message:  kafkasync.Message{Topic: "items", Key: []byte(key), Op: 'u', Seq: seq, Delay: 2 * time.Second},
+		}
 	}
 	delayed := func(key string, seq int64, ms int) message {
 		m := msg(key, seq, ms)
 		m.Delay, m.Delayed = 0, m.Delay
 		return m
 	}
+
 	tests := []struct {
 		name     string
 		messages []message
 		want     int // problems
 	}{
-		{"each has its delay message", []message{msg("1", 1, 0), msg("2", 2, 0), delayed("1", 1, 2000), delayed("2", 2, 2001)}, 0},
+		{
+			"each has its delay message",
+			[]message{msg("1", 1, 0), msg("2", 2, 0), delayed("1", 1, 2000), delayed("2", 2, 2001)},
+			0,
+		},
 		{"a later one stands in", []message{msg("1", 1, 0), msg("1", 2, 0), delayed("1", 2, 2000)}, 0},
 		{"it comes again", []message{msg("1", 1, 0), delayed("1", 1, 2000), delayed("1", 1, 2300)}, 0},
 		{"none came", []message{msg("1", 1, 0), msg("2", 2, 0), delayed("1", 1, 2000)}, 1},
 		{"only that of an earlier one came", []message{msg("1", 1, 0), msg("1", 2, 0), delayed("1", 1, 2000)}, 1},
 		{"it came early", []message{msg("1", 1, 0), delayed("1", 1, 1999)}, 1},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newDelayChecker()
@@ -158,6 +174,7 @@ func TestDelayChecker_DetectsMissingAndEarlyMessages(t *testing.T) {
 					w.instant(m, 7)
 				}
 			}
+
 			if got := append(w.problems(), w.missing(begin.Add(time.Hour))...); len(got) != tt.want {
 				t.Errorf("got %q, want %d problems", got, tt.want)
 			}

@@ -49,10 +49,10 @@ func (e gapExemptions) at(topic string, lsn uint64) bool {
 }
 
 // add starts writing to a table that was created or recreated.
-func (l *load) add(k *loadTable, born uint64) {
+func (l *load) add(k *loadTable, createdAt uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lives[k.name] = append(l.lives[k.name], tableLifetime{created: born})
+	l.lives[k.name] = append(l.lives[k.name], tableLifetime{created: createdAt})
 	l.active = append(l.active, k)
 	if !slices.Contains(l.names, k.name) {
 		l.names = append(l.names, k.name)
@@ -116,7 +116,8 @@ func (l *load) present(name string) tableLifetime {
 // isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which reuses
 // a name, converts a key and attaches a partition. Such a gap excuses no logged change.
 func isGapOfAlteredTable(g api.Gap) bool {
-	return strings.HasPrefix(g.Cause, source.CauseMigration) && slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)
+	return strings.HasPrefix(g.Cause, source.CauseMigration) &&
+		slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)
 }
 
 // excuses assigns the recorded gaps to the existing tables, and returns the resulting exemptions. A
@@ -131,9 +132,11 @@ func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
 	for _, g := range gaps {
 		name := strings.TrimPrefix(g.Table, "public.")
 		if c.lives[name] == nil {
-			problems = append(problems, fmt.Sprintf("%s has a gap from %q to %q (%s), and nobody has touched it", g.Table, g.From, g.To, g.Cause))
+			problems = append(problems, fmt.Sprintf("%s has a gap from %q to %q (%s), and nobody has touched it",
+				g.Table, g.From, g.To, g.Cause))
 		}
 	}
+
 	out := gapExemptions{}
 	for _, name := range c.names {
 		lives := slices.Clone(c.lives[name])
@@ -158,6 +161,7 @@ func spansOf(gaps []api.Gap, name string) ([]span, error) {
 		if g.Table != "public."+name {
 			continue
 		}
+
 		s := span{}
 		var err error
 		if g.From != "" {
@@ -180,11 +184,12 @@ func lsnOf(position string) (uint64, error) {
 }
 
 // gapsIfCovered returns a table's gaps, or a problem unless it is captured in its current lifetime.
-func (s *site) gapsIfCovered(ctx context.Context, l *load, name string) (gaps []span, problem string) {
+func (s *sandbox) gapsIfCovered(ctx context.Context, l *load, name string) (gaps []span, problem string) {
 	status, err := s.status(ctx)
 	if err != nil {
 		return nil, err.Error()
 	}
+
 	if !slices.Contains(status.Pipelines[0].Tables, "public."+name) {
 		return nil, name + " is not covered"
 	}
@@ -192,16 +197,21 @@ func (s *site) gapsIfCovered(ctx context.Context, l *load, name string) (gaps []
 	if now.gaps, err = spansOf(status.Gaps, name); err != nil {
 		return nil, err.Error()
 	}
+
 	if !now.covered() {
-		return nil, fmt.Sprintf("%s, created by %s, has the gaps %v, want one that ends behind that", name, formatLSN(now.created), now.gaps)
+		return nil, fmt.Sprintf("%s, created by %s, has the gaps %v, want one that ends behind that",
+			name, formatLSN(now.created), now.gaps)
 	}
 	return now.gaps, ""
 }
 
 // awaitCovered waits until every existing table of the load is captured.
-func (s *site) awaitCovered(t testing.TB, l *load) {
+func (s *sandbox) awaitCovered(t testing.TB, l *load) {
 	t.Helper()
 	for _, name := range l.changeable() {
-		eventually(t, time.Minute, func() string { _, problem := s.gapsIfCovered(t.Context(), l, name); return problem })
+		eventually(t, time.Minute, func() string {
+			_, problem := s.gapsIfCovered(t.Context(), l, name)
+			return problem
+		})
 	}
 }

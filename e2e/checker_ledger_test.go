@@ -61,6 +61,7 @@ func (l *ledger) size() int {
 func (l *ledger) resolve(held []int64) (map[int64]changes, []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var problems []string
 	settled := map[int64]changes{}
 	for _, id := range held {
@@ -70,6 +71,7 @@ func (l *ledger) resolve(held []int64) (map[int64]changes, []string) {
 			problems = append(problems, fmt.Sprintf("the database holds transaction %d, which did not commit", id))
 		}
 	}
+
 	for id, how := range l.outcome {
 		if _, holds := settled[id]; !holds && how == committed {
 			problems = append(problems, fmt.Sprintf("the database has lost transaction %d", id))
@@ -96,11 +98,11 @@ type evidence struct {
 	deposed     []time.Time   // when a deposed leader had finished what was in flight
 	excused     gapExemptions // changes that may be missing
 	// positions verified in earlier rounds; further messages for them are duplicates
-	earlier  map[uint64]bool
-	bulks    *bulkChecker   // transactions that are too large for the ledger; may be nil
-	verified verifiedCounts // set by verdict
-	spared   int            // changes inside a gap; set by verdict
-	missing  int            // how many of those are really missing
+	earlier        map[uint64]bool
+	bulks          *bulkChecker   // transactions that are too large for the ledger; may be nil
+	verified       verifiedCounts // set by verdict
+	excusedChanges int            // changes inside a gap; set by verdict
+	missing        int            // how many of those are really missing
 }
 
 // verifiedCounts counts the changes that had to be in Kafka, by topic and operation.
@@ -129,7 +131,7 @@ func (e *evidence) verdict() []string {
 		order.follow(m, txs[m.Pos].lsn)
 	}
 	problems = append(problems, order.problems(e.runs)...)
-	return append(problems, e.early(whole)...)
+	return append(problems, e.earlyConfirmations(whole)...)
 }
 
 // transactions groups the messages by position.
@@ -141,17 +143,19 @@ func (e *evidence) transactions() (map[string]*publishedTx, []string) {
 	if number == nil {
 		number = parseLSN
 	}
+
 	for i := range e.messages {
 		m := &e.messages[i]
 		p := txs[m.Pos]
 		if p == nil {
 			lsn, err := number(m.Pos)
 			if err != nil {
-				problems = append(problems, fmt.Sprintf("%s: %v", where(m), err))
+				problems = append(problems, fmt.Sprintf("%s: %v", locationOf(m), err))
 			}
 			p = &publishedTx{lsn: lsn, copies: map[change][]time.Time{}}
 			txs[m.Pos] = p
 		}
+
 		c := change{m.Topic, string(m.Key), m.Op}
 		if m.Op == kafkasync.Truncated {
 			c.key = partitionKey(m.Partition)
@@ -159,16 +163,22 @@ func (e *evidence) transactions() (map[string]*publishedTx, []string) {
 		if e.earlier[p.lsn] {
 			continue
 		}
+
 		p.copies[c] = append(p.copies[c], m.appended)
 		if m.Topic != e.ledgerTopic {
 			continue
 		}
+
 		id, err := strconv.ParseInt(string(m.Key), 10, 64)
 		before, seen := at[id]
-		if err != nil || m.Op != kafkasync.Created || p.named && p.tx != id || seen && before != m.Pos {
-			problems = append(problems, fmt.Sprintf("%s: row %q of the ledger at %s, after transaction %d there and %q elsewhere", where(m), m.Key, m.Pos, p.tx, before))
+		inconsistent := p.named && p.tx != id || seen && before != m.Pos
+		if err != nil || m.Op != kafkasync.Created || inconsistent {
+			problems = append(problems,
+				fmt.Sprintf("%s: row %q of the ledger at %s, after transaction %d there and %q elsewhere",
+					locationOf(m), m.Key, m.Pos, p.tx, before))
 		}
-		p.tx, p.named, at[id] = id, true, m.Pos
+		p.tx, p.named = id, true
+		at[id] = m.Pos
 	}
 	return txs, problems
 }
@@ -186,36 +196,46 @@ func (e *evidence) compare(txs map[string]*publishedTx) ([]completedTx, []string
 	var whole []completedTx
 	seen := map[int64]bool{}
 	e.verified = verifiedCounts{}
+
 	for pos, p := range txs {
 		if e.earlier[p.lsn] {
 			continue
 		}
 		did, ok := e.committed[p.tx]
 		if !p.named || !ok {
-			problems = append(problems, fmt.Sprintf("messages at %s are of no transaction that committed (ledger row: %v, %d): %d changes", pos, p.named, p.tx, len(p.copies)))
+			problems = append(problems,
+				fmt.Sprintf("messages at %s are of no transaction that committed (ledger row: %v, %d): %d changes",
+					pos, p.named, p.tx, len(p.copies)))
 			continue
 		}
+
 		seen[p.tx] = true
 		for c := range p.copies {
 			if did[c] == 0 {
-				problems = append(problems, fmt.Sprintf("transaction %d at %s: Kafka has %v, which it did not do", p.tx, pos, c))
+				problems = append(problems,
+					fmt.Sprintf("transaction %d at %s: Kafka has %v, which it did not do", p.tx, pos, c))
 			}
 		}
+
 		done := completedTx{lsn: p.lsn, tx: p.tx}
 		var wrong string
-		if done.at, wrong = e.bulks.completed(p.lsn, p.tx); wrong != "" {
+		done.at, wrong = e.bulks.completed(p.lsn, p.tx)
+		if wrong != "" {
 			problems = append(problems, fmt.Sprintf("transaction %d at %s: %s: LOST", p.tx, pos, wrong))
 		}
+
 		for c, want := range did {
 			copies := p.copies[c]
 			if e.excused.at(c.topic, p.lsn) {
-				e.spared += want
+				e.excusedChanges += want
 				e.missing += max(0, want-len(copies))
 				continue
 			}
 			e.verified.add(c, want)
 			if len(copies) < want {
-				problems = append(problems, fmt.Sprintf("transaction %d at %s: %v is %d times in Kafka, want at least %d: LOST", p.tx, pos, c, len(copies), want))
+				problems = append(problems,
+					fmt.Sprintf("transaction %d at %s: %v is %d times in Kafka, want at least %d: LOST",
+						p.tx, pos, c, len(copies), want))
 				continue
 			}
 			slices.SortFunc(copies, time.Time.Compare)
@@ -225,9 +245,12 @@ func (e *evidence) compare(txs map[string]*publishedTx) ([]completedTx, []string
 		}
 		whole = append(whole, done)
 	}
+
 	for _, lsn := range e.bulks.unknownPositions(txs, e.earlier) {
-		problems = append(problems, fmt.Sprintf("messages of a large transaction at %s, which did not commit", formatLSN(lsn)))
+		problems = append(problems,
+			fmt.Sprintf("messages of a large transaction at %s, which did not commit", formatLSN(lsn)))
 	}
+
 	for id := range e.committed {
 		if !seen[id] {
 			problems = append(problems, fmt.Sprintf("transaction %d: nothing of it is in Kafka: LOST", id))
@@ -243,8 +266,8 @@ func (p verifiedCounts) add(c change, n int) {
 	p[c.topic][c.op] += n
 }
 
-// early finds positions that were confirmed before all earlier transactions were in Kafka.
-func (e *evidence) early(whole []completedTx) []string {
+// earlyConfirmations finds positions that were confirmed before all earlier transactions were in Kafka.
+func (e *evidence) earlyConfirmations(whole []completedTx) []string {
 	slices.SortFunc(whole, func(a, b completedTx) int { return cmp.Compare(a.lsn, b.lsn) })
 	slowest := make([]completedTx, len(whole)) // the last to complete among whole[:i+1]
 	for i, c := range whole {
@@ -253,27 +276,32 @@ func (e *evidence) early(whole []completedTx) []string {
 		}
 		slowest[i] = c
 	}
+
 	var problems []string
 	for _, s := range e.samples {
 		// A position confirms every transaction whose commit record, at its lsn, precedes the
 		// position.
-		n, _ := slices.BinarySearchFunc(whole, s.lsn, func(c completedTx, lsn uint64) int { return cmp.Compare(c.lsn, lsn) })
+		n, _ := slices.BinarySearchFunc(whole, s.lsn, func(c completedTx, lsn uint64) int {
+			return cmp.Compare(c.lsn, lsn)
+		})
 		if n > 0 && slowest[n-1].at.After(s.at) {
-			problems = append(problems, fmt.Sprintf("%s was at %s by %s, but transaction %d at %s was not in Kafka before %s: EARLY",
-				s.what, formatLSN(s.lsn), s.at.Format(time.StampMicro), slowest[n-1].tx, formatLSN(slowest[n-1].lsn), slowest[n-1].at.Format(time.StampMicro)))
+			problems = append(problems,
+				fmt.Sprintf("%s was at %s by %s, but transaction %d at %s was not in Kafka before %s: EARLY",
+					s.what, formatLSN(s.lsn), s.at.Format(time.StampMicro), slowest[n-1].tx,
+					formatLSN(slowest[n-1].lsn), slowest[n-1].at.Format(time.StampMicro)))
 		}
 	}
 	return problems
 }
 
-func where(m *message) string { return fmt.Sprintf("%s/%d@%d", m.Topic, m.Partition, m.Offset) }
+func locationOf(m *message) string { return fmt.Sprintf("%s/%d@%d", m.Topic, m.Partition, m.Offset) }
 
 func partitionKey(p int32) string { return fmt.Sprintf("partition %d", p) }
 
 func parseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if _, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil {
-		return 0, fmt.Errorf("%q is no place in the log: %w", text, err)
+		return 0, fmt.Errorf("%q is not an LSN: %w", text, err)
 	}
 	return uint64(high)<<32 | uint64(low), nil
 }

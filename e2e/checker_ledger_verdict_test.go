@@ -19,6 +19,7 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 			Topic: topic, Key: []byte(key), Op: op, Offset: offset, Seq: seq, Pos: pos,
 		}}
 	}
+
 	good := func() *evidence {
 		return &evidence{
 			ledgerTopic: "ledger", runs: 2,
@@ -45,15 +46,20 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 			},
 		}
 	}
+
 	tests := []struct {
-		name string
-		ruin func(e *evidence)
-		want string // "" if nothing is wrong
+		name    string
+		corrupt func(e *evidence)
+		want    string // "" if nothing is wrong
 	}{
 		{"nothing is wrong", func(*evidence) {}, ""},
-		{"a transaction is missing", func(e *evidence) { e.committed[3] = changes{{"ledger", "3", 'c'}: 1} }, "transaction 3: nothing of it"},
+		{"a transaction is missing", func(e *evidence) {
+			e.committed[3] = changes{{"ledger", "3", 'c'}: 1}
+		}, "transaction 3: nothing of it"},
 		{"one of two changes of a row is missing", func(e *evidence) {
-			e.messages = slices.DeleteFunc(e.messages, func(m message) bool { return m.Topic == "items" && m.Offset > 0 && m.Pos == "0/A" })
+			e.messages = slices.DeleteFunc(e.messages, func(m message) bool {
+				return m.Topic == "items" && m.Offset > 0 && m.Pos == "0/A"
+			})
 		}, "is 1 times in Kafka, want at least 2"},
 		{"the truncate is missing on a partition", func(e *evidence) {
 			e.committed[2][change{"items", "partition 1", 't'}] = 1
@@ -61,9 +67,17 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 		{"the operation is another one", func(e *evidence) {
 			e.committed[1] = changes{{"ledger", "1", 'c'}: 1, {"items", "7", 'd'}: 2}
 		}, "LOST"},
-		{"something was published that nobody did", func(e *evidence) { delete(e.committed[1], change{"items", "7", 'u'}) }, "which it did not do"},
-		{"a rolled back transaction was published", func(e *evidence) { delete(e.committed, 2) }, "of no transaction that committed"},
-		{"a message has the position of another transaction", func(e *evidence) { e.messages[4].Pos = "0/9" }, "of no transaction that committed"},
+		{"something was published that nobody did", func(e *evidence) {
+			delete(e.committed[1], change{"items", "7", 'u'})
+		}, "which it did not do"},
+		{
+			"a rolled back transaction was published",
+			func(e *evidence) { delete(e.committed, 2) },
+			"of no transaction that committed",
+		},
+		{"a message has the position of another transaction", func(e *evidence) {
+			e.messages[4].Pos = "0/9"
+		}, "of no transaction that committed"},
 		{"what is missing lies in a gap", func(e *evidence) {
 			e.committed[1][change{"late", "7", 'c'}] = 1
 			e.excused = gapExemptions{"late": {{created: 2, gaps: []span{{0, 0xB}}}}}
@@ -82,7 +96,9 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 		}, ""},
 		{"the table was covered when it was dropped, and has been created again", func(e *evidence) {
 			e.committed[2][change{"late", "7", 'c'}] = 1
-			e.excused = gapExemptions{"late": {{created: 2, dropped: 0xC, gaps: []span{{0, 0xA}}}, {created: 0xC, gaps: []span{{0, 0xD}}}}}
+			e.excused = gapExemptions{
+				"late": {{created: 2, dropped: 0xC, gaps: []span{{0, 0xA}}}, {created: 0xC, gaps: []span{{0, 0xD}}}},
+			}
 		}, "LOST"},
 		{"the table is still there and was never covered", func(e *evidence) {
 			e.committed[2][change{"late", "7", 'c'}] = 1
@@ -100,12 +116,16 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 		}, ""},
 		{"the order within a run is not that of the log", func(e *evidence) { e.runs = 1 }, "the log goes back"},
 		{"the slot moved before the last message was in Kafka", func(e *evidence) { e.samples[2].at = at(8) }, "EARLY"},
-		{"the slot moved past a transaction of which one message came later", func(e *evidence) { e.samples[1].at = at(6) }, "EARLY"},
+		{"the slot moved past a transaction of which one message came later", func(e *evidence) {
+			e.samples[1].at = at(6)
+		}, "EARLY"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			e := good()
-			tt.ruin(e)
+			tt.corrupt(e)
+
 			got := strings.Join(e.verdict(), "\n")
 			if tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 				t.Errorf("got the verdict %q, want %q in it", got, tt.want)
@@ -120,29 +140,36 @@ func TestLossChecker_ResolvesTransactionsWithUnknownCommitOutcome(t *testing.T) 
 	l.enter(2, changes{}, unknown)
 	l.enter(3, changes{}, unknown)
 	l.enter(4, changes{}, rolledBack)
+
 	settled, problems := l.resolve([]int64{1, 3})
 	if len(settled) != 2 || settled[1] == nil || settled[3] == nil || len(problems) != 0 {
 		t.Errorf("got %v and %q, want transactions 1 and 3 and no problem", settled, problems)
 	}
+
 	if _, problems := l.resolve([]int64{3, 4}); len(problems) != 2 {
-		t.Errorf("got %q, want that 1 is lost and 4 should not be there", problems)
+		t.Errorf("got %q, want two problems: 1 is lost, and 4 did not commit", problems)
 	}
 }
 
 func TestLossChecker_AcceptsOnlyExpectedGaps(t *testing.T) {
 	l := newLoad("", "t", 1)
 	l.interrupt("swapped", 0x5)
+
 	gap := func(table, from, to string) []api.Gap {
 		return []api.Gap{{Table: "public." + table, From: from, To: to}}
 	}
+
 	out, problems := l.excuses(gap("swapped", "7:1:0/4", "7:1:0/8"))
-	if len(problems) != 0 || !out.at("t-swapped", 4) || out.at("t-swapped", 8) || out.at("t-swapped", 3) || out.at("t-items", 4) {
+	if len(problems) != 0 || !out.at("t-swapped", 4) || out.at("t-swapped", 8) || out.at("t-swapped", 3) ||
+		out.at("t-items", 4) {
 		t.Errorf("got %v and %q, want 0/4 to 0/8 of swapped excused, and nothing else", out, problems)
 	}
+
 	if _, problems := l.excuses(gap("items", "", "7:1:0/8")); len(problems) != 1 {
-		t.Errorf("got %q, want that nobody has touched items", problems)
+		t.Errorf("got %q, want one problem: a gap of the unaltered table items", problems)
 	}
+
 	if _, problems := l.excuses(gap("swapped", "7:1:0/4", "")); len(problems) != 1 {
-		t.Errorf("got %q, want that the gap has no end", problems)
+		t.Errorf("got %q, want one problem: a gap without an end", problems)
 	}
 }

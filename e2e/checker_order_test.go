@@ -53,13 +53,16 @@ func (o *orderChecker) follow(m *message, lsn uint64) {
 		at = &partitionProgress{offset: -1}
 		o.last[p] = at
 	}
+
 	if m.Offset <= at.offset {
-		o.violations = append(o.violations, fmt.Sprintf("%s was read after offset %d", where(m), at.offset))
+		o.violations = append(o.violations, fmt.Sprintf("%s was read after offset %d", locationOf(m), at.offset))
 	}
 	at.offset = m.Offset
+
 	if m.Seq <= at.seq {
 		if !o.excuses(m) {
-			o.violations = append(o.violations, fmt.Sprintf("%s: seq %d after %d, at %s", where(m), m.Seq, at.seq, m.appended.Format(time.StampMilli)))
+			o.violations = append(o.violations, fmt.Sprintf("%s: seq %d after %d, at %s",
+				locationOf(m), m.Seq, at.seq, m.appended.Format(time.StampMilli)))
 		}
 		return
 	}
@@ -86,16 +89,21 @@ func (o *orderChecker) excuses(m *message) bool {
 // started.
 func (o *orderChecker) problems(runs int) []string {
 	problems := o.violations
+
 	for p, at := range o.last {
 		if at.back >= runs {
-			problems = append(problems, fmt.Sprintf("%s/%d: the log goes back %d times, in %d runs", p.topic, p.number, at.back, runs))
+			problems = append(problems, fmt.Sprintf("%s/%d: the log goes back %d times, in %d runs",
+				p.topic, p.number, at.back, runs))
 		}
 		at.back = 0
 	}
+
 	for _, w := range o.woken {
 		if w.bytes > inFlight {
-			problems = append(problems, fmt.Sprintf("a node that woke up at %s published %d messages with %d bytes behind its successor's, want at most the %d that were in flight",
-				w.at.Format(time.StampMilli), w.messages, w.bytes, inFlight))
+			problems = append(problems,
+				fmt.Sprintf("a node that woke up at %s published %d messages with %d bytes "+
+					"behind its successor's, want at most the %d that were in flight",
+					w.at.Format(time.StampMilli), w.messages, w.bytes, inFlight))
 		}
 	}
 	o.violations = nil

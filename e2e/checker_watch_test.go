@@ -22,13 +22,14 @@ type watcher struct {
 	samples []sample
 }
 
-// watch polls the slot and the node's checkpoint as often as it can without adding noticeable load.
+// watchPositions polls the slot and the node's checkpoint as often as it can without adding noticeable load.
 // Either may be unavailable for a while.
-func watch(t testing.TB, url, slot string, s *site) *watcher {
+func watchPositions(t testing.TB, url, slot string, s *sandbox) *watcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &watcher{stop: cancel}
-	w.every(ctx, 10*time.Millisecond, "the slot", confirmed(url, slot))
+
+	w.every(ctx, 10*time.Millisecond, "the slot", confirmedLSNReader(url, slot))
 	w.every(ctx, 30*time.Millisecond, "the checkpoint", func(ctx context.Context) (uint64, error) {
 		p, err := s.pipeline(ctx)
 		if err != nil || p.Position == "" {
@@ -39,10 +40,13 @@ func watch(t testing.TB, url, slot string, s *site) *watcher {
 	return w
 }
 
-func (w *watcher) every(ctx context.Context, d time.Duration, what string, inspect func(context.Context) (uint64, error)) {
+func (w *watcher) every(
+	ctx context.Context, d time.Duration, what string, inspect func(context.Context) (uint64, error),
+) {
 	w.wait.Go(func() {
 		tick := time.NewTicker(d)
 		defer tick.Stop()
+
 		last := uint64(0)
 		for {
 			// Take the time after the query, so that the position was certainly reached by then.
@@ -76,8 +80,8 @@ func (w *watcher) take() []sample {
 	return samples
 }
 
-// confirmed returns a function that reads the slot's confirmed_flush_lsn. It reuses one connection.
-func confirmed(url, slot string) func(context.Context) (uint64, error) {
+// confirmedLSNReader returns a function that reads the slot's confirmed_flush_lsn. It reuses one connection.
+func confirmedLSNReader(url, slot string) func(context.Context) (uint64, error) {
 	var conn *pgx.Conn
 	return func(ctx context.Context) (uint64, error) {
 		if conn == nil || conn.IsClosed() {
@@ -86,11 +90,14 @@ func confirmed(url, slot string) func(context.Context) (uint64, error) {
 				return 0, err
 			}
 		}
+
 		if ctx.Err() != nil {
 			return 0, conn.Close(context.WithoutCancel(ctx))
 		}
+
 		var text string
-		err := conn.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = $1", slot).Scan(&text)
+		const sql = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = $1"
+		err := conn.QueryRow(ctx, sql, slot).Scan(&text)
 		if err != nil {
 			return 0, err
 		}
@@ -112,12 +119,16 @@ func awaitDrainedWith(t testing.TB, url, slot string, inspect func()) {
 		if err := conn.QueryRow(t.Context(), "SELECT pg_current_wal_lsn()::text").Scan(&end); err != nil {
 			t.Fatal(err)
 		}
+
 		eventually(t, 2*time.Minute, func() string {
+			const sql = "SELECT confirmed_flush_lsn::text, confirmed_flush_lsn >= $1::pg_lsn " +
+				"FROM pg_replication_slots WHERE slot_name = $2"
 			done := false
-			err := conn.QueryRow(t.Context(), "SELECT confirmed_flush_lsn::text, confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = $2", end, slot).Scan(&at, &done)
+			err := conn.QueryRow(t.Context(), sql, end, slot).Scan(&at, &done)
 			if err != nil {
 				t.Fatalf("looking at slot %s: %v", slot, err)
 			}
+
 			if done {
 				return ""
 			}
@@ -130,22 +141,27 @@ func awaitDrainedWith(t testing.TB, url, slot string, inspect func()) {
 // verifyRun reads all of Kafka and returns the violations of the delivery guarantees. runs is how
 // often the pipeline started, in a new process or after an error. deposed holds the times at which
 // a leader ended a run without having handed over.
-func verifyRun(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int, deposed ...time.Time) (verifiedCounts, []string) {
+func verifyRun(
+	t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int, deposed ...time.Time,
+) (verifiedCounts, []string) {
 	t.Helper()
+
 	held := queryAll[int64](t, l.url, "SELECT id FROM ledger")
 	e := &evidence{ledgerTopic: l.topic("ledger"), samples: samples, runs: runs, deposed: deposed}
 	var problems, wrong []string
 	e.excused, problems = l.excuses(gaps)
 	e.committed, wrong = l.ledger.resolve(held)
 	problems = append(problems, wrong...)
+
 	readTo(t, brokers, endOffsets(t, brokers, l.topicNames()...), func(r *kgo.Record) {
 		// A run of over five minutes sees delay messages. They repeat an old seq, and could hide
 		// the loss of an instant message.
-		if m := parse(t, r); m.Delayed == 0 {
+		if m := parseRecord(t, r); m.Delayed == 0 {
 			e.messages = append(e.messages, m)
 		}
 	})
 	problems = append(problems, e.verdict()...)
+
 	due := 0
 	for _, did := range e.committed {
 		for _, n := range did {
@@ -156,16 +172,20 @@ func verifyRun(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []
 	for _, s := range samples {
 		seen[s.what]++
 	}
-	t.Logf("%d transactions committed and %d not, %d changes, %d of them in %d gaps and %d of those missing, %d messages in Kafka; places seen to be given up: %v",
-		len(e.committed), l.ledger.size()-len(e.committed), due, e.spared, len(gaps), e.missing, len(e.messages), seen)
+	t.Logf("%d transactions committed and %d not, %d changes, %d of them in %d gaps and %d of those missing, "+
+		"%d messages in Kafka; samples of confirmed positions: %v",
+		len(e.committed), l.ledger.size()-len(e.committed), due, e.excusedChanges,
+		len(gaps), e.missing, len(e.messages), seen)
+
 	if len(e.committed) == 0 || len(samples) == 0 {
-		problems = append(problems, "the run has proved nothing: no transaction committed, or nothing was ever confirmed")
+		problems = append(problems,
+			"the run has proved nothing: no transaction committed, or nothing was ever confirmed")
 	}
 	return e.verified, problems
 }
 
-// report fails the test with the problems, if there are any.
-func report(t testing.TB, problems []string) {
+// reportProblems fails the test with the problems, if there are any.
+func reportProblems(t testing.TB, problems []string) {
 	t.Helper()
 	const maxShown = 20
 	for i, problem := range problems {

@@ -19,36 +19,45 @@ import (
 
 // testCluster is a cluster of three nodes, each with its own copy of the config file.
 type testCluster struct {
-	sites map[string]*site
-	nodes map[string]*node // the running nodes
-	ran   []*node          // every node that was started
-	raft  map[string]string
-	text  string // the shared part of the config file
+	sandboxes map[string]*sandbox
+	nodes     map[string]*node // the running nodes
+	ran       []*node          // every node that was started
+	raft      map[string]string
+	text      string // the shared part of the config file
 }
 
 var nodeIDs = []string{"a", "b", "c"}
 
 // newTestCluster writes the config files. It starts nothing.
-func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testCluster {
+func newTestCluster(t testing.TB, f buildVariant, kafka, pipelines string) *testCluster {
 	t.Helper()
-	c := &testCluster{sites: map[string]*site{}, nodes: map[string]*node{}, raft: map[string]string{}}
+	c := &testCluster{sandboxes: map[string]*sandbox{}, nodes: map[string]*node{}, raft: map[string]string{}}
 	dir := t.TempDir()
+
 	var list []string
 	for _, id := range nodeIDs {
-		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: devtest.FreeAddress(t), env: []string{"KAFKASYNC_NODE=" + id}}
+		s := &sandbox{
+			binary: binary(t, f),
+			dir:    filepath.Join(dir, id),
+			http:   devtest.FreeAddress(t),
+			env:    []string{"KAFKASYNC_NODE=" + id},
+		}
 		s.file = filepath.Join(dir, "kafkasync-"+id+".yaml")
-		c.sites[id], c.raft[id] = s, devtest.FreeAddress(t)
+		c.sandboxes[id] = s
+		c.raft[id] = devtest.FreeAddress(t)
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		list = append(list, fmt.Sprintf("- {id: %s, raft: %q, http: %q}", id, c.raft[id], s.http))
 	}
+
 	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
-	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))
+	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), lastID.Add(1))
 	c.text = fmt.Sprintf("name: %s\nhttp: {token: %s}\ncluster:\n  nodes:\n%s\nkafka:\n%s\n", name, operatorToken,
 		indent(indent(strings.Join(list, "\n"))), indent(kafka))
+
 	for _, id := range nodeIDs {
-		c.sites[id].name = name
+		c.sandboxes[id].name = name
 		c.rewrite(t, id, pipelines)
 	}
 	return c
@@ -57,13 +66,14 @@ func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testClust
 // rewrite replaces the pipelines in one node's config file.
 func (c *testCluster) rewrite(t testing.TB, id, pipelines string) {
 	t.Helper()
-	c.sites[id].write(t, fmt.Sprintf("%sdata_dir: %s\npipelines:\n%s\n", c.text, filepath.Join(c.sites[id].dir, "data"), indent(pipelines)))
+	c.sandboxes[id].write(t, fmt.Sprintf("%sdata_dir: %s\npipelines:\n%s\n",
+		c.text, filepath.Join(c.sandboxes[id].dir, "data"), indent(pipelines)))
 }
 
 func (c *testCluster) start(t testing.TB, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		c.nodes[id] = c.sites[id].start(t)
+		c.nodes[id] = c.sandboxes[id].start(t)
 		c.ran = append(c.ran, c.nodes[id])
 	}
 }
@@ -111,11 +121,11 @@ func (c *testCluster) terminate(t testing.TB, id string) {
 	delete(c.nodes, id)
 }
 
-// any returns a running node that is not in but.
-func (c *testCluster) any(but ...string) *site {
+// anyNode returns a running node that is not in but.
+func (c *testCluster) anyNode(except ...string) *sandbox {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
-		if !slices.Contains(but, id) {
-			return c.sites[id]
+		if !slices.Contains(except, id) {
+			return c.sandboxes[id]
 		}
 	}
 	return nil
@@ -144,16 +154,20 @@ func (c *testCluster) leader(t testing.TB) string {
 			if !c.nodes[id].alive() {
 				t.Fatalf("node %s has ended", id)
 			}
-			status, err := c.sites[id].status(t.Context())
+
+			status, err := c.sandboxes[id].status(t.Context())
 			switch {
 			case err != nil:
 				return err.Error()
-			case status.Cluster.Leader == "" || c.nodes[status.Cluster.Leader] == nil || leader != "" && leader != status.Cluster.Leader:
-				return fmt.Sprintf("node %s says that %q leads, another one that %q does", id, status.Cluster.Leader, leader)
+			case status.Cluster.Leader == "" || c.nodes[status.Cluster.Leader] == nil ||
+				leader != "" && leader != status.Cluster.Leader:
+				return fmt.Sprintf("node %s says that %q leads, another one that %q does",
+					id, status.Cluster.Leader, leader)
 			case status.Pipelines[0].State == "stopped":
 				t.Fatalf("the pipeline has stopped: %s", status.Pipelines[0].Error)
 			case status.Pipelines[0].State != "streaming":
-				return fmt.Sprintf("node %s says that the pipeline is %s: %s", id, status.Pipelines[0].State, status.Pipelines[0].Error)
+				return fmt.Sprintf("node %s says that the pipeline is %s: %s",
+					id, status.Pipelines[0].State, status.Pipelines[0].Error)
 			}
 			leader = status.Cluster.Leader
 		}
@@ -169,11 +183,12 @@ func (c *testCluster) awaitHealthy(t testing.TB) string {
 	eventually(t, time.Minute, func() string {
 		leader = c.leader(t)
 		for id := range c.nodes {
-			if code, body, err := c.sites[id].get(t.Context(), "/readyz"); err != nil || code != http.StatusOK {
+			if code, body, err := c.sandboxes[id].get(t.Context(), "/readyz"); err != nil || code != http.StatusOK {
 				return fmt.Sprintf("node %s: got %d %s (%v), want it to be ready", id, code, body, err)
 			}
 		}
-		status, err := c.any().status(t.Context())
+
+		status, err := c.anyNode().status(t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -182,6 +197,7 @@ func (c *testCluster) awaitHealthy(t testing.TB) string {
 				return fmt.Sprintf("node %s is a %s, reachable %t: %s", n.ID, n.Role, n.Reachable, n.Error)
 			}
 		}
+
 		if len(status.Cluster.Nodes) != len(nodeIDs) || len(c.nodes) != len(nodeIDs) {
 			return fmt.Sprintf("there are %d nodes: %+v", len(status.Cluster.Nodes), status.Cluster.Nodes)
 		}
@@ -191,7 +207,7 @@ func (c *testCluster) awaitHealthy(t testing.TB) string {
 }
 
 // post sends an admin command to a node over HTTP.
-func (s *site) post(t testing.TB, path, body string) (code int, answer api.Result, said string) {
+func (s *sandbox) post(t testing.TB, path, body string) (code int, answer api.Result, response string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.http+path, strings.NewReader(body))
 	if err != nil {
@@ -199,11 +215,13 @@ func (s *site) post(t testing.TB, path, body string) (code int, answer api.Resul
 	}
 	req.Close = true
 	req.Header.Set("Authorization", "Bearer "+operatorToken)
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)

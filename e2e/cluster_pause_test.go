@@ -12,20 +12,24 @@ import (
 // that none of it was lost.
 func (s *loadedCluster) checkPauseSurvivesKills() {
 	s.t.Helper()
-	leader, asked := s.leader(s.t), s.follower(s.t)
+	leader := s.leader(s.t)
+	asked := s.follower(s.t)
 	s.recordEvent("pause", "on node %s, while %s leads", asked, leader)
-	s.sites[asked].mustRun(s.t, "pipeline", "pause", "parked")
+	s.sandboxes[asked].mustRun(s.t, "pipeline", "pause", "parked")
 	before := s.awaitPaused()
+
 	s.kill(s.t, leader)
 	s.awaitPaused()
+
 	for id := range s.nodes {
 		s.kill(s.t, id)
 	}
 	s.start(s.t, nodeIDs...)
 	if after := s.awaitPaused(); after.Position != before.Position {
-		s.t.Errorf("the pipeline went from %s to %s while it was paused", before.Position, after.Position)
+		s.t.Errorf("got the position %s after the pause, want %s as before", after.Position, before.Position)
 	}
-	s.any(leader, asked).mustRun(s.t, "pipeline", "resume", "parked")
+
+	s.anyNode(leader, asked).mustRun(s.t, "pipeline", "resume", "parked")
 	s.awaitCaughtUp()
 }
 
@@ -35,15 +39,17 @@ func (s *loadedCluster) awaitPaused() (p api.Pipeline) {
 	s.t.Helper()
 	for id := range s.nodes {
 		eventually(s.t, time.Minute, func() string {
-			status, err := s.sites[id].status(s.t.Context())
+			status, err := s.sandboxes[id].status(s.t.Context())
 			if err != nil {
 				return err.Error()
 			}
 			p = status.Pipelines[0]
 			if p.Shown() != "paused" || s.nodes[p.Holder] == nil || p.Holder != status.Cluster.Leader {
-				return fmt.Sprintf("node %s says that the pipeline is %s, held by %q: %s", id, p.Shown(), p.Holder, p.Error)
+				return fmt.Sprintf("node %s says that the pipeline is %s, held by %q: %s",
+					id, p.Shown(), p.Holder, p.Error)
 			}
-			return contains("the pipeline's error", p.Error, "paused by an operator", "of WAL for the pipeline", "kafkasync pipeline resume parked")
+			return missingText("the pipeline's error", p.Error, "paused by an operator",
+				"of WAL for the pipeline", "kafkasync pipeline resume parked")
 		})
 	}
 	return p

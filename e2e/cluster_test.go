@@ -31,11 +31,18 @@ type loadedCluster struct {
 func newLoadedCluster(t testing.TB, name string) *loadedCluster {
 	t.Helper()
 	seed := testSeed(t)
-	s := &loadedCluster{t: t, rng: rand.New(rand.NewPCG(seed, writers)), brokers: devtest.Kafka(t).Brokers(), slot: "kafkasync_" + name}
+	s := &loadedCluster{
+		t:       t,
+		rng:     rand.New(rand.NewPCG(seed, writers)),
+		brokers: devtest.Kafka(t).Brokers(),
+		slot:    "kafkasync_" + name,
+	}
+
 	s.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	s.load.pace = writers / 2 // three nodes and Kafka need the rest of the CPU
 	execute(t, s.load.url, schema)
-	s.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", s.brokers, partitions), pipelineText(name, s.load.url, s.load.tables()))
+	s.testCluster = newTestCluster(t, raceBuild, kafkaSection(s.brokers, partitions),
+		pipelineText(name, s.load.url, s.load.tables()))
 	return s
 }
 
@@ -44,7 +51,8 @@ func (s *loadedCluster) begin() {
 	s.t.Helper()
 	s.awaitHealthy(s.t)
 	s.load.start(s.t)
-	s.samples, s.seen = watchCluster(s.t, lsnOf, confirmed(s.load.url, s.slot), s.sites["a"], s.sites["b"], s.sites["c"])
+	s.samples, s.seen = watchCluster(s.t, lsnOf, confirmedLSNReader(s.load.url, s.slot),
+		s.sandboxes["a"], s.sandboxes["b"], s.sandboxes["c"])
 	s.load.awaitProgress(s.t)
 }
 
@@ -70,7 +78,7 @@ func (s *loadedCluster) awaitCaughtUp() {
 	s.t.Helper()
 	s.awaitHealthy(s.t)
 	awaitDrained(s.t, s.load.url, s.slot)
-	sleep(s.t, upTo(s.rng, 300*time.Millisecond))
+	sleep(s.t, randomDuration(s.rng, 300*time.Millisecond))
 	s.load.requireNoError(s.t)
 }
 
@@ -80,11 +88,14 @@ func (s *loadedCluster) verify() []string {
 	s.awaitHealthy(s.t)
 	s.load.finish(s.t)
 	awaitDrained(s.t, s.load.url, s.slot)
-	p, err := s.any().pipeline(s.t.Context())
+
+	p, err := s.anyNode().pipeline(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, problems := verifyRun(s.t, s.load, s.brokers, s.any().gaps(s.t), s.samples.end(), int(p.Epoch), s.depositions(s.t)...)
+	_, problems := verifyRun(s.t, s.load, s.brokers, s.anyNode().gaps(s.t), s.samples.end(),
+		int(p.Epoch), s.depositions(s.t)...)
+
 	logOutages(s.t, s.brokers, s.load.topic("ledger"), s.events)
 	s.logWarnings(s.t)
 	return append(problems, s.seen.problems()...)
@@ -101,10 +112,11 @@ func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 		s.takeOver((*testCluster).kill, "kill -9")
 		s.takeOver((*testCluster).terminate, "SIGTERM")
 	}
+
 	leader := s.leader(t)
 	s.recordEvent("member transfer", "from the leader %s", leader)
-	if out, errs, code := s.sites[leader].command(t, "member", "transfer", "--yes"); code != 0 {
-		t.Errorf("member transfer: got exit status %d, %s%s", code, out, errs)
+	if out, errs, code := s.sandboxes[leader].command(t, "member", "transfer", "--yes"); code != 0 {
+		t.Errorf("member transfer: got exit status %d, want 0:\n%s%s", code, out, errs)
 	}
 	s.awaitCaughtUp()
 
@@ -115,7 +127,7 @@ func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 	s.start(t, follower)
 	s.awaitCaughtUp()
 
-	report(t, s.verify())
+	reportProblems(t, s.verify())
 	for _, id := range nodeIDs {
 		s.terminate(t, id)
 	}
@@ -129,7 +141,7 @@ func TestCluster_KeepsPauseAndDropAcrossLeaders(t *testing.T) {
 	s.begin()
 
 	s.checkPauseSurvivesKills()
-	report(t, s.verify())
+	reportProblems(t, s.verify())
 
 	s.checkStaysDropped()
 	for _, id := range nodeIDs {
@@ -143,24 +155,27 @@ func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Helper()
 	order := slices.Clone(nodeIDs)
 	s.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+
 	s.start(s.t, order[:2]...)
 	for _, id := range order[:2] {
 		eventually(s.t, time.Minute, func() string {
-			code, body, err := s.sites[id].get(s.t.Context(), "/readyz")
+			code, body, err := s.sandboxes[id].get(s.t.Context(), "/readyz")
 			if err != nil || code != 503 {
 				return fmt.Sprintf("got %d (%v), want node %s not to be ready", code, err, id)
 			}
-			return contains("/readyz", string(body), "waiting")
+			return missingText("/readyz", string(body), "waiting")
 		})
-		status, err := s.sites[id].status(s.t.Context())
+		status, err := s.sandboxes[id].status(s.t.Context())
 		if err != nil || status.Cluster.Leader != "" || !strings.Contains(status.Pipelines[0].Error, "waiting") {
-			s.t.Errorf("node %s: got %+v (%v), want it to say for what it waits", id, status, err)
+			s.t.Errorf("node %s: got %+v (%v), want no leader, and a pipeline that is waiting", id, status, err)
 		}
 	}
+
 	began := time.Now()
 	s.start(s.t, order[2])
 	leader := s.awaitHealthy(s.t)
-	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started", order, leader, time.Since(began).Round(time.Millisecond))
+	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started",
+		order, leader, time.Since(began).Round(time.Millisecond))
 }
 
 // checkEveryNodeAnswers sends each node requests that only the leader can answer. The right answers
@@ -173,7 +188,7 @@ func (s *loadedCluster) checkEveryNodeAnswers() {
 
 		var problems []string
 		for _, id := range nodeIDs {
-			status, err := s.sites[id].status(s.t.Context())
+			status, err := s.sandboxes[id].status(s.t.Context())
 			must(s.t, err)
 			if i := slices.IndexFunc(status.Cluster.Nodes, hasTimedOut); i >= 0 {
 				return fmt.Sprintf("node %s says %+v", id, status.Cluster.Nodes[i])
@@ -186,7 +201,7 @@ func (s *loadedCluster) checkEveryNodeAnswers() {
 		if s.leader(s.t) != leader || s.epoch() != epoch {
 			return "an election has interrupted the check"
 		}
-		report(s.t, problems)
+		reportProblems(s.t, problems)
 		return ""
 	})
 }
@@ -196,7 +211,7 @@ func hasTimedOut(n api.Node) bool { return strings.Contains(n.Error, "timed out"
 // epoch returns the epoch of the pipeline's lease, which grows with every election.
 func (s *loadedCluster) epoch() uint64 {
 	s.t.Helper()
-	p, err := s.any().pipeline(s.t.Context())
+	p, err := s.anyNode().pipeline(s.t.Context())
 	must(s.t, err)
 	return p.Epoch
 }
@@ -208,8 +223,9 @@ func (s *loadedCluster) wrongRoles(id, leader string, status api.Status) (proble
 		if n.ID == leader {
 			want = "leader"
 		}
-		if n.Address != s.sites[n.ID].http || n.Role != want || !n.Reachable || n.Error != "" {
-			problems = append(problems, fmt.Sprintf("node %s says %+v, want a %s at %s", id, n, want, s.sites[n.ID].http))
+		if n.Address != s.sandboxes[n.ID].http || n.Role != want || !n.Reachable || n.Error != "" {
+			problems = append(problems, fmt.Sprintf("node %s says %+v, want a %s at %s",
+				id, n, want, s.sandboxes[n.ID].http))
 		}
 	}
 	return problems
@@ -218,19 +234,22 @@ func (s *loadedCluster) wrongRoles(id, leader string, status api.Status) (proble
 // wrongAnswers sends a node commands that change nothing.
 func (s *loadedCluster) wrongAnswers(id, leader string) (problems []string) {
 	s.t.Helper()
-	code, result, said := s.sites[id].post(s.t, "/api/pipelines/trio/drop", `{"dry_run": true}`)
+	code, result, response := s.sandboxes[id].post(s.t, "/api/pipelines/trio/drop", `{"dry_run": true}`)
 	if code != 200 || result.Done || !strings.Contains(result.Text, "will be stopped") {
-		problems = append(problems, fmt.Sprintf("asking node %s to say what a drop does: got %d %s", id, code, said))
+		problems = append(problems,
+			fmt.Sprintf("dry run of drop on node %s: got %d %s, want 200 and a preview", id, code, response))
 	}
 
-	code, _, said = s.sites[id].post(s.t, "/api/pipelines/trio/recover", `{"new_slot": true}`)
-	if code != 409 || !strings.Contains(said, "is streaming: there is nothing to recover") {
-		problems = append(problems, fmt.Sprintf("asking node %s to recover what needs no recovering: got %d %s", id, code, said))
+	code, _, response = s.sandboxes[id].post(s.t, "/api/pipelines/trio/recover", `{"new_slot": true}`)
+	if code != 409 || !strings.Contains(response, "is streaming: there is nothing to recover") {
+		problems = append(problems, fmt.Sprintf("recover on node %s: got %d %s, want 409 and nothing to recover",
+			id, code, response))
 	}
 
-	out, errs, code := s.sites[id].command(s.t, "status")
-	if problem := contains("status", out, "leader "+leader, "streaming"); code != 0 || problem != "" {
-		problems = append(problems, fmt.Sprintf("status beside node %s: got exit status %d and %s; %s", id, code, errs, problem))
+	out, errs, code := s.sandboxes[id].command(s.t, "status")
+	if problem := missingText("status", out, "leader "+leader, "streaming"); code != 0 || problem != "" {
+		problems = append(problems, fmt.Sprintf("status beside node %s: got exit status %d and %s; %s",
+			id, code, errs, problem))
 	}
 	return problems
 }
@@ -239,13 +258,16 @@ func (s *loadedCluster) wrongAnswers(id, leader string) (problems []string) {
 // is refused meanwhile.
 func (s *loadedCluster) checkWithNodeDown(id string) {
 	s.t.Helper()
-	out, _, code := s.any().command(s.t, "member", "list")
-	if problem := contains("member list", out, "unreachable", "node "+id, "it does not respond"); code != 0 || problem != "" {
-		s.t.Errorf("got exit status %d; %s", code, problem)
+	out, _, code := s.anyNode().command(s.t, "member", "list")
+	problem := missingText("member list", out, "unreachable", "node "+id, "it does not respond")
+	if code != 0 || problem != "" {
+		s.t.Errorf("member list: got exit status %d, want 0; %s", code, problem)
 	}
+
 	other := s.follower(s.t)
-	out, errs, code := s.any().command(s.t, "member", "remove", other, "--yes")
-	if problem := contains("member remove", oneLine(errs), "without node "+other, "not a majority"); code != 1 || problem != "" {
+	out, errs, code := s.anyNode().command(s.t, "member", "remove", other, "--yes")
+	problem = missingText("member remove", oneLine(errs), "without node "+other, "not a majority")
+	if code != 1 || problem != "" {
 		s.t.Errorf("got exit status %d and %s, want it refused; %s", code, out, problem)
 	}
 }

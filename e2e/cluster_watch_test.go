@@ -14,13 +14,13 @@ import (
 
 // checkpointObserver polls a cluster's checkpoint through whichever node answers.
 type checkpointObserver struct {
-	sites    []*site
-	position func(position string) (uint64, error)
+	sandboxes []*sandbox
+	position  func(position string) (uint64, error)
 
 	mu     sync.Mutex
 	epoch  uint64
 	maxLSN uint64
-	said   string // which node reported maxLSN, and when
+	output string // which node reported maxLSN, and when
 	back   []string
 }
 
@@ -29,7 +29,7 @@ const inspectTime = time.Second
 
 func (o *checkpointObserver) inspect(ctx context.Context) (uint64, error) {
 	var errs []error
-	for _, s := range o.sites {
+	for _, s := range o.sandboxes {
 		lsn, err := o.inspectAt(ctx, s)
 		if err == nil {
 			return lsn, nil
@@ -41,9 +41,10 @@ func (o *checkpointObserver) inspect(ctx context.Context) (uint64, error) {
 
 // inspectAt records a violation if the position has moved backwards. It ignores a leader that does
 // not hold the lease yet, which may not have applied the whole Raft log.
-func (o *checkpointObserver) inspectAt(ctx context.Context, s *site) (uint64, error) {
+func (o *checkpointObserver) inspectAt(ctx context.Context, s *sandbox) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
+
 	status, err := s.status(ctx)
 	switch {
 	case err != nil:
@@ -51,6 +52,7 @@ func (o *checkpointObserver) inspectAt(ctx context.Context, s *site) (uint64, er
 	case status.Cluster.Leader == "" || status.Pipelines[0].Position == "":
 		return 0, errors.New("nobody leads, or nothing is committed")
 	}
+
 	p := status.Pipelines[0]
 	if p.Holder != status.Cluster.Leader {
 		return 0, errors.New("nobody has the lease")
@@ -59,16 +61,20 @@ func (o *checkpointObserver) inspectAt(ctx context.Context, s *site) (uint64, er
 	if err != nil {
 		return 0, err
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	said := fmt.Sprintf("epoch %d, held by %s, as %s says that leads, at %s", p.Epoch, p.Holder, status.Cluster.Leader, time.Now().Format(time.StampMilli))
+	output := fmt.Sprintf("epoch %d, held by %s, as %s says that leads, at %s",
+		p.Epoch, p.Holder, status.Cluster.Leader, time.Now().Format(time.StampMilli))
+
 	switch {
 	case p.Epoch < o.epoch:
 		return 0, errors.New("it does not know the newest lease yet")
 	case lsn < o.maxLSN:
-		o.back = append(o.back, fmt.Sprintf("the position was %s (%s), and went back to %s (%s)", formatLSN(o.maxLSN), o.said, formatLSN(lsn), said))
+		o.back = append(o.back, fmt.Sprintf("the position was %s (%s), and went back to %s (%s)",
+			formatLSN(o.maxLSN), o.output, formatLSN(lsn), output))
 	default:
-		o.maxLSN, o.said = lsn, said
+		o.maxLSN, o.output = lsn, output
 	}
 	o.epoch = p.Epoch
 	return lsn, nil
@@ -81,10 +87,14 @@ func (o *checkpointObserver) problems() []string {
 }
 
 // watchCluster is watch for a cluster. If slot is nil, it samples only the checkpoint.
-func watchCluster(t testing.TB, position func(string) (uint64, error), slot func(context.Context) (uint64, error), sites ...*site) (*watcher, *checkpointObserver) {
+func watchCluster(
+	t testing.TB, position func(string) (uint64, error), slot func(context.Context) (uint64, error),
+	sandboxes ...*sandbox,
+) (*watcher, *checkpointObserver) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	w, o := &watcher{stop: cancel}, &checkpointObserver{sites: sites, position: position}
+	w := &watcher{stop: cancel}
+	o := &checkpointObserver{sandboxes: sandboxes, position: position}
 	if slot != nil {
 		w.every(ctx, 10*time.Millisecond, "the slot", slot)
 	}
@@ -104,13 +114,16 @@ func logOutages(t testing.TB, brokers, topic string, events []event) {
 	var at []time.Time
 	readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) { at = append(at, r.Timestamp) })
 	slices.SortFunc(at, time.Time.Compare)
+
 	all := map[string][]time.Duration{}
 	for i, e := range events {
 		until := e.at.Add(20 * time.Second)
 		if i+1 < len(events) && events[i+1].at.Before(until) {
 			until = events[i+1].at
 		}
-		last, longest := e.at, time.Duration(0)
+
+		last := e.at
+		longest := time.Duration(0)
 		for _, when := range at {
 			if !when.After(e.at) {
 				continue
@@ -118,14 +131,21 @@ func logOutages(t testing.TB, brokers, topic string, events []event) {
 			if when.After(until) && last != e.at { // later silence counts for the next event
 				break
 			}
-			longest, last = max(longest, when.Sub(last)), when
+			longest = max(longest, when.Sub(last))
+			last = when
 		}
+
 		all[e.what] = append(all[e.what], longest)
-		t.Logf("%s %-50s %5d ms without a message", e.at.Format(time.StampMilli), e.what+" "+e.which, longest.Milliseconds())
+		t.Logf("%s %-50s %5d ms without a message",
+			e.at.Format(time.StampMilli), e.what+" "+e.which, longest.Milliseconds())
 	}
+
 	for what, times := range all {
-		if slices.Sort(times); len(times) > 1 {
-			t.Logf("%d x %s: %s to %s, median %s", len(times), what, times[0].Round(time.Millisecond), times[len(times)-1].Round(time.Millisecond), times[len(times)/2].Round(time.Millisecond))
+		slices.Sort(times)
+		if len(times) > 1 {
+			t.Logf("%d x %s: %s to %s, median %s",
+				len(times), what, times[0].Round(time.Millisecond),
+				times[len(times)-1].Round(time.Millisecond), times[len(times)/2].Round(time.Millisecond))
 		}
 	}
 }

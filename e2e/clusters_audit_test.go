@@ -42,7 +42,7 @@ func newShopAudit(t testing.TB) *shopAudit {
 func (a *shopAudit) readNew() {
 	a.t.Helper()
 	to := endOffsets(a.t, a.brokers, a.prefix+"-ledger", a.prefix+"-items")
-	readBetween(a.t, a.brokers, a.read, to, func(r *kgo.Record) { a.take(parse(a.t, r)) })
+	readBetween(a.t, a.brokers, a.read, to, func(r *kgo.Record) { a.take(parseRecord(a.t, r)) })
 	a.read = to
 }
 
@@ -52,6 +52,7 @@ func (a *shopAudit) take(m message) {
 	}
 	table := strings.TrimPrefix(m.Table, "shop.")
 	a.seen[change{table, string(m.Key), m.Op}] = m.appended
+
 	if m.Op == kafkasync.Refreshed {
 		a.resent[table]++
 	}
@@ -68,12 +69,14 @@ func (a *shopAudit) take(m message) {
 func (a *shopAudit) verdict(txs []shopTx, ledger, items [][]string, mayResend bool) (problems []string) {
 	a.t.Helper()
 	a.readNew()
+
 	exists := map[[2]string]bool{}
 	for table, rows := range map[string][][]string{"ledger": ledger, "items": items} {
 		for _, row := range rows {
 			exists[[2]string{table, row[0]}] = true
 		}
 	}
+
 	var published, repaired, gone int
 	for id := a.verified; id < len(txs); id++ {
 		if !exists[[2]string{"ledger", strconv.Itoa(id)}] {
@@ -88,17 +91,24 @@ func (a *shopAudit) verdict(txs []shopTx, ledger, items [][]string, mayResend bo
 			case !a.swept[c.topic].Before(began) && (!exists[[2]string{c.topic, c.key}] || a.sentSince(c, began)):
 				repaired++
 			default:
-				problems = append(problems, fmt.Sprintf("transaction %d at %s: %v was neither published nor resent: LOST", id, began.Format(time.StampMilli), c))
+				problems = append(problems,
+					fmt.Sprintf("transaction %d at %s: %v was neither published nor resent: LOST",
+						id, began.Format(time.StampMilli), c))
 			}
 		}
 	}
+
 	if published+repaired == 0 {
 		problems = append(problems, "no change was verified")
 	}
 	if !mayResend && a.resent["items"] > 0 {
-		problems = append(problems, fmt.Sprintf("got %d resent rows of a table with a delay, want none: the position was valid on the new server", a.resent["items"]))
+		problems = append(problems,
+			fmt.Sprintf("got %d resent rows of a table with a delay, want none: "+
+				"the position was valid on the new server", a.resent["items"]))
 	}
-	a.t.Logf("%d changes were published, and %d repaired by a backfill; %d transactions did not survive; resent: %v", published, repaired, gone, a.resent)
+
+	a.t.Logf("%d changes were published, and %d repaired by a backfill; %d transactions did not survive; resent: %v",
+		published, repaired, gone, a.resent)
 	a.verified = len(txs)
 	clear(a.resent)
 	return problems
@@ -117,10 +127,12 @@ func (a *shopAudit) compareStore(items [][]string) []string {
 	t.Helper()
 	client := goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
 	defer client.Close()
+
 	got, want := map[string]map[string]any{}, map[string]map[string]any{}
 	for _, row := range items {
 		want[row[0]] = map[string]any{"id": json.Number(row[0]), "n": json.Number(row[1])}
 	}
+
 	keys, err := client.Keys(t.Context(), a.prefix+":[-0-9]*").Result()
 	noError(t, err)
 	for _, key := range keys {
@@ -132,7 +144,8 @@ func (a *shopAudit) compareStore(items [][]string) []string {
 		noError(t, decoder.Decode(&doc))
 		got[strings.TrimPrefix(key, a.prefix+":")] = doc
 	}
-	if problem := differenceOf(got, want); problem != "" {
+
+	if problem := diffDocuments(got, want); problem != "" {
 		return []string{"the store differs after store wait --strict: " + problem}
 	}
 	return nil

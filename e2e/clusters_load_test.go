@@ -51,10 +51,11 @@ func (c postgresConn) close(ctx context.Context) { _ = c.conn.Close(ctx) } // be
 type mysqlConn struct{ conn *client.Conn }
 
 func dialMySQL(ctx context.Context, h *lanHost) (sqlConn, error) {
-	conn, err := client.ConnectWithContext(ctx, h.ip+":3306", "admin", "secret", "", 5*time.Second, func(c *client.Conn) error {
+	setTimeout := func(c *client.Conn) error {
 		c.ReadTimeout = sqlTimeout
 		return nil
-	})
+	}
+	conn, err := client.ConnectWithContext(ctx, h.ip+":3306", "admin", "secret", "", 5*time.Second, setTimeout)
 	return mysqlConn{conn}, err
 }
 
@@ -64,6 +65,7 @@ func (c mysqlConn) run(_ context.Context, sql string) (rows [][]string, changed 
 		return nil, 0, err
 	}
 	defer result.Close()
+
 	for i := 0; result.Resultset != nil && i < result.RowNumber(); i++ {
 		row := make([]string, result.ColumnNumber())
 		for j := range row {
@@ -117,7 +119,10 @@ func (l *shopLoad) start(ctx context.Context, rng *rand.Rand) (stop func()) {
 			}
 		}
 	})
-	return sync.OnceFunc(func() { close(stopped); wait.Wait() })
+	return sync.OnceFunc(func() {
+		close(stopped)
+		wait.Wait()
+	})
 }
 
 // session writes up to 20 transactions on one connection.
@@ -127,6 +132,7 @@ func (l *shopLoad) session(ctx context.Context, rng *rand.Rand, tick <-chan time
 		return err
 	}
 	defer conn.close(ctx)
+
 	for range 20 {
 		select {
 		case <-tick:
@@ -141,10 +147,12 @@ func (l *shopLoad) session(ctx context.Context, rng *rand.Rand, tick <-chan time
 }
 
 func (l *shopLoad) transact(ctx context.Context, conn sqlConn, rng *rand.Rand) error {
-	id, tx := len(l.all()), shopTx{began: time.Now()}
+	id := len(l.all())
+	tx := shopTx{began: time.Now()}
 	if _, _, err := conn.run(ctx, "BEGIN"); err != nil {
 		return err
 	}
+
 	for _, step := range []struct {
 		table, sql string
 		op         kafkasync.Op
@@ -163,12 +171,14 @@ func (l *shopLoad) transact(ctx context.Context, conn sqlConn, rng *rand.Rand) e
 			tx.did = append(tx.did, change{step.table, strconv.Itoa(step.row), step.op})
 		}
 	}
+
 	l.mu.Lock()
 	l.txs = append(l.txs, tx) // before COMMIT, whose answer may be lost
 	l.mu.Unlock()
 	if _, _, err := conn.run(ctx, "COMMIT"); err != nil {
 		return errors.Join(fmt.Errorf("committing transaction %d", id), err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.committed = id

@@ -26,7 +26,12 @@ type binlogCluster struct {
 func newBinlogCluster(t *testing.T, flavour devstack.Component) *binlogCluster {
 	t.Helper()
 	devtest.InstallComponents(t, flavour)
-	c := &binlogCluster{dbMachines: newDBMachines(t, dialMySQL), flavour: string(flavour), daemons: map[*dbMember]devstack.MySQLDaemon{}}
+	c := &binlogCluster{
+		dbMachines: newDBMachines(t, dialMySQL),
+		flavour:    string(flavour),
+		daemons:    map[*dbMember]devstack.MySQLDaemon{},
+	}
+
 	for _, m := range c.members {
 		var err error
 		c.daemons[m], err = devstack.PrepareMySQL(t.Context(), flavour, m.dir)
@@ -66,7 +71,8 @@ func (c *binlogCluster) start(m *dbMember, args ...string) {
 	// After a crash, the PID in this file may belong to another process of the new PID namespace.
 	must(c.t, os.RemoveAll(filepath.Join(m.dir, "data/mysqld.sock.lock")))
 	daemon := c.daemons[m]
-	m.process = m.start(c.t, slices.Concat([]string{"env", "PATH=" + os.Getenv("PATH") + ":" + daemon.BinDir}, daemon.Line, args)...)
+	m.process = m.start(c.t,
+		slices.Concat([]string{"env", "PATH=" + os.Getenv("PATH") + ":" + daemon.BinDir}, daemon.Line, args)...)
 }
 
 func (c *binlogCluster) source() string {
@@ -80,8 +86,9 @@ func (c *binlogCluster) reader() *dbMember {
 	c.t.Helper()
 	var found []*dbMember
 	c.await(func(ctx context.Context) error {
+		const sql = "SELECT COUNT(*) > 0 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
 		found = slices.DeleteFunc(slices.Clone(c.members), func(m *dbMember) bool {
-			return m.expect(ctx, "SELECT COUNT(*) > 0 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'", "1") != nil
+			return m.expect(ctx, sql, "1") != nil
 		})
 		if len(found) != 1 {
 			return fmt.Errorf("got %d members that send their binlog, want 1", len(found))
@@ -102,6 +109,7 @@ func startGalera(t *testing.T, sharedGTIDs bool) (dbCluster, *dbMachines) {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentRsync)
 	g := &galeraCluster{newBinlogCluster(t, devstack.ComponentMariaDB), sharedGTIDs}
+
 	for i, m := range g.members {
 		gtids := ""
 		if sharedGTIDs {
@@ -123,15 +131,20 @@ wsrep_sync_wait = 1
 		} else {
 			g.start(m)
 		}
-		g.await(func(ctx context.Context) error { _, err := g.role(ctx, m); return err })
+		g.await(func(ctx context.Context) error {
+			_, err := g.role(ctx, m)
+			return err
+		})
 	}
+
 	_, err := g.members[0].query(t.Context(), "CREATE SCHEMA local", "CREATE TABLE local.notes (n INT) ENGINE = Aria")
 	must(t, err)
 	return g, g.dbMachines
 }
 
 func (*galeraCluster) role(ctx context.Context, m *dbMember) (bool, error) {
-	return true, m.expect(ctx, "SHOW STATUS WHERE variable_name IN ('wsrep_local_state_comment', 'wsrep_ready')", "wsrep_local_state_comment Synced wsrep_ready ON")
+	return true, m.expect(ctx, "SHOW STATUS WHERE variable_name IN ('wsrep_local_state_comment', 'wsrep_ready')",
+		"wsrep_local_state_comment Synced wsrep_ready ON")
 }
 
 // prepare writes to a table that Galera does not replicate. That puts the member's own GTIDs ahead
@@ -158,6 +171,7 @@ func (g *galeraCluster) rejoin(m *dbMember) {
 	if m.alive() {
 		return
 	}
+
 	g.start(m, "--wsrep-recover")
 	m.exit(g.t)
 	found := regexp.MustCompile(`Recovered position: (\S+)`).FindStringSubmatch(m.Log())
@@ -188,6 +202,7 @@ group_replication_member_expel_timeout = 0
 `, m.ip, g.addresses("33061")))
 		g.start(m)
 	}
+
 	for i, m := range g.members {
 		g.join(m, i == 0)
 	}
@@ -198,15 +213,21 @@ group_replication_member_expel_timeout = 0
 func (g *groupCluster) join(m *dbMember, bootstrap bool) {
 	g.t.Helper()
 	g.await(func(ctx context.Context) error {
-		_, err := m.query(ctx, "STOP GROUP_REPLICATION", fmt.Sprintf("SET GLOBAL group_replication_bootstrap_group = %t", bootstrap),
-			"START GROUP_REPLICATION USER = 'admin', PASSWORD = 'secret'", "SET GLOBAL group_replication_bootstrap_group = OFF")
+		_, err := m.query(ctx,
+			"STOP GROUP_REPLICATION", fmt.Sprintf("SET GLOBAL group_replication_bootstrap_group = %t", bootstrap),
+			"START GROUP_REPLICATION USER = 'admin', PASSWORD = 'secret'",
+			"SET GLOBAL group_replication_bootstrap_group = OFF")
 		return err
 	})
-	g.await(func(ctx context.Context) error { _, err := g.role(ctx, m); return err })
+	g.await(func(ctx context.Context) error {
+		_, err := g.role(ctx, m)
+		return err
+	})
 }
 
 func (*groupCluster) role(ctx context.Context, m *dbMember) (bool, error) {
-	err := m.expect(ctx, `SELECT SUM(member_id = @@server_uuid) = 1 AND 2 * COUNT(*) > (SELECT COUNT(*) FROM performance_schema.replication_group_members)
+	err := m.expect(ctx, `SELECT SUM(member_id = @@server_uuid) = 1 
+		AND 2 * COUNT(*) > (SELECT COUNT(*) FROM performance_schema.replication_group_members)
 		FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'`, "1")
 	return err == nil && m.expect(ctx, "SELECT @@super_read_only", "0") == nil, err
 }

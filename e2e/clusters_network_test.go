@@ -44,11 +44,14 @@ func newLAN(t testing.TB) *bridgedLAN {
 		t.Fatal("creating network namespaces needs root")
 	}
 	devtest.InstallComponents(t, devstack.ComponentIPRoute)
+
 	l := &bridgedLAN{t: t, prefix: unusedSubnet(t), bridge: newLANHost(t, "bridge", "")}
 	l.bridge.configure(t, "link add name br0 up type bridge")
 	link := "kstest" + l.bridge.pid
-	l.bridge.configure(t, fmt.Sprintf("link add name test up master br0 type veth peer name %s netns %d", link, os.Getpid()))
-	runIP(t, exec.CommandContext(t.Context(), "ip", "-batch", "-"), fmt.Sprintf("addr add %s1/24 dev %s", l.prefix, link), "link set "+link+" up")
+	l.bridge.configure(t, fmt.Sprintf("link add name test up master br0 type veth peer name %s netns %d",
+		link, os.Getpid()))
+	runIP(t, exec.CommandContext(t.Context(), "ip", "-batch", "-"),
+		fmt.Sprintf("addr add %s1/24 dev %s", l.prefix, link), "link set "+link+" up")
 	return l
 }
 
@@ -59,12 +62,14 @@ func unusedSubnet(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 100 {
 		prefix := fmt.Sprintf("10.%d.%d.", 200+rand.IntN(50), rand.IntN(256))
-		if !slices.ContainsFunc(used, func(a net.Addr) bool {
+		overlaps := func(a net.Addr) bool {
 			network, ok := a.(*net.IPNet)
 			return ok && network.Contains(net.ParseIP(prefix+"1")) || strings.HasPrefix(a.String(), prefix)
-		}) {
+		}
+		if !slices.ContainsFunc(used, overlaps) {
 			return prefix
 		}
 	}
@@ -75,8 +80,9 @@ func unusedSubnet(t testing.TB) string {
 func newLANHost(t testing.TB, name, ip string) *lanHost {
 	t.Helper()
 	ctx := context.WithoutCancel(t.Context()) // the network must outlast its clients
-	keeper := launch(t, "the namespace of "+name, exec.CommandContext(ctx, "unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
-	eventually(t, time.Minute, func() string { return contains("the output of unshare", keeper.Log(), "ready") })
+	keeper := launch(t, "the namespace of "+name,
+		exec.CommandContext(ctx, "unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
+	eventually(t, time.Minute, func() string { return missingText("the output of unshare", keeper.Log(), "ready") })
 	return &lanHost{name: name, ip: ip, dir: t.TempDir(), pid: strconv.Itoa(keeper.PID())}
 }
 
@@ -85,7 +91,8 @@ func (l *bridgedLAN) add(name string) *lanHost {
 	l.t.Helper()
 	h := newLANHost(l.t, name, l.prefix+strconv.Itoa(11+len(l.hosts)))
 	l.hosts = append(l.hosts, h)
-	l.bridge.configure(l.t, fmt.Sprintf("link add name %s up master br0 type veth peer name eth0 netns %s", name, h.pid))
+	l.bridge.configure(l.t, fmt.Sprintf("link add name %s up master br0 type veth peer name eth0 netns %s",
+		name, h.pid))
 	h.configure(l.t, "addr add "+h.ip+"/24 dev eth0", "link set eth0 up", "link set lo up")
 	return h
 }
@@ -139,10 +146,12 @@ func (h *lanHost) start(t testing.TB, line ...string) process {
 // program end a little after it, and hold their ports and locks until then.
 func (h *lanHost) awaitOff(t testing.TB) {
 	t.Helper()
+
 	own, err := os.Readlink("/proc/" + h.pid + "/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	devtest.Until(t, time.Minute, "the processes of host "+h.name+" have ended", func() bool {
 		all, _ := filepath.Glob("/proc/[0-9]*/ns/net") // the pattern is valid
 		return len(slices.DeleteFunc(all, func(path string) bool {
@@ -172,12 +181,14 @@ func (h *lanHost) forward(t *testing.T, address, server string) {
 		defer namespace.Close()
 		must(t, unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET))
 	}
+
 	runtime.LockOSThread()
 	enter(h.pid)
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address)
 	enter(strconv.Itoa(os.Getppid()))
 	runtime.UnlockOSThread()
 	must(t, err)
+
 	t.Cleanup(func() { noError(t, listener.Close()) })
 	go func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {

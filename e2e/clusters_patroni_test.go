@@ -71,17 +71,23 @@ func startPatroni(t *testing.T, version string) (dbCluster, *dbMachines) {
 	p := &patroniCluster{dbMachines: newDBMachines(t, dialPostgres), failoverSlots: version >= "17", python: python}
 	dcs := p.lan.add("etcd")
 	p.peers = append(p.peers, dcs)
-	dcs.start(t, append(etcd, "--data-dir=data", "--listen-client-urls=http://"+dcs.ip+":2379", "--advertise-client-urls=http://"+dcs.ip+":2379")...)
+	dcs.start(t, append(etcd, "--data-dir=data", "--listen-client-urls=http://"+dcs.ip+":2379",
+		"--advertise-client-urls=http://"+dcs.ip+":2379")...)
+
 	var servers strings.Builder
 	for _, m := range p.members {
-		dynamic, parameters := "slots: {kafkasync_shop: {type: logical, database: postgres, plugin: pgoutput}}", ""
+		dynamic := "slots: {kafkasync_shop: {type: logical, database: postgres, plugin: pgoutput}}"
+		parameters := ""
 		if others := p.others(m); p.failoverSlots {
-			dynamic, parameters = "", fmt.Sprintf(`sync_replication_slots: "on", synchronized_standby_slots: "%s,%s"`, others[0].name, others[1].name)
+			dynamic = ""
+			parameters = fmt.Sprintf(`sync_replication_slots: "on", synchronized_standby_slots: "%s,%s"`,
+				others[0].name, others[1].name)
 		}
 		m.write(t, "patroni.yml", fmt.Sprintf(patroniConfig, m.name, m.ip, dcs.ip, bin, m.dir, dynamic, parameters))
 		p.start(m)
 		fmt.Fprintf(&servers, "  server %s %s:5432\n", m.name, m.ip)
 	}
+
 	p.balancer = p.lan.add("haproxy")
 	p.balancer.start(t, append(haproxy, "-db", "-f", p.balancer.write(t, "haproxy.cfg", `global
   maxconn 200
@@ -117,6 +123,7 @@ func (p *patroniCluster) call(ctx context.Context, m *dbMember, method, path, bo
 	if err != nil {
 		return err
 	}
+
 	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // ignores HTTP_PROXY
 	if err != nil {
 		return err
@@ -133,14 +140,17 @@ func (p *patroniCluster) role(ctx context.Context, m *dbMember) (bool, error) {
 	if p.call(ctx, m, http.MethodGet, "/primary", "") == nil {
 		return true, m.expect(ctx, "SELECT pg_is_in_recovery()", "f")
 	}
-	return false, errors.Join(p.call(ctx, m, http.MethodGet, "/replica", ""), m.expect(ctx, "SELECT status FROM pg_stat_wal_receiver", "streaming"))
+	return false, errors.Join(p.call(ctx, m, http.MethodGet, "/replica", ""),
+		m.expect(ctx, "SELECT status FROM pg_stat_wal_receiver", "streaming"))
 }
 
 // prepare waits for the standbys' copies of the slot. A former primary may keep an invalidated
 // slot instead, which blocks the copy, so only the first fault can rely on them.
 func (p *patroniCluster) prepare() (primary *dbMember, portable bool) {
 	p.t.Helper()
-	usable := "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop' AND NOT temporary AND wal_status <> 'lost'"
+
+	usable := "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop' " +
+		"AND NOT temporary AND wal_status <> 'lost'"
 	if p.failoverSlots {
 		usable += " AND invalidation_reason IS NULL"
 	}
@@ -155,10 +165,13 @@ func (p *patroniCluster) prepare() (primary *dbMember, portable bool) {
 				// A copy persists only once the original has advanced, which needs a new snapshot.
 				_, err = m.query(ctx, "CHECKPOINT")
 			}
-			problems, missing = errors.Join(problems, err), errors.Join(missing, m.expect(ctx, usable, "1"))
+			problems = errors.Join(problems, err)
+			missing = errors.Join(missing, m.expect(ctx, usable, "1"))
 		}
+
 		sleep(p.t, time.Second)
-		switch portable = missing == nil; {
+		portable = missing == nil
+		switch {
 		case primary == nil:
 			return errors.Join(errors.New("there is no primary"), problems)
 		case p.hadCopies && time.Since(began) > time.Minute:
@@ -177,7 +190,8 @@ func (p *patroniCluster) switchover(from, to *dbMember) {
 		if p.call(ctx, to, http.MethodGet, "/primary", "") == nil {
 			return nil // an earlier request has outlasted its answer
 		}
-		return p.call(ctx, from, http.MethodPost, "/switchover", fmt.Sprintf(`{"leader": %q, "candidate": %q}`, from.name, to.name))
+		return p.call(ctx, from, http.MethodPost, "/switchover", fmt.Sprintf(`{"leader": %q, "candidate": %q}`,
+			from.name, to.name))
 	})
 }
 

@@ -15,12 +15,15 @@ import (
 // history. Otherwise it would prove nothing.
 func TestClusters_DetectAssumedContinuity(t *testing.T) {
 	tier.Set(t, tier.Clusters)
+
 	self, err := os.Executable()
 	must(t, err)
 	// Run in a child process, so that the expected failure does not fail this test.
-	cmd := exec.CommandContext(t.Context(), self, "-test.run=^TestClusters_FollowFailovers$/^galera-own-gtids$", "-test.v", "-test.timeout=25m")
+	cmd := exec.CommandContext(t.Context(), self, "-test.run=^TestClusters_FollowFailovers$/^galera-own-gtids$",
+		"-test.v", "-test.timeout=25m")
 	cmd.Env = append(os.Environ(), plantedBug+"=testdata/assume_continuity.patch", clusterFaults+"=10")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || !strings.Contains(string(out), "neither published nor resent: LOST") {

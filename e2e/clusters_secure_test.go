@@ -50,23 +50,30 @@ type securedStore struct {
 func (c securedStore) run(t *testing.T) {
 	database := devtest.Database(t)
 	execute(t, database, shopSchema)
-	s := newSite(t, plain, "embedded", "")
+	s := newSandbox(t, plainBuild, "embedded", "")
 	s.name = "kafkasync" // as in the manual's ACLs
+
 	logIn := func(user, password string) {
 		kafka, target := c.config(user, password)
-		s.rewrite(t, kafka, fmt.Sprintf("- {name: shop%d, source: {postgres: {url: %q}}, tables: [{match: public.products, delay: 1s}]}", sites.Add(1), database))
+		const pipeline = "- {name: shop%d, source: {postgres: {url: %q}}, " +
+			"tables: [{match: public.products, delay: 1s}]}"
+		s.rewrite(t, kafka, fmt.Sprintf(pipeline, lastID.Add(1), database))
 		s.addToken(t)
-		s.write(t, s.text(t)+fmt.Sprintf("stores:\n- name: shop\n  table: public.products\n  query: |\n%s\n  %s\n", indent(indent(shopQuery)), target))
+		s.write(t, s.text(t)+fmt.Sprintf("stores:\n- name: shop\n  table: public.products\n  query: |\n%s\n  %s\n",
+			indent(indent(shopQuery)), target))
 	}
+
 	for _, refused := range []struct{ user, password, words string }{
 		{entitledUser, "wrong-password", c.badLogin},
 		{strangerUser, devstack.Password, c.forbidden},
 	} {
 		logIn(refused.user, refused.password)
-		if out, said, code := s.command(t, "check"); code != 1 || !strings.Contains(oneLine(out), refused.words) {
-			t.Errorf("check as %s with %s: got the exit status %d, want 1 and %q:\n%s%s", refused.user, refused.password, code, refused.words, out, said)
+		if out, stderr, code := s.command(t, "check"); code != 1 || !strings.Contains(oneLine(out), refused.words) {
+			t.Errorf("check as %s with %s: got the exit status %d, want 1 and %q:\n%s%s",
+				refused.user, refused.password, code, refused.words, out, stderr)
 		}
 	}
+
 	logIn(entitledUser, devstack.Password)
 	s.mustRun(t, "check")
 
@@ -74,19 +81,21 @@ func (c securedStore) run(t *testing.T) {
 		t.Helper()
 		execute(t, database, statements...)
 		s.mustRun(t, "store", "wait", "shop", "--strict", "--timeout", "100s")
-		want, err := queried(t.Context(), database, shopQuery)
+		want, err := queryDocuments(t.Context(), database, shopQuery)
 		must(t, err)
 		got, err := c.documents(t.Context())
 		must(t, err)
-		if problem := differenceOf(got, want); problem != "" {
+		if problem := diffDocuments(got, want); problem != "" {
 			t.Fatalf("after %q: %s", statements, problem)
 		}
 	}
+
 	s.start(t)
 	first := s.awaitNewGeneration(t, "")
 	apply()
 	apply("UPDATE products SET name = 'teapot' WHERE id = 1", "UPDATE categories SET name = 'cups' WHERE id = 2")
 	apply("DELETE FROM products WHERE id = 3")
+
 	s.mustRun(t, "store", "rebuild", "shop")
 	s.awaitNewGeneration(t, first)
 	apply("UPDATE products SET name = 'kettle' WHERE id = 4")
@@ -96,6 +105,7 @@ func (c securedStore) run(t *testing.T) {
 	if counts.Checked != 599 || counts.Differences() != 0 {
 		t.Errorf("store verify: got %+v, want 599 documents and no difference", counts)
 	}
+
 	// Now the topics and the index exist. Some missing ACLs cause only a warning.
 	if out := s.mustRun(t, "check"); strings.Contains(out, "kafka-acls") {
 		t.Errorf("got advice to add an ACL, want none:\n%s", out)
@@ -103,7 +113,7 @@ func (c securedStore) run(t *testing.T) {
 }
 
 // awaitNewGeneration waits until the only store has completed a load after the generation old.
-func (s *site) awaitNewGeneration(t *testing.T, old string) (generation string) {
+func (s *sandbox) awaitNewGeneration(t *testing.T, old string) (generation string) {
 	t.Helper()
 	s.awaitStores(t, "a complete load", func(stores []api.Store) bool {
 		if len(stores) != 1 || stores[0].State != api.StoreFollowing || stores[0].Filling != nil {
@@ -146,38 +156,54 @@ func TestClusters_SecuredElasticsearch(t *testing.T) {
 }
 
 func runOnSecuredEngine(t *testing.T, component devstack.Component, name, separator, forbidden string) {
-	cells := inManual(t, "guides/store-opensearch.md", `(?s)## Privileges\s+\| engine \|(.+?)\|.+?\n\| `+name+` \|(.+?)\|(.+?)\|`)
-	entitled := devstack.SearchUser{Name: entitledUser, Indexes: []string{"catalog"}, IndexPrivileges: codeSpans(cells[1]), ClusterPrivileges: codeSpans(cells[2])}
+	cells := inManual(t, "guides/store-opensearch.md",
+		`(?s)## Privileges\s+\| engine \|(.+?)\|.+?\n\| `+name+` \|(.+?)\|(.+?)\|`)
+	entitled := devstack.SearchUser{
+		Name:              entitledUser,
+		Indexes:           []string{"catalog"},
+		IndexPrivileges:   codeSpans(cells[1]),
+		ClusterPrivileges: codeSpans(cells[2]),
+	}
 	for _, index := range codeSpans(cells[0]) {
 		if index == "products" || strings.HasPrefix(index, "products"+separator) {
 			entitled.Indexes = append(entitled.Indexes, index)
 		}
 	}
+
 	stranger := entitled
-	stranger.Name, stranger.Indexes = strangerUser, []string{"orders*"}
+	stranger.Name = strangerUser
+	stranger.Indexes = []string{"orders*"}
+
 	devtest.InstallComponents(t, component)
 	engine, err := devstack.StartSecureSearch(t.Context(), component, entitled, stranger)
 	must(t, err)
 	t.Cleanup(func() { must(t, engine.Close()) })
+
 	address, err := url.Parse(engine.URL())
 	must(t, err)
-	admin := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(address) }, Transport: engine.AdminTransport()})
+	admin := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(address) },
+		Transport: engine.AdminTransport(),
+	})
 	t.Cleanup(admin.Close)
+
 	settings := filepath.Join(t.TempDir(), "index.json")
 	must(t, os.WriteFile(settings, []byte(`{"aliases": {"catalog": {}}}`), 0o600))
 
 	securedStore{
 		config: func(user, password string) (string, string) {
-			return "embedded", fmt.Sprintf("opensearch: {url: %q, ca: %s, username: %s, password: %s, index: products, separator: %q, settings: %s}",
+			return "embedded", fmt.Sprintf("opensearch: {url: %q, ca: %s, username: %s, "+
+				"password: %s, index: products, separator: %q, settings: %s}",
 				engine.URL(), engine.CA(), user, password, separator, settings)
 		},
 		documents: searchIndex{admin.URL, "catalog"}.all,
-		badLogin:  "401", forbidden: forbidden,
+		badLogin:  "401",
+		forbidden: forbidden,
 	}.run(t)
 
 	// The store would work without the privileges to clean up.
 	eventually(t, 30*time.Second, func() string {
-		indexes := searchIndex{admin.URL, "_cat"}.must(t, http.MethodGet, "/indices/products*?h=index", "")
+		indexes := searchIndex{admin.URL, "_cat"}.mustRequest(t, http.MethodGet, "/indices/products*?h=index", "")
 		if len(strings.Fields(indexes)) != 1 {
 			return fmt.Sprintf("got the indexes %q, want one", indexes)
 		}
@@ -190,26 +216,43 @@ func TestClusters_SecuredValkey(t *testing.T) {
 	rules := inManual(t, "guides/store-redis.md", "\n\\| ACL \\| `(.+?)`")[0]
 	program, err := devstack.InstallCondaProgram(t.Context(), t.Output(), "valkey-server", "9.1")
 	must(t, err)
-	server, err := devstack.StartRedis(t.Context(), devstack.RedisConfig{Program: program, TLS: true, Options: []string{"--requirepass", "administrator"}})
+
+	server, err := devstack.StartRedis(t.Context(), devstack.RedisConfig{
+		Program: program,
+		TLS:     true,
+		Options: []string{"--requirepass", "administrator"},
+	})
 	must(t, err)
 	t.Cleanup(func() { must(t, server.Close()) })
+
 	ca, err := os.ReadFile(server.CA())
 	must(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	// Any database but 0 needs the privilege to select it.
-	admin := goredis.NewClient(&goredis.Options{Addr: server.Addr(), Password: "administrator", DB: 1, TLSConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}})
+	admin := goredis.NewClient(&goredis.Options{
+		Addr:      server.Addr(),
+		Password:  "administrator",
+		DB:        1,
+		TLSConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+	})
 	t.Cleanup(func() { must(t, admin.Close()) })
-	for user, rules := range map[string]string{entitledUser: rules, strangerUser: strings.ReplaceAll(rules, "products", "orders")} {
+
+	for user, rules := range map[string]string{
+		entitledUser: rules,
+		strangerUser: strings.ReplaceAll(rules, "products", "orders"),
+	} {
 		must(t, admin.ACLSetUser(t.Context(), user, strings.Fields("on >"+devstack.Password+" "+rules)...).Err())
 	}
 
 	securedStore{
 		config: func(user, password string) (string, string) {
-			return "embedded", fmt.Sprintf("redis: {url: 'rediss://%s@%s/1', ca: %s, password: %s, prefix: 'products:'}", user, server.Addr(), server.CA(), password)
+			return "embedded", fmt.Sprintf("redis: {url: 'rediss://%s@%s/1', ca: %s, "+
+				"password: %s, prefix: 'products:'}", user, server.Addr(), server.CA(), password)
 		},
 		documents: redisDocuments(admin, "products:"),
-		badLogin:  "WRONGPASS", forbidden: "NOPERM",
+		badLogin:  "WRONGPASS",
+		forbidden: "NOPERM",
 	}.run(t)
 
 	// The log also has the refusals that the store has survived.
@@ -252,17 +295,22 @@ func TestClusters_SecuredKafka(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, broker.Close()) })
 	grantManualACLs(t, broker)
-	redis, prefix := devtest.Redis(t), devtest.Topic(t)+":"
+
+	redis := devtest.Redis(t)
+	prefix := devtest.Topic(t) + ":"
 	cache := goredis.NewClient(&goredis.Options{Addr: redis.Addr()})
 	t.Cleanup(func() { must(t, cache.Close()) })
 
 	securedStore{
 		config: func(user, password string) (string, string) {
-			return fmt.Sprintf("brokers: [%s]\nconfig: {security.protocol: SASL_SSL, sasl.mechanism: SCRAM-SHA-512, sasl.username: %s, sasl.password: %s, ssl.ca.location: %s}",
-				broker.SecureBrokers(), user, password, broker.CA()), fmt.Sprintf("redis: {url: %q, prefix: %q}", redis.URL(), prefix)
+			kafka := fmt.Sprintf("brokers: [%s]\nconfig: {security.protocol: SASL_SSL, "+
+				"sasl.mechanism: SCRAM-SHA-512, sasl.username: %s, sasl.password: %s, ssl.ca.location: %s}",
+				broker.SecureBrokers(), user, password, broker.CA())
+			return kafka, fmt.Sprintf("redis: {url: %q, prefix: %q}", redis.URL(), prefix)
 		},
 		documents: redisDocuments(cache, prefix),
-		badLogin:  "invalid credentials", forbidden: "authorization failed",
+		badLogin:  "invalid credentials",
+		forbidden: "authorization failed",
 	}.run(t)
 
 	// The store would work without the ACLs for delay messages, and for deleting its old group.
@@ -270,12 +318,18 @@ func TestClusters_SecuredKafka(t *testing.T) {
 	defer client.Close()
 	eventually(t, time.Minute, func() string {
 		delayed := false
-		readTo(t, broker.Brokers(), endOffsets(t, broker.Brokers(), "products"), func(r *kgo.Record) { delayed = delayed || parse(t, r).Delayed > 0 })
+		readTo(t, broker.Brokers(), endOffsets(t, broker.Brokers(), "products"), func(r *kgo.Record) {
+			delayed = delayed || parseRecord(t, r).Delayed > 0
+		})
+
 		listed, err := kmsg.NewPtrListGroupsRequest().RequestWith(t.Context(), client)
 		must(t, err)
-		groups := slices.DeleteFunc(listed.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !strings.HasPrefix(g.Group, "kafkasync-store-") })
+		groups := slices.DeleteFunc(listed.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
+			return !strings.HasPrefix(g.Group, "kafkasync-store-")
+		})
 		if !delayed || len(groups) != 1 {
-			return fmt.Sprintf("got delay messages: %t, and the store's groups %v, want delay messages and one group", delayed, groups)
+			return fmt.Sprintf("got delay messages: %t, and the store's groups %v, want delay messages and one group",
+				delayed, groups)
 		}
 		return ""
 	})
@@ -284,8 +338,11 @@ func TestClusters_SecuredKafka(t *testing.T) {
 // grantManualACLs runs the manual's shell commands, with the class behind kafka-acls.sh.
 func grantManualACLs(t *testing.T, broker *devstack.SecureKafka) {
 	commands := inManual(t, "get-started/kafka.md", "(?s)## ACLs\n.+?```sh\n(.+?)```")[0]
-	script := `tool=("$@"); kafka-acls.sh() { "${tool[@]}" "$@"; }; touch client.properties` + "\n" + strings.Replace(commands, "...", broker.Brokers(), 1)
-	cmd := exec.CommandContext(t.Context(), "bash", append([]string{"-ec", script, "bash"}, broker.Tool("org.apache.kafka.tools.AclCommand")...)...)
+	script := `tool=("$@"); kafka-acls.sh() { "${tool[@]}" "$@"; }; touch client.properties` +
+		"\n" + strings.Replace(commands, "...", broker.Brokers(), 1)
+
+	args := append([]string{"-ec", script, "bash"}, broker.Tool("org.apache.kafka.tools.AclCommand")...)
+	cmd := exec.CommandContext(t.Context(), "bash", args...)
 	cmd.Dir = t.TempDir()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("running the manual's commands: %v\n%s", err, out)

@@ -80,7 +80,8 @@ func newDBMachines(t *testing.T, dial func(context.Context, *lanHost) (sqlConn, 
 	d := &dbMachines{t: t, lan: newLAN(t)}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		h := d.lan.add(name)
-		d.members, d.peers = append(d.members, &dbMember{lanHost: h, dial: dial}), append(d.peers, h)
+		d.members = append(d.members, &dbMember{lanHost: h, dial: dial})
+		d.peers = append(d.peers, h)
 	}
 	return d
 }
@@ -123,11 +124,12 @@ func TestClusters_FollowFailovers(t *testing.T) {
 		{"group-replication", startGroupReplication},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
-			f := hurried.with(os.Getenv(plantedBug))
+			f := hurriedBuild.with(os.Getenv(plantedBug))
 			binary(t, f) // the compiler would make the cluster miss its timeouts
 			r := &clusterRun{rng: rand.New(rand.NewPCG(testSeed(t), 1))}
 			r.db, r.dbMachines = kind.start(t)
 			r.begin(f)
+
 			var deck []memberFault
 			for n := range envInt(t, clusterFaults, len(memberFaults())) {
 				if len(deck) == 0 {
@@ -148,7 +150,13 @@ type memberFault struct {
 }
 
 func memberFaults() []memberFault {
-	return []memberFault{{kind: "switchover"}, {kind: "crash"}, {kind: "partition"}, {kind: "crash", spare: true}, {kind: "partition", spare: true}}
+	return []memberFault{
+		{kind: "switchover"},
+		{kind: "crash"},
+		{kind: "partition"},
+		{kind: "crash", spare: true},
+		{kind: "partition", spare: true},
+	}
 }
 
 // clusterRun drives a cluster through faults. It verifies each before the next, so that a later
@@ -164,12 +172,14 @@ type clusterRun struct {
 }
 
 // begin creates the tables, starts the nodes, and waits for the initial load.
-func (r *clusterRun) begin(f flavour) {
+func (r *clusterRun) begin(f buildVariant) {
 	t := r.t
 	t.Helper()
 	r.awaitMembers()
-	r.exec("CREATE SCHEMA shop", "CREATE TABLE shop.ledger (id INT PRIMARY KEY)", "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)",
+	r.exec("CREATE SCHEMA shop", "CREATE TABLE shop.ledger (id INT PRIMARY KEY)",
+		"CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)",
 		"INSERT INTO shop.items VALUES (-1000, 0)")
+
 	r.load = &shopLoad{connect: func(ctx context.Context) (sqlConn, error) {
 		m, err := r.writable(ctx, r.members)
 		if err != nil {
@@ -177,9 +187,11 @@ func (r *clusterRun) begin(f flavour) {
 		}
 		return m.dial(ctx, m.lanHost)
 	}}
+
 	r.audit = newShopAudit(t)
-	r.nodes = newTestCluster(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", r.audit.brokers), "")
-	r.nodes.text += fmt.Sprintf("stores:\n- {name: cache, table: shop.items, query: 'SELECT id, n FROM shop.items', redis: {url: %q, prefix: '%s:'}}\n",
+	r.nodes = newTestCluster(t, f, kafkaSection(r.audit.brokers, 1), "")
+	r.nodes.text += fmt.Sprintf("stores:\n- {name: cache, table: shop.items, "+
+		"query: 'SELECT id, n FROM shop.items', redis: {url: %q, prefix: '%s:'}}\n",
 		devtest.Redis(t).URL(), r.audit.prefix)
 	for _, id := range nodeIDs {
 		r.nodes.rewrite(t, id, fmt.Sprintf(`- name: shop
@@ -188,6 +200,7 @@ func (r *clusterRun) begin(f flavour) {
   - {match: shop.items, topic: %[2]s-items, delay: 5s}
   - {match: shop.ledger, topic: %[2]s-ledger, delay: 0}`, r.db.source(), r.audit.prefix))
 	}
+
 	r.nodes.start(t, nodeIDs...)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -195,8 +208,9 @@ func (r *clusterRun) begin(f flavour) {
 		}
 	})
 	r.nodes.awaitHealthy(t)
-	launch(t, "kafkasync stores", r.nodes.any().prepare(context.WithoutCancel(t.Context()), "stores"))
-	r.nodes.any().awaitFollowing(t)
+
+	launch(t, "kafkasync stores", r.nodes.anyNode().newCmd(context.WithoutCancel(t.Context()), "stores"))
+	r.nodes.anyNode().awaitFollowing(t)
 	stop := r.startLoad()
 	r.awaitCommits(5)
 	stop()
@@ -214,17 +228,22 @@ func (r *clusterRun) round(n int, f memberFault) {
 	t := r.t
 	t.Helper()
 	read, portable := r.db.prepare()
-	victim, spare := read, r.others(read)[r.rng.IntN(2)]
+	victim := read
+	spare := r.others(read)[r.rng.IntN(2)]
 	if f.spare {
 		victim = spare
 	}
+
 	stop := r.startLoad()
 	r.awaitCommits(10 + r.rng.IntN(10))
 	if n%4 == 0 {
 		r.exec(fmt.Sprintf("ALTER TABLE shop.items ADD COLUMN added%d INT", n))
 	}
-	began, heal := time.Now(), func() {}
-	t.Logf("%s  fault %d: %s of %s, while kafkasync reads %s", began.Format(time.TimeOnly), n+1, f.kind, victim.name, read.name)
+
+	began := time.Now()
+	heal := func() {}
+	t.Logf("%s  fault %d: %s of %s, while kafkasync reads %s",
+		began.Format(time.TimeOnly), n+1, f.kind, victim.name, read.name)
 	switch f.kind {
 	case "switchover":
 		r.db.switchover(victim, spare)
@@ -233,16 +252,22 @@ func (r *clusterRun) round(n int, f memberFault) {
 	case "partition":
 		heal = r.lan.isolate(victim.lanHost, r.peers)
 	}
-	r.await(func(ctx context.Context) error { _, err := r.writable(ctx, r.others(victim)); return err })
+
+	r.await(func(ctx context.Context) error {
+		_, err := r.writable(ctx, r.others(victim))
+		return err
+	})
 	id := r.awaitCommits(20)
 	t.Logf("after %s, the others accept writes", time.Since(began).Round(time.Second))
 	r.awaitFlow(id, f.kind != "switchover")
 	t.Logf("after %s, changes flow, or status says why not", time.Since(began).Round(time.Second))
+
 	heal()
 	r.db.rejoin(victim)
 	r.awaitMembers()
 	r.awaitCommits(10)
 	stop()
+
 	r.verify(!portable && !f.spare)
 	t.Logf("after %s, all is verified", time.Since(began).Round(time.Second))
 }
@@ -251,13 +276,17 @@ func (r *clusterRun) round(n int, f memberFault) {
 // server may withhold its WAL instead. Status must then name the setting within 30 seconds.
 func (r *clusterRun) awaitFlow(id int, missing bool) {
 	r.t.Helper()
-	setting, limit := r.db.withholds(), 3*time.Minute
-	if missing = missing && setting != ""; missing {
+	setting := r.db.withholds()
+	limit := 3 * time.Minute
+	missing = missing && setting != ""
+	if missing {
 		limit = 30 * time.Second
 	}
+
 	eventually(r.t, limit, func() string {
 		status := r.status()
-		if r.audit.readNew(); r.audit.newest >= id || missing && strings.Contains(status, setting) {
+		r.audit.readNew()
+		if r.audit.newest >= id || missing && strings.Contains(status, setting) {
 			return ""
 		}
 		return fmt.Sprintf("the newest transaction in Kafka is %d, want %d; status:\n%s", r.audit.newest, id, status)
@@ -268,8 +297,8 @@ func (r *clusterRun) awaitFlow(id int, missing bool) {
 func (r *clusterRun) status() string {
 	r.t.Helper()
 	sleep(r.t, time.Second) // a process for each poll would starve the servers
-	out, errs, _ := r.nodes.any().command(r.t, "status")
-	if p, err := r.nodes.any().pipeline(r.t.Context()); err == nil && p.State == "stopped" {
+	out, errs, _ := r.nodes.anyNode().command(r.t, "status")
+	if p, err := r.nodes.anyNode().pipeline(r.t.Context()); err == nil && p.State == "stopped" {
 		r.t.Fatalf("the pipeline has stopped:\n%s", out)
 	}
 	return out + errs
@@ -282,19 +311,23 @@ func (r *clusterRun) verify(mayResend bool) {
 	t.Helper()
 	last, _ := r.load.progress()
 	r.awaitFlow(last, false)
+
 	eventually(t, 8*time.Minute, func() string { // consecutive repairs of a table are separated by a pause
-		status, err := r.nodes.any().fullStatus(t.Context())
+		status, err := r.nodes.anyNode().fullStatus(t.Context())
 		if err != nil || len(status.Gaps) > 0 || status.Cluster.Leader == "" {
 			return fmt.Sprintf("got the gaps %+v (%v), want them to close; status:\n%s", status.Gaps, err, r.status())
 		}
 		return ""
 	})
-	if out, errs, code := r.nodes.any().command(t, "store", "wait", "cache", "--strict", "--timeout", "110s"); code != 0 {
+
+	out, errs, code := r.nodes.anyNode().command(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
+	if code != 0 {
 		t.Errorf("store wait: got exit status %d, want 0:\n%s%s%s", code, out, errs, r.status())
 	}
+
 	items := r.exec("SELECT id, n FROM shop.items")
 	problems := r.audit.verdict(r.load.all(), r.exec("SELECT id FROM shop.ledger"), items, mayResend)
-	report(t, append(problems, r.audit.compareStore(items)...))
+	reportProblems(t, append(problems, r.audit.compareStore(items)...))
 	if t.Failed() {
 		t.Fatalf("status:\n%s", r.status())
 	}
@@ -317,7 +350,11 @@ func (r *clusterRun) writable(ctx context.Context, among []*dbMember) (*dbMember
 func (r *clusterRun) exec(statements ...string) [][]string {
 	r.t.Helper()
 	var m *dbMember
-	r.await(func(ctx context.Context) (err error) { m, err = r.writable(ctx, r.members); return err })
+	r.await(func(ctx context.Context) (err error) {
+		m, err = r.writable(ctx, r.members)
+		return err
+	})
+
 	rows, err := m.query(r.t.Context(), statements...)
 	must(r.t, err)
 	return rows
@@ -327,7 +364,10 @@ func (r *clusterRun) exec(statements ...string) [][]string {
 func (r *clusterRun) awaitMembers() {
 	r.t.Helper()
 	for _, m := range r.members {
-		r.await(func(ctx context.Context) error { _, err := r.db.role(ctx, m); return err })
+		r.await(func(ctx context.Context) error {
+			_, err := r.db.role(ctx, m)
+			return err
+		})
 	}
 }
 
@@ -336,7 +376,8 @@ func (r *clusterRun) awaitCommits(n int) (id int) {
 	r.t.Helper()
 	want := len(r.load.all()) + n
 	r.await(func(context.Context) (err error) {
-		if id, err = r.load.progress(); id < want {
+		id, err = r.load.progress()
+		if id < want {
 			return errors.Join(fmt.Errorf("the load is at transaction %d, want %d", id, want), err)
 		}
 		return nil

@@ -46,13 +46,15 @@ func TestClusters_Zones(t *testing.T) {
 	}{
 		{"postgres", (*zones).startPostgres},
 		{"mysql", func(z *zones) string {
-			return z.startMySQL(devstack.ComponentMySQL, "gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
+			return z.startMySQL(devstack.ComponentMySQL,
+				"gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
 		}},
 		{"mariadb", func(z *zones) string { return z.startMySQL(devstack.ComponentMariaDB, "binlog_format = ROW\n") }},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
 			z := newZones(t)
 			z.begin(kind.start(z))
+
 			for _, fault := range []struct {
 				name string
 				run  func() time.Duration
@@ -66,7 +68,7 @@ func TestClusters_Zones(t *testing.T) {
 				{"a store process vanishes during a load, and its lock stays for", z.storeVanishesDuringLoad},
 			} {
 				z.heal()
-				z.awaitAllWell()
+				z.awaitSteadyState()
 				t.Logf("PAUSE %s: %s: %.1f s", kind.name, fault.name, fault.run().Seconds())
 			}
 			z.nodes.logWarnings(t) // a pause is longer if an earlier handover's holding time still lasts
@@ -76,12 +78,19 @@ func TestClusters_Zones(t *testing.T) {
 
 func newZones(t *testing.T) *zones {
 	t.Helper()
-	binary(t, plain) // the compiler would make the cluster miss its timeouts
+	binary(t, plainBuild) // the compiler would make the cluster miss its timeouts
 	devtest.InstallComponents(t, devstack.ComponentKafka, devstack.ComponentNftables)
-	z := &zones{dbMachines: &dbMachines{t: t, lan: newLAN(t)}, hosts: map[string]*lanHost{}, stores: map[string]process{}, prefix: devtest.Topic(t)}
+
+	z := &zones{
+		dbMachines: &dbMachines{t: t, lan: newLAN(t)},
+		hosts:      map[string]*lanHost{},
+		stores:     map[string]process{},
+		prefix:     devtest.Topic(t),
+	}
 	for _, name := range []string{"a", "b", "c", "s1", "s2", "db", "kafka", "redis"} {
 		z.hosts[name] = z.lan.add("to-" + name)
 	}
+
 	z.nft("add table bridge zones; add chain bridge zones lost { type filter hook forward priority 0; }")
 	front := z.hosts["kafka"].ip + ":9092"
 	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Fronts: []string{front}})
@@ -89,7 +98,9 @@ func newZones(t *testing.T) *zones {
 	t.Cleanup(func() { must(t, broker.Close()) })
 	z.hosts["kafka"].forward(t, front, broker.BrokerAddrForProxy(front))
 	z.hosts["redis"].forward(t, z.hosts["redis"].ip+":6379", devtest.Redis(t).Addr())
-	z.brokers, z.cache = broker.Brokers(), goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
+
+	z.brokers = broker.Brokers()
+	z.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
 	t.Cleanup(func() { noError(t, z.cache.Close()) })
 	return z
 }
@@ -98,9 +109,11 @@ func (z *zones) startPostgres() string {
 	devtest.InstallComponents(z.t, devstack.PostgresComponent("15"))
 	bin, err := devstack.PostgresBinDir("15")
 	must(z.t, err)
+
 	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialPostgres}
 	z.db.start(z.t, "sh", "-c", `"$0/initdb" -N -D data -U postgres -A trust -E UTF8 --locale=C && echo host all all samenet trust >> data/pg_hba.conf &&
-		exec "$0/postgres" -D data -h "$1" -k "" -c wal_level=logical -c fsync=off -c dynamic_shared_memory_type=sysv`, bin, z.db.ip)
+		exec "$0/postgres" -D data -h "$1" -k "" -c wal_level=logical -c fsync=off -c dynamic_shared_memory_type=sysv`,
+		bin, z.db.ip)
 	z.blocked = "SELECT count(*) FROM pg_stat_activity WHERE client_addr = '%s' AND wait_event = 'ClientWrite'"
 	return fmt.Sprintf("{postgres: {url: 'postgres://postgres@%s/postgres'}}", z.db.ip)
 }
@@ -110,11 +123,13 @@ func (z *zones) startMySQL(flavour devstack.Component, settings string) string {
 	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialMySQL}
 	daemon, err := devstack.PrepareMySQL(z.t.Context(), flavour, z.db.dir)
 	must(z.t, err)
+
 	z.members = []*dbMember{z.db}
 	server := &binlogCluster{z.dbMachines, string(flavour), map[*dbMember]devstack.MySQLDaemon{z.db: daemon}}
 	server.configure(z.db, 1, "", settings)
 	server.start(z.db)
-	z.blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE host LIKE '%s:%%' AND command <> 'Sleep' AND time > 1"
+	z.blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE host LIKE '%s:%%' " +
+		"AND command <> 'Sleep' AND time > 1"
 	return server.source()
 }
 
@@ -129,11 +144,14 @@ func (z *zones) exec(statements ...string) [][]string {
 func (z *zones) begin(source string) {
 	t := z.t
 	z.await(func(ctx context.Context) error { return z.db.expect(ctx, "SELECT 1", "1") })
-	z.exec("CREATE SCHEMA shop", "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)", "CREATE TABLE shop.wide (id INT PRIMARY KEY, n INT NOT NULL)",
+	z.exec("CREATE SCHEMA shop", "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)",
+		"CREATE TABLE shop.wide (id INT PRIMARY KEY, n INT NOT NULL)",
 		"CREATE TABLE shop.bulk (id INT PRIMARY KEY, pad TEXT)")
 	for id := range zoneRows {
-		z.exec(fmt.Sprintf("INSERT INTO shop.items VALUES (%d, 0)", id), fmt.Sprintf("INSERT INTO shop.wide VALUES (%d, 0)", id))
+		z.exec(fmt.Sprintf("INSERT INTO shop.items VALUES (%d, 0)", id),
+			fmt.Sprintf("INSERT INTO shop.wide VALUES (%d, 0)", id))
 	}
+
 	var list []string
 	for _, id := range nodeIDs {
 		list = append(list, fmt.Sprintf("{id: %s, raft: '%s:7400', http: '%[2]s:7480'}", id, z.hosts[id].ip))
@@ -151,19 +169,28 @@ stores:
 - {name: cache, table: shop.items, query: 'SELECT id, n FROM shop.items', redis: {url: 'redis://%[6]s', prefix: '%[5]s:'}}
 - {name: wide, table: shop.wide, query: "SELECT id, repeat('x', n) AS body FROM shop.wide", redis: {url: 'redis://%[6]s', prefix: '%[5]s-wide:'}}
 `, operatorToken, strings.Join(list, ", "), z.hosts["kafka"].ip, source, z.prefix, z.hosts["redis"].ip)
-	z.nodes = &testCluster{sites: map[string]*site{}, nodes: map[string]*node{}}
-	run := func(name string, args ...string) (process, *site) {
+
+	z.nodes = &testCluster{sandboxes: map[string]*sandbox{}, nodes: map[string]*node{}}
+	run := func(name string, args ...string) (process, *sandbox) {
 		h := z.hosts[name]
-		s := &site{binary: binary(t, plain), dir: h.dir, http: h.ip + ":7480", file: h.write(t, "kafkasync.yaml", config+"data_dir: "+filepath.Join(h.dir, "data"))}
+		s := &sandbox{
+			binary: binary(t, plainBuild),
+			dir:    h.dir,
+			http:   h.ip + ":7480",
+			file:   h.write(t, "kafkasync.yaml", config+"data_dir: "+filepath.Join(h.dir, "data")),
+		}
 		line := slices.Concat([]string{"--target", h.pid, "--net", s.binary}, args, []string{"-c", s.file})
 		return launch(t, name, exec.CommandContext(context.WithoutCancel(t.Context()), "nsenter", line...)), s
 	}
+
 	for _, id := range nodeIDs {
 		p, s := run(id, "run", "--node", id)
-		z.nodes.sites[id], z.nodes.nodes[id] = s, &node{p, s}
+		z.nodes.sandboxes[id] = s
+		z.nodes.nodes[id] = &node{p, s}
 		z.nodes.ran = append(z.nodes.ran, z.nodes.nodes[id])
 	}
 	z.nodes.awaitHealthy(t)
+
 	for _, name := range []string{"s1", "s2"} {
 		z.stores[name], _ = run(name, "stores")
 	}
@@ -171,7 +198,9 @@ stores:
 
 func (z *zones) nft(script string) {
 	z.t.Helper()
-	if out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.lan.bridge.pid, "--net", "nft", script).CombinedOutput(); err != nil {
+	out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.lan.bridge.pid,
+		"--net", "nft", script).CombinedOutput()
+	if err != nil {
 		z.t.Fatalf("nft %s: %v: %s", script, err, out)
 	}
 }
@@ -182,7 +211,9 @@ func (z *zones) sever(name, condition string, others ...string) {
 	z.t.Helper()
 	var script strings.Builder
 	for _, other := range others {
-		fmt.Fprintf(&script, "add rule bridge zones lost ip saddr %[1]s ip daddr %[2]s %[3]s drop; add rule bridge zones lost ip saddr %[2]s ip daddr %[1]s %[3]s drop;",
+		fmt.Fprintf(&script,
+			"add rule bridge zones lost ip saddr %[1]s ip daddr %[2]s %[3]s drop; "+
+				"add rule bridge zones lost ip saddr %[2]s ip daddr %[1]s %[3]s drop;",
 			z.hosts[name].ip, z.hosts[other].ip, condition)
 	}
 	z.nft(script.String())
@@ -195,21 +226,23 @@ func (z *zones) vanish(name string) {
 func (z *zones) heal() { z.nft("flush chain bridge zones lost") }
 
 func (z *zones) status() string {
-	out, errs, _ := z.nodes.any().command(z.t, "status")
+	out, errs, _ := z.nodes.anyNode().command(z.t, "status")
 	return out + errs
 }
 
-// awaitAllWell waits until both store processes have partitions of both stores.
-func (z *zones) awaitAllWell() {
+// awaitSteadyState waits until both store processes have partitions of both stores.
+func (z *zones) awaitSteadyState() {
 	z.t.Helper()
 	z.nodes.awaitHealthy(z.t)
 	eventually(z.t, 3*time.Minute, func() string {
 		sleep(z.t, time.Second)
-		if status, err := z.nodes.any().status(z.t.Context()); err != nil || len(status.Stores) != 2 || status.Stores[0].Processes+status.Stores[1].Processes != 4 {
+		status, err := z.nodes.anyNode().status(z.t.Context())
+		if err != nil || len(status.Stores) != 2 || status.Stores[0].Processes+status.Stores[1].Processes != 4 {
 			return fmt.Sprintf("got the stores %+v and %v, want two processes for each", status.Stores, err)
 		}
-		return contains("status", z.status(), "All is well")
+		return missingText("status", z.status(), "All is well")
 	})
+
 	sleep(z.t, 7*time.Second) // for the rebalance, which status does not show
 	z.awaitChange(time.Now())
 }
@@ -240,7 +273,7 @@ func (z *zones) storeLoses(name, server string) time.Duration {
 	z.sever(name, "", server)
 	pause := z.awaitChange(time.Now())
 	eventually(z.t, 30*time.Second, func() string {
-		return contains("status", z.status(), fmt.Sprintf("/%d/", z.stores[name].PID()), "handed")
+		return missingText("status", z.status(), fmt.Sprintf("/%d/", z.stores[name].PID()), "handed")
 	})
 	return pause
 }
@@ -254,7 +287,8 @@ func (z *zones) leaderLosesLargePackets() time.Duration {
 
 func (z *zones) leaderVanishesInLargeTransaction() time.Duration {
 	leader := z.nodes.leader(z.t)
-	z.exec(fmt.Sprintf("INSERT INTO shop.bulk SELECT (a.id * %[1]d + b.id) * %[1]d + c.id, repeat('x', 1500) FROM shop.items a, shop.items b, shop.items c", zoneRows))
+	z.exec(fmt.Sprintf("INSERT INTO shop.bulk SELECT (a.id * %[1]d + b.id) * %[1]d + c.id, repeat('x', 1500) "+
+		"FROM shop.items a, shop.items b, shop.items c", zoneRows))
 	z.vanish(leader)
 	return z.awaitChange(time.Now())
 }
@@ -266,17 +300,21 @@ func (z *zones) leaderVanishesWithMessageInFlight() time.Duration {
 	z.exec("UPDATE shop.items SET n = -1")
 	sleep(z.t, 500*time.Millisecond)
 	z.vanish(leader)
+
 	pause := z.awaitChange(time.Now())
 	sleep(z.t, 10*time.Second) // twice the time for which a deposed leader may deliver
+
 	before := endOffsets(z.t, z.brokers, z.prefix)
 	z.heal()
 	eventually(z.t, 2*time.Minute, func() string {
-		out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.hosts[leader].pid, "--net", "ss", "-Htn", "state", "fin-wait-1").CombinedOutput()
+		out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.hosts[leader].pid,
+			"--net", "ss", "-Htn", "state", "fin-wait-1").CombinedOutput()
 		if err != nil || len(out) > 0 {
-			return fmt.Sprintf("got closed sockets that still send, or the error %v:\n%s", err, out)
+			return fmt.Sprintf("got the error %v or closed sockets that still send, want neither:\n%s", err, out)
 		}
 		return ""
 	})
+
 	sleep(z.t, time.Second) // for the broker to append what has arrived
 	readBetween(z.t, z.brokers, before, endOffsets(z.t, z.brokers, z.prefix), func(r *kgo.Record) {
 		z.t.Errorf("got the record %s from the deposed leader, want none", r.Value)
@@ -287,12 +325,17 @@ func (z *zones) leaderVanishesWithMessageInFlight() time.Duration {
 func (z *zones) storeVanishesDuringLoad() time.Duration {
 	blocked := func() bool { return z.exec(fmt.Sprintf(z.blocked, z.hosts["s1"].ip))[0][0] != "0" }
 	// A quota lets the connection open, and the query start. The rest of the result is lost.
-	z.nft(fmt.Sprintf("add rule bridge zones lost ip saddr %s ip daddr %s quota over 300 kbytes drop", z.db.ip, z.hosts["s1"].ip))
+	z.nft(fmt.Sprintf("add rule bridge zones lost ip saddr %s ip daddr %s quota over 300 kbytes drop",
+		z.db.ip, z.hosts["s1"].ip))
 	z.exec("UPDATE shop.wide SET n = 2000000")
 	devtest.Until(z.t, time.Minute, "the database is blocked in a write to s1", blocked)
+
 	z.vanish("s1")
 	began := time.Now()
 	z.stores["s1"].kill(z.t)
-	devtest.Until(z.t, 45*time.Second, "the database has ended the session", func() bool { sleep(z.t, 200*time.Millisecond); return !blocked() })
+	devtest.Until(z.t, 45*time.Second, "the database has ended the session", func() bool {
+		sleep(z.t, 200*time.Millisecond)
+		return !blocked()
+	})
 	return time.Since(began)
 }

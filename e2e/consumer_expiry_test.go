@@ -26,11 +26,12 @@ func TestExpiredOffsets_AreReportedUntilRebuildOrForget(t *testing.T) {
 
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products SELECT generate_series(1, 10)")
-	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", kafka.Brokers()), pipelineText("expiry", url, "- {match: public.products, topic: products, delay: 0}"))
+	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", kafka.Brokers()),
+		pipelineText("expiry", url, "- {match: public.products, topic: products, delay: 0}"))
 	s.addToken(t)
 	s.start(t).awaitState(t, "streaming")
 
-	says := func(t *testing.T, parts ...string) {
+	awaitStatus := func(t *testing.T, parts ...string) {
 		t.Helper()
 		eventually(t, 3*time.Minute, func() string {
 			out, _, _ := s.command(t, "status")
@@ -44,7 +45,7 @@ func TestExpiredOffsets_AreReportedUntilRebuildOrForget(t *testing.T) {
 	}
 	run := func(args ...string) {
 		if out, errs, code := s.command(t, args...); code != 0 {
-			t.Fatalf("%s: got %d, %s%s", args, code, out, errs)
+			t.Fatalf("%s: got exit status %d, want 0:\n%s%s", args, code, out, errs)
 		}
 	}
 	config := func(name string) consumer.Config {
@@ -54,14 +55,14 @@ func TestExpiredOffsets_AreReportedUntilRebuildOrForget(t *testing.T) {
 	t.Run("consumers run, and then stop", func(t *testing.T) {
 		startConsumer(t, config("indexer"), func([]kafkasync.Message) {})
 		startConsumer(t, config("retired"), func([]kafkasync.Message) {})
-		says(t, "indexer", "retired")
+		awaitStatus(t, "indexer", "retired")
 	})
-	says(t, "kafkasync consumer rebuild indexer", "kafkasync consumer forget retired")
+	awaitStatus(t, "kafkasync consumer rebuild indexer", "kafkasync consumer forget retired")
 
 	startConsumer(t, config("indexer"), func([]kafkasync.Message) {})
-	says(t, "Consumer indexer may have missed changes")
+	awaitStatus(t, "Consumer indexer may have missed changes")
 
 	run("consumer", "forget", "retired")
 	run("consumer", "rebuild", "indexer")
-	says(t, "All is well")
+	awaitStatus(t, "All is well")
 }

@@ -64,10 +64,12 @@ func (f *consumerChaos) freeze(c *consumerPool) {
 	f.t.Helper()
 	f.stats.note("SIGSTOP of a consumer, anywhere")
 	h := f.pickProcess(c)
+
 	h.signal(f.t, syscall.SIGSTOP)
 	c.untrack(h)
 	f.awaitConsumed()
-	sleep(f.t, upTo(f.rng, 2*time.Second))
+	sleep(f.t, randomDuration(f.rng, 2*time.Second))
+
 	h.signal(f.t, syscall.SIGCONT)
 	c.running = append(c.running, h)
 }
@@ -99,7 +101,7 @@ func (f *consumerChaos) killNode() {
 	f.t.Helper()
 	f.stats.note("kill -9 of kafkasync")
 	f.node.kill(f.t)
-	f.node = f.site.start(f.t)
+	f.node = f.sandbox.start(f.t)
 	f.node.awaitState(f.t, "streaming")
 }
 
@@ -109,7 +111,8 @@ func (f *consumerChaos) restartKafka() {
 	if err := f.kafka.Stop(); err != nil {
 		f.t.Fatal(err)
 	}
-	sleep(f.t, upTo(f.rng, 5*time.Second))
+
+	sleep(f.t, randomDuration(f.rng, 5*time.Second))
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	defer cancel()
 	if err := f.kafka.Start(ctx); err != nil {
@@ -130,26 +133,31 @@ func (f *consumerChaos) freezeHolding(truncate bool) {
 			return
 		}
 	}
-	f.t.Fatalf("got %d attempts in a row in which a resumed process abandoned its batch, want one in which all write theirs: "+
+	f.t.Fatalf("got %d attempts in a row in which a resumed process abandoned its batch, "+
+		"want one in which all write theirs: "+
 		"the machine may be too busy to hand over the partitions within the delay of %s", attempts, f.delay)
 }
 
 func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
 	f.t.Helper()
+
 	victims := make([]*consumerProcess, len(f.pools))
 	began := time.Now()
 	for i, c := range f.pools {
 		victims[i] = f.pickProcess(c)
 		victims[i].signal(f.t, syscall.SIGUSR1)
 	}
+
 	f.awaitHolding(victims, (*consumerProcess).stopped)
 	var ids []int64
 	for i, c := range f.pools {
 		ids = append(ids, victims[i].holding(f.t)...)
 		c.untrack(victims[i])
 	}
+
 	f.awaitConsumed() // the other processes have taken over the partitions
 	until := f.changeHeld(ids, began, truncate)
+
 	for i, c := range f.pools {
 		if err := os.WriteFile(c.Until, []byte(until.Format(time.RFC3339Nano)), 0o600); err != nil {
 			f.t.Fatal(err)
@@ -157,12 +165,17 @@ func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
 		victims[i].signal(f.t, syscall.SIGCONT)
 		c.running = append(c.running, victims[i])
 	}
+
 	written = true
 	for i := range f.pools {
 		written = f.awaitLateWrite(i, victims[i]) && written
 	}
 	if written {
-		f.stats.note("frozen with a batch that was loaded and not written, then " + map[bool]string{true: "truncated", false: "changed"}[truncate])
+		what := "changed"
+		if truncate {
+			what = "truncated"
+		}
+		f.stats.note("frozen with a batch that was loaded and not written, then " + what)
 	}
 	return written
 }
@@ -172,14 +185,18 @@ func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
 func (f *consumerChaos) killHolding() {
 	f.t.Helper()
 	f.stats.note("kill -9 with a batch that was loaded and not written")
-	victims, before := make([]*consumerProcess, len(f.pools)), map[*consumerProcess]int{}
+
+	victims := make([]*consumerProcess, len(f.pools))
+	before := map[*consumerProcess]int{}
 	for i, c := range f.pools {
 		victims[i] = f.pickProcess(c)
 		before[victims[i]] = len(victims[i].outputLines("keeping"))
 		victims[i].signal(f.t, syscall.SIGUSR2)
 	}
+
 	f.awaitHolding(victims, func(h *consumerProcess) bool { return len(h.outputLines("keeping")) > before[h] })
 	sleep(f.t, 500*time.Millisecond) // offsets are committed every 200 ms
+
 	for i, c := range f.pools {
 		c.kill(victims[i])
 		c.grow(1)
@@ -193,7 +210,8 @@ func (f *consumerChaos) awaitHolding(victims []*consumerProcess, holds func(*con
 	eventually(f.t, time.Minute, func() string {
 		if time.Now().After(again) {
 			// Waiting for a row could deadlock with a writer that locks its rows in another order.
-			execute(f.t, f.url, "UPDATE items SET n = n + 1 WHERE id IN (SELECT id FROM items ORDER BY random() LIMIT 200 FOR UPDATE SKIP LOCKED)")
+			execute(f.t, f.url, "UPDATE items SET n = n + 1 WHERE id IN "+
+				"(SELECT id FROM items ORDER BY random() LIMIT 200 FOR UPDATE SKIP LOCKED)")
 			again = time.Now().Add(2 * time.Second)
 		}
 		for i, h := range victims {
@@ -219,6 +237,7 @@ func (f *consumerChaos) changeHeld(ids []int64, began time.Time, truncate bool) 
 		f.awaitConsumed()
 		return began.Add(f.delay - little)
 	}
+
 	all := strings.Trim(strings.ReplaceAll(fmt.Sprint(ids), " ", ","), "[]")
 	changed := time.Now()
 	execute(f.t, f.url, "BEGIN",
@@ -234,6 +253,7 @@ func (f *consumerChaos) changeHeld(ids []int64, began time.Time, truncate bool) 
 // have rejected every row.
 func (f *consumerChaos) awaitLateWrite(i int, h *consumerProcess) (written bool) {
 	f.t.Helper()
+
 	held := h.outputLines("holding")
 	var refused []string
 	eventually(f.t, time.Minute, func() string {
@@ -244,15 +264,19 @@ func (f *consumerChaos) awaitLateWrite(i int, h *consumerProcess) (written bool)
 		}
 		return ""
 	})
+
 	if len(refused) <= h.written {
-		f.t.Logf("a consumer of %s has not written what it held: %s", f.pools[i].Name, strings.Join(h.outputLines("late"), "; "))
+		f.t.Logf("a consumer of %s has not written what it held: %s",
+			f.pools[i].Name, strings.Join(h.outputLines("late"), "; "))
 		return false
 	}
+
 	h.written = len(refused)
 	rows := len(h.holding(f.t))
 	f.stats.held[i] += rows
 	if last := refused[len(refused)-1]; i == indexPool && last != strconv.Itoa(rows) {
-		f.t.Errorf("the index has refused %s of the %d rows that a frozen process held, want all of them", last, rows)
+		f.t.Errorf("got %s writes rejected by the index, of the %d rows that a frozen process held, want all of them",
+			last, rows)
 	}
 	return true
 }

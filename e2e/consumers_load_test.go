@@ -14,10 +14,12 @@ import (
 // itemRows selects the rows in the form that the consumers store.
 const itemRows = "SELECT id, name || ' ' || n FROM items"
 
-const itemSchema = "CREATE TABLE items (id bigserial PRIMARY KEY, owner int NOT NULL, name text NOT NULL, n int NOT NULL DEFAULT 0); CREATE INDEX ON items (owner)"
+const itemSchema = "CREATE TABLE items (id bigserial PRIMARY KEY, owner int NOT NULL, " +
+	"name text NOT NULL, n int NOT NULL DEFAULT 0); CREATE INDEX ON items (owner)"
 
 // someItems inserts rows for each writer.
-const someItems = `INSERT INTO items (owner, name) SELECT i %% %d, (ARRAY['teapot','kettle','cup'])[1 + i %% 3] FROM generate_series(1, %d) i`
+const someItems = `INSERT INTO items (owner, name) SELECT i %% %d, (ARRAY['teapot','kettle','cup'])[1 + i %% 3] ` +
+	`FROM generate_series(1, %d) i`
 
 // itemLoad writes random transactions to the table "items" until it is closed.
 type itemLoad struct {
@@ -80,6 +82,7 @@ func (s *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
 		return err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+
 	tick := time.NewTicker(itemTxInterval)
 	defer tick.Stop()
 	for {
@@ -105,7 +108,11 @@ var itemSteps = []struct{ kind, sql string }{
 	{"DELETE", "DELETE FROM items WHERE id = " + oneItem},
 	{"DELETE of many", "DELETE FROM items WHERE owner = $1 AND id % 10 = $2::int % 10"},
 	{"change of the key", "UPDATE items SET id = nextval('items_id_seq') WHERE id = " + oneItem},
-	{"upsert", "INSERT INTO items SELECT * FROM items WHERE id = " + oneItem + " ON CONFLICT (id) DO UPDATE SET n = items.n + 1"},
+	{
+		"upsert",
+		"INSERT INTO items SELECT * FROM items WHERE id = " + oneItem +
+			" ON CONFLICT (id) DO UPDATE SET n = items.n + 1",
+	},
 }
 
 const oneItem = "(SELECT id FROM items WHERE owner = $1 ORDER BY id LIMIT 1 OFFSET $2)"
@@ -115,6 +122,7 @@ func (s *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng 
 	if err != nil {
 		return err
 	}
+
 	var did []string
 	for range 1 + rng.IntN(3) {
 		step := itemSteps[rng.IntN(len(itemSteps))]
@@ -124,12 +132,14 @@ func (s *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng 
 			return ignoreExpected(fmt.Errorf("%s: %w", step.sql, err))
 		}
 	}
+
 	if rng.IntN(15) == 0 {
 		return tx.Rollback(ctx)
 	}
 	if err := tx.Commit(ctx); err != nil {
 		return ignoreExpected(err)
 	}
+
 	s.note(append(did, "transaction")...)
 	return nil
 }

@@ -54,6 +54,7 @@ func (c *consumerPool) grow(n int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	for range n {
 		spec := c.consumerSpec
 		for i := 0; spec.Instance == "" || c.isAlive(spec.Instance); i++ { // as a StatefulSet does
@@ -63,15 +64,18 @@ func (c *consumerPool) grow(n int) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
+
 		cmd := exec.CommandContext(context.WithoutCancel(c.t.Context()), self)
 		cmd.Env = append(os.Environ(), childConsumerVariable+"="+string(encoded))
 		h := &consumerProcess{process: launch(c.t, "a consumer of "+c.Name, cmd), instance: spec.Instance}
-		c.running, c.all = append(c.running, h), append(c.all, h)
+		c.running = append(c.running, h)
+		c.all = append(c.all, h)
 	}
+
 	for _, h := range c.running[len(c.running)-n:] {
 		eventually(c.t, time.Minute, func() string {
 			c.requireAlive()
-			return contains("the log of a consumer", h.Log(), "ready for signals")
+			return missingText("the log of a consumer", h.Log(), "ready for signals")
 		})
 	}
 }
@@ -114,7 +118,7 @@ func (c *consumerPool) requireAlive() {
 // outputLines returns the rest of each output line that starts with the given word.
 func (h *consumerProcess) outputLines(beginning string) (all []string) {
 	for line := range strings.Lines(h.Log()) {
-		if rest, is := strings.CutPrefix(strings.TrimSuffix(line, "\n"), beginning+" "); is {
+		if rest, ok := strings.CutPrefix(strings.TrimSuffix(line, "\n"), beginning+" "); ok {
 			all = append(all, rest)
 		}
 	}
@@ -206,12 +210,14 @@ func queryPairs(t testing.TB, url, sql string) map[int64]string {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var id int64
 		var text string
-		if _, err := pgx.ForEachRow(rows, []any{&id, &text}, func() error {
+		_, err = pgx.ForEachRow(rows, []any{&id, &text}, func() error {
 			all[id] = text
 			return nil
-		}); err != nil {
+		})
+		if err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -30,7 +30,7 @@ type consumerSpec struct {
 	Primary              string // URL
 	Store                string // index or cache
 	Address              string // of the store
-	Deaf                 bool   // ignores delay messages
+	IgnoresDelayed       bool   // ignores delay messages
 	Options              bool   // uses Concurrency, Overtake, Primary, Tables and Isolate
 	Instance             string // of a static member
 	// Fresh is the maximum age of loaded rows when they are written. In a store without versions,
@@ -75,6 +75,7 @@ func runChildConsumer(text string) error {
 	if err := json.Unmarshal([]byte(text), &f.consumerSpec); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	signal.Notify(f.woken, syscall.SIGCONT)
@@ -89,21 +90,29 @@ func runChildConsumer(text string) error {
 			}
 		}
 	}()
-	f.primary, f.store = &pgClient{url: f.Primary}, versionedIndex{&pgClient{url: f.Address}}
+
+	f.primary = &pgClient{url: f.Primary}
+	f.store = versionedIndex{&pgClient{url: f.Address}}
 	if f.Store == "cache" {
 		f.store = &redisCache{redis: &redisClient{address: f.Address}, name: f.Name, load: f.load}
 	}
-	cfg, handler := f.config(), consumer.Handler(consumer.HandlerFunc(f.handle))
+
+	cfg := f.config()
+	handler := consumer.Handler(consumer.HandlerFunc(f.handle))
 	if f.Options {
-		cfg.Instance, cfg.Concurrency, cfg.Overtake, cfg.Primary = f.Instance, 2, true, f.ask
+		cfg.Instance = f.Instance
+		cfg.Concurrency = 2
+		cfg.Overtake = true
+		cfg.Primary = f.queryPrimary
 		handler = consumer.Tables{"public.items": handler}
 	}
 	c, err := consumer.New(cfg)
 	if err != nil {
 		return err
 	}
+
 	go f.reportPartitions(ctx, c)
-	say("ready for signals")
+	tellParent("ready for signals")
 	if err := c.Run(ctx, handler); ctx.Err() == nil || !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("the consumer ended: %w", err)
 	}
@@ -122,30 +131,37 @@ func (f *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consum
 		}
 		if now := fmt.Sprint(has, status.Err); now != before {
 			before = now
-			say("has the partitions %s at %s", now, time.Now().Format("15:04:05.000"))
+			tellParent("has the partitions %s at %s", now, time.Now().Format("15:04:05.000"))
 		}
 	}
 }
 
 func (e *consumerSpec) config() consumer.Config {
 	return consumer.Config{
-		Brokers: []string{e.Brokers}, Topics: []string{e.Topic}, Name: e.Name, RetryMin: 10 * time.Millisecond, RetryMax: 500 * time.Millisecond,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		Kafka:  map[string]string{"session.timeout.ms": "6000", "heartbeat.interval.ms": "200"},
+		Brokers:  []string{e.Brokers},
+		Topics:   []string{e.Topic},
+		Name:     e.Name,
+		RetryMin: 10 * time.Millisecond,
+		RetryMax: 500 * time.Millisecond,
+		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Kafka:    map[string]string{"session.timeout.ms": "6000", "heartbeat.interval.ms": "200"},
 	}
 }
 
 // handle runs a consumer.Sync that tracks when the rows were loaded.
 func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) error {
-	if f.Deaf {
+	if f.IgnoresDelayed {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
 	// Slow inserts make a bulk change a backlog for edits to overtake. Other messages must be quick:
 	// the load sends thousands a second, and one process has to keep up while the other is frozen.
 	if f.Options {
-		inserts := slices.DeleteFunc(slices.Clone(batch), func(m kafkasync.Message) bool { return m.Op != kafkasync.Created || m.Delayed > 0 })
+		inserts := slices.DeleteFunc(slices.Clone(batch), func(m kafkasync.Message) bool {
+			return m.Op != kafkasync.Created || m.Delayed > 0
+		})
 		wait.For(ctx, time.Duration(len(inserts))*time.Millisecond)
 	}
+
 	var loaded time.Time
 	return consumer.Sync[int64, string]{
 		Table: "public.items",
@@ -172,7 +188,7 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 	}.Handle(ctx, batch)
 }
 
-func (f *childConsumer) ask(ctx context.Context, query string) (yes bool, err error) {
+func (f *childConsumer) queryPrimary(ctx context.Context, query string) (yes bool, err error) {
 	err = f.primary.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&yes) })
 	return yes, err
 }
@@ -198,31 +214,38 @@ func (f *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string
 
 func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWrite) error {
 	until := loaded.Add(f.Fresh)
-	worth := len(all) >= minHeldRows && !slices.ContainsFunc(all, func(e rowWrite) bool { return e.delayed || e.row == "" })
-	if worth && f.keeps.CompareAndSwap(true, false) {
-		say("keeping %d", len(all))
+	holdable := len(all) >= minHeldRows && !slices.ContainsFunc(all, func(e rowWrite) bool {
+		return e.delayed || e.row == ""
+	})
+
+	if holdable && f.keeps.CompareAndSwap(true, false) {
+		tellParent("keeping %d", len(all))
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	held := worth && f.freezes.CompareAndSwap(true, false)
+
+	held := holdable && f.freezes.CompareAndSwap(true, false)
 	if held {
 		var err error
 		if until, err = f.freeze(all); err != nil {
 			return err
 		}
 	}
-	err, refused := errOld, 0
+
+	refused := 0
+	err := errOld
 	if time.Now().Before(until) {
 		// A write that was sent reaches the store, even if the partition is revoked meanwhile.
 		refused, err = f.store.write(context.WithoutCancel(ctx), all)
 	}
+
 	switch {
 	case held && err != nil:
-		say("late %v", err)
+		tellParent("late %v", err)
 	case held:
-		say("written %d", refused)
+		tellParent("written %d", refused)
 	case refused > 0:
-		say("refused %d", refused)
+		tellParent("refused %d", refused)
 	}
 	return err
 }
@@ -237,6 +260,7 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	case <-f.woken: // discard an earlier SIGCONT
 	default:
 	}
+
 	ids := make([]int64, len(all))
 	for i := range all {
 		ids[i] = all[i].id
@@ -245,11 +269,13 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	if err != nil {
 		return until, err
 	}
-	say("holding %s", text)
+	tellParent("holding %s", text)
+
 	if err := syscall.Kill(os.Getpid(), syscall.SIGSTOP); err != nil {
 		return until, err
 	}
 	<-f.woken // SIGSTOP is asynchronous, so do not run on before it takes effect
+
 	content, err := os.ReadFile(f.Until)
 	if err != nil {
 		return until, err
@@ -257,8 +283,8 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	return time.Parse(time.RFC3339Nano, string(content))
 }
 
-// say prints a line for the parent test.
-func say(format string, args ...any) {
+// tellParent prints a line for the parent test.
+func tellParent(format string, args ...any) {
 	// fails only if the parent has exited, which also ends this process
 	_, _ = fmt.Fprintf(os.Stdout, format+"\n", args...)
 }

@@ -25,21 +25,29 @@ func (y *consumerStats) note(kind string) { y.times[kind]++ }
 func (f *consumerChaos) report() string {
 	y := f.stats
 	var text strings.Builder
-	fmt.Fprintf(&text, "consumers: %d rounds in %s, and at the end of each an index and a cache that equal the table (%d rows in the last one)\n", y.rounds, time.Since(y.began).Round(time.Second), y.rows)
+
+	fmt.Fprintf(&text, "consumers: %d rounds in %s, "+
+		"and at the end of each an index and a cache that equal the table (%d rows in the last one)\n",
+		y.rounds, time.Since(y.began).Round(time.Second), y.rows)
 	fmt.Fprintf(&text, "  %d transactions with %s\n", f.load.done["transaction"], countsOf(f.load.done, "transaction"))
-	fmt.Fprintf(&text, "  %d consumers ran, %s\n", len(f.pools[indexPool].all)+len(f.pools[cachePool].all)+len(f.pools[noDelayPool].all), countsOf(y.times, ""))
-	fmt.Fprintf(&text, "  processes that woke up with old rows wrote %d of them to the cache and %d to the index, which guards versions and refused them all (of %d refused writes, most of them of delay messages behind newer ones)\n",
+	fmt.Fprintf(&text, "  %d consumers ran, %s\n",
+		len(f.pools[indexPool].all)+len(f.pools[cachePool].all)+len(f.pools[noDelayPool].all), countsOf(y.times, ""))
+	fmt.Fprintf(&text, "  processes that woke up with old rows wrote %d of them to the cache and %d to the index, "+
+		"which guards versions and refused them all (of %d refused writes, "+
+		"most of them of delay messages behind newer ones)\n",
 		y.held[cachePool], y.held[indexPool], f.pools[indexPool].refused())
-	fmt.Fprintf(&text, "  only a delay message has put right %d rows of the index and %d rows of the cache, which guards nothing\n", y.healed[indexPool], y.healed[cachePool])
-	fmt.Fprintf(&text, "  a cache beside it, whose consumers pass over delay messages, ended with %d rows that are wrong\n", y.staleRows)
+	fmt.Fprintf(&text, "  only a delay message has repaired %d rows of the index and %d rows of the cache, "+
+		"which guards nothing\n", y.healed[indexPool], y.healed[cachePool])
+	fmt.Fprintf(&text, "  a cache beside it, whose consumers ignore delay messages, "+
+		"ended with %d rows that are wrong\n", y.staleRows)
 	return text.String()
 }
 
 // countsOf formats counts, sorted by name, and leaves out the name but.
-func countsOf(times map[string]int, but string) string {
+func countsOf(times map[string]int, except string) string {
 	var all []string
 	for _, kind := range slices.Sorted(maps.Keys(times)) {
-		if kind != but {
+		if kind != except {
 			all = append(all, fmt.Sprintf("%d x %s", times[kind], kind))
 		}
 	}

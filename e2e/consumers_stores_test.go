@@ -22,20 +22,27 @@ import (
 type versionedIndex struct{ *pgClient }
 
 // A row is "healed" if a delay message changed it and no instant message has followed.
-const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, version bigint NOT NULL, delayed boolean NOT NULL, healed boolean NOT NULL,
+const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, 
+	version bigint NOT NULL, delayed boolean NOT NULL, healed boolean NOT NULL,
 	words tsvector GENERATED ALWAYS AS (to_tsvector('simple', coalesce(content, ''))) STORED);
 	CREATE INDEX ON docs USING gin (words); CREATE INDEX ON docs (version)`
 
 func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int, err error) {
-	ids, rows, versions, delayed := make([]int64, len(all)), make([]*string, len(all)), make([]int64, len(all)), make([]bool, len(all))
+	ids := make([]int64, len(all))
+	rows := make([]*string, len(all))
+	versions := make([]int64, len(all))
+	delayed := make([]bool, len(all))
 	for i, e := range all {
 		ids[i], versions[i], delayed[i] = e.id, e.version, e.delayed
 		if e.row != "" {
 			rows[i] = new(e.row)
 		}
 	}
+
 	written, err := x.exec(ctx, `INSERT INTO docs AS old (id, content, version, delayed, healed)
-		SELECT id, content, version, delayed, delayed AND content IS NOT NULL FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) AS n (id, content, version, delayed) ORDER BY id
+		SELECT id, content, version, delayed, delayed AND content IS NOT NULL 
+		FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) 
+			AS n (id, content, version, delayed) ORDER BY id
 		ON CONFLICT (id) DO UPDATE SET content = excluded.content, version = excluded.version, delayed = excluded.delayed,
 			healed = excluded.delayed AND (old.healed OR old.content IS DISTINCT FROM excluded.content)
 		WHERE old.version <= excluded.version`, ids, rows, versions, delayed)
@@ -43,7 +50,8 @@ func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int,
 }
 
 func (x versionedIndex) truncate(ctx context.Context, version int64) error {
-	_, err := x.exec(ctx, "UPDATE docs SET content = NULL, version = $1, delayed = false, healed = false WHERE version < $1", version)
+	_, err := x.exec(ctx,
+		"UPDATE docs SET content = NULL, version = $1, delayed = false, healed = false WHERE version < $1", version)
 	return err
 }
 
@@ -99,9 +107,11 @@ end`
 func (c *redisCache) write(ctx context.Context, all []rowWrite) (refused int, err error) {
 	keys, args := []string{c.healed()}, []string{c.healed()}
 	for _, e := range all {
-		keys, args = append(keys, c.key(e.id)), append(args, e.row, strconv.FormatBool(e.delayed))
+		keys = append(keys, c.key(e.id))
+		args = append(args, e.row, strconv.FormatBool(e.delayed))
 	}
-	_, err = c.redis.do(ctx, append(append([]string{"EVAL", cacheScript, strconv.Itoa(len(keys))}, keys...), args...)...)
+	command := slices.Concat([]string{"EVAL", cacheScript, strconv.Itoa(len(keys))}, keys, args)
+	_, err = c.redis.do(ctx, command...)
 	return 0, err
 }
 
@@ -111,14 +121,16 @@ func (c *redisCache) truncate(ctx context.Context, _ int64) error {
 	if err != nil {
 		return err
 	}
+
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(held)), 1000) {
 		there, err := c.load(ctx, ids)
 		if err != nil {
 			return err
 		}
+
 		var gone []rowWrite
 		for _, id := range ids {
-			if _, is := there[id]; !is {
+			if _, ok := there[id]; !ok {
 				gone = append(gone, rowWrite{id: id})
 			}
 		}
@@ -140,6 +152,7 @@ func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		page := answer.([]any)
 		var keys []string
 		for _, key := range page[1].([]any) {
@@ -147,6 +160,7 @@ func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 				keys = append(keys, key.(string))
 			}
 		}
+
 		if len(keys) > 0 {
 			if answer, err = c.redis.do(ctx, append([]string{"MGET"}, keys...)...); err != nil {
 				return nil, err
@@ -161,7 +175,9 @@ func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 				}
 			}
 		}
-		if cursor = page[0].(string); cursor == "0" {
+
+		cursor = page[0].(string)
+		if cursor == "0" {
 			return all, nil
 		}
 	}
@@ -187,11 +203,13 @@ func (r *redisClient) do(ctx context.Context, args ...string) (answer any, err e
 		}
 		r.reader = bufio.NewReader(r.conn)
 	}
+
 	var command strings.Builder
 	fmt.Fprintf(&command, "*%d\r\n", len(args))
 	for _, arg := range args {
 		fmt.Fprintf(&command, "$%d\r\n%s\r\n", len(arg), arg)
 	}
+
 	if err = r.conn.SetDeadline(time.Now().Add(10 * time.Second)); err == nil {
 		_, err = io.WriteString(r.conn, command.String())
 	}
@@ -210,13 +228,16 @@ func (r *redisClient) read() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	kind, rest := line[0], strings.TrimSuffix(line[1:], "\r\n")
+
+	kind := line[0]
+	rest := strings.TrimSuffix(line[1:], "\r\n")
 	switch kind {
 	case '+':
 		return rest, nil
 	case '-':
 		return nil, errors.New(rest)
 	}
+
 	n, err := strconv.ParseInt(rest, 10, 64)
 	switch {
 	case err != nil || kind == ':':
@@ -228,6 +249,7 @@ func (r *redisClient) read() (any, error) {
 		_, err := io.ReadFull(r.reader, text)
 		return string(text[:n]), err
 	}
+
 	list := make([]any, n)
 	for i := range list {
 		if list[i], err = r.read(); err != nil {

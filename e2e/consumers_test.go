@@ -27,19 +27,19 @@ const consumersMinutes = "E2E_CONSUMERS_MINUTES"
 // consumerChaos is a table under load, a node that publishes its changes, and consumers that are
 // killed, frozen and rebalanced.
 type consumerChaos struct {
-	t     testing.TB
-	rng   *rand.Rand
-	url   string // of the primary
-	kafka *devstack.Kafka
-	topic string
-	site  *site
-	node  *node
-	delay time.Duration
-	load  *itemLoad
-	pools []*consumerPool
-	stats *consumerStats
-	read  offsets          // the offsets checked so far
-	last  map[string]int64 // seq of the last instant message of each row, by key
+	t       testing.TB
+	rng     *rand.Rand
+	url     string // of the primary
+	kafka   *devstack.Kafka
+	topic   string
+	sandbox *sandbox
+	node    *node
+	delay   time.Duration
+	load    *itemLoad
+	pools   []*consumerPool
+	stats   *consumerStats
+	read    offsets          // the offsets checked so far
+	last    map[string]int64 // seq of the last instant message of each row, by key
 }
 
 // The consumers feed three stores: an index, a cache, and a cache whose consumers ignore delay
@@ -61,9 +61,10 @@ func TestConsumers_CopiesEqualSourceTableDespiteFaults(t *testing.T) {
 func runConsumerChaos(t *testing.T, options bool) {
 	minutes := envInt(t, consumersMinutes, 0)
 	if minutes == 0 {
-		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second, options).fixedSet()
+		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second, options).runFixedFaults()
 		return
 	}
+
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	kafka, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
@@ -77,21 +78,37 @@ func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration, 
 	t.Helper()
 	seed := testSeed(t)
 	f := &consumerChaos{
-		t: t, rng: rand.New(rand.NewPCG(seed, 1)), url: devtest.Database(t), kafka: kafka, topic: devtest.Topic(t), delay: delay,
-		stats: &consumerStats{times: map[string]int{}}, last: map[string]int64{},
+		t:     t,
+		rng:   rand.New(rand.NewPCG(seed, 1)),
+		url:   devtest.Database(t),
+		kafka: kafka,
+		topic: devtest.Topic(t),
+		delay: delay,
+		stats: &consumerStats{times: map[string]int{}},
+		last:  map[string]int64{},
 	}
 	f.load = &itemLoad{url: f.url, seed: seed, done: map[string]int{}}
+
 	execute(t, f.url, itemSchema)
-	f.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 6}", kafka.Brokers()),
+	f.sandbox = newSandbox(t, raceBuild, kafkaSection(kafka.Brokers(), 6),
 		pipelineText("shop", f.url, fmt.Sprintf("- {match: public.items, topic: %s, delay: %s}", f.topic, delay)))
-	f.node = f.site.start(t)
+	f.node = f.sandbox.start(t)
 	f.node.awaitState(t, "streaming")
+
 	f.stats.began = time.Now()
 	f.insert()
+
 	redis := startRedis(t)
-	for i, e := range []consumerSpec{{Name: "index", Store: "index", Address: devtest.Database(t)}, {Name: "cache", Store: "cache", Address: redis}, {Name: "deaf", Store: "cache", Address: redis, Deaf: true}} {
+	for i, e := range []consumerSpec{
+		{Name: "index", Store: "index", Address: devtest.Database(t)},
+		{Name: "cache", Store: "cache", Address: redis},
+		{Name: "deaf", Store: "cache", Address: redis, IgnoresDelayed: true},
+	} {
 		e.Name = f.topic + "-" + e.Name
-		e.Brokers, e.Topic, e.Primary, e.Fresh = kafka.Brokers(), f.topic, f.url, delay-delay/5
+		e.Brokers = kafka.Brokers()
+		e.Topic = f.topic
+		e.Primary = f.url
+		e.Fresh = delay - delay/5
 		e.Options = i != noDelayPool && options
 		f.pools = append(f.pools, newConsumerPool(t, e))
 		f.pools[i].grow(2)
@@ -106,7 +123,8 @@ func startRedis(t testing.TB) string {
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: "redis", Names: []string{"redis"}, Ports: 1,
 		Lines: func(_ string, ports [][]int) ([][]string, error) {
-			return [][]string{{"redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0][0]), "--save", ""}}, nil
+			line := []string{"redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0][0]), "--save", ""}
+			return [][]string{line}, nil
 		},
 		Ready: func(ctx context.Context, ports []int) bool {
 			r := &redisClient{address: net.JoinHostPort("127.0.0.1", fmt.Sprint(ports[0]))}
@@ -132,7 +150,7 @@ func (f *consumerChaos) awaitConsumed() {
 	f.t.Helper()
 	pos := query[string](f.t, f.url, "SELECT (pg_current_wal_insert_lsn() - 1)::text")
 	f.barriers(func(ctx context.Context, cfg consumer.Config) error {
-		return consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{f.site.http}}, pos)
+		return consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{f.sandbox.http}}, pos)
 	})
 }
 
@@ -154,7 +172,12 @@ func (f *consumerChaos) awaitDelayMessages() {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
 	defer cancel()
-	delayer := consumer.Config{Brokers: []string{f.kafka.Brokers()}, Topics: []string{f.topic}, Name: fmt.Sprintf("%s-delayer-%d", f.site.name, f.delay.Milliseconds())}
+
+	delayer := consumer.Config{
+		Brokers: []string{f.kafka.Brokers()},
+		Topics:  []string{f.topic},
+		Name:    fmt.Sprintf("%s-delayer-%d", f.sandbox.name, f.delay.Milliseconds()),
+	}
 	if err := consumer.Barrier(ctx, delayer); err != nil {
 		f.t.Fatal(err)
 	}
@@ -165,15 +188,17 @@ func (f *consumerChaos) awaitDelayMessages() {
 func (f *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
 	f.t.Helper()
 	problems = map[int64]string{}
-	want, got := queryPairs(f.t, f.url, itemRows), c.rows()
+	want := queryPairs(f.t, f.url, itemRows)
+	got := c.rows()
+
 	for id, row := range want {
 		if got[id] != row {
-			problems[id] = fmt.Sprintf("row %d of %s is %q, want %q", id, c.Name, got[id], row)
+			problems[id] = fmt.Sprintf("row %d of %s: got %q, want %q", id, c.Name, got[id], row)
 		}
 	}
 	for id, row := range got {
-		if _, is := want[id]; !is {
-			problems[id] = fmt.Sprintf("row %d of %s is %q, want it to be gone", id, c.Name, row)
+		if _, ok := want[id]; !ok {
+			problems[id] = fmt.Sprintf("row %d of %s: got %q, want it to be gone", id, c.Name, row)
 		}
 	}
 	return problems
@@ -187,11 +212,12 @@ func (f *consumerChaos) checkIndexVersions() {
 	to := endOffsets(f.t, f.kafka.Brokers(), f.topic)
 	f.awaitConsumed()
 	readBetween(f.t, f.kafka.Brokers(), f.read, to, func(r *kgo.Record) {
-		if m := parse(f.t, r); m.Delayed == 0 && m.Op != kafkasync.Truncated {
+		if m := parseRecord(f.t, r); m.Delayed == 0 && m.Op != kafkasync.Truncated {
 			f.last[string(m.Key)] = max(f.last[string(m.Key)], m.Seq)
 		}
 	})
 	f.read = to
+
 	var problems []string
 	versions := queryPairs(f.t, f.pools[indexPool].Address, "SELECT id, version::text FROM docs")
 	for key, seq := range f.last {
@@ -200,19 +226,21 @@ func (f *consumerChaos) checkIndexVersions() {
 			f.t.Fatal(err)
 		}
 		if version, err := strconv.ParseInt(versions[id], 10, 64); err != nil || version < 2*seq {
-			problems = append(problems, fmt.Sprintf("row %d has the version %q in the index, want at least %d: PASSED OVER", id, versions[id], 2*seq))
+			problems = append(problems,
+				fmt.Sprintf("row %d has the version %q in the index, want at least %d: PASSED OVER",
+					id, versions[id], 2*seq))
 		}
 	}
-	report(f.t, problems)
+	reportProblems(f.t, problems)
 }
 
 // checkEqual fails the test unless a store equals the table.
 func (f *consumerChaos) checkEqual(c *consumerPool) {
 	f.t.Helper()
 	wrong := f.diff(c)
-	report(f.t, slices.Sorted(maps.Values(wrong)))
+	reportProblems(f.t, slices.Sorted(maps.Values(wrong)))
 	if n := query[int](f.t, f.url, "SELECT count(*) FROM items"); n < itemsPerWriter {
-		f.t.Errorf("there are %d rows, want enough to compare", n)
+		f.t.Errorf("got %d rows, want at least %d to compare", n, itemsPerWriter)
 	}
 }
 
@@ -226,20 +254,23 @@ func (f *consumerChaos) checkSearch(word string) {
 	}
 }
 
-// fixedSet briefly injects each kind of fault that needs no dedicated server.
-func (f *consumerChaos) fixedSet() {
+// runFixedFaults briefly injects each kind of fault that needs no dedicated server.
+func (f *consumerChaos) runFixedFaults() {
 	f.t.Helper()
 	f.awaitConsumed()
 	f.load.open(f.t)
+
 	for _, c := range f.pools {
 		f.grow(c)
 	}
 	f.awaitConsumed()
+
 	f.truncate()
 	f.bulk()
 	for _, c := range f.pools {
 		f.shrink(c)
 	}
+
 	f.load.close(f.t)
 	f.awaitConsumed()
 	f.killHolding() // last, so that no later message hides a loss
@@ -262,10 +293,11 @@ func (f *consumerChaos) runRandom(minutes int) {
 			cards[0](f.pools[f.rng.IntN(len(f.pools))])
 			cards = cards[1:]
 			if f.rng.IntN(2) == 0 {
-				sleep(f.t, upTo(f.rng, 2*time.Second))
+				sleep(f.t, randomDuration(f.rng, 2*time.Second))
 			}
 			f.checkIndexVersions() // so that no process is frozen with an old batch
 		}
+
 		f.load.close(f.t)
 		f.verify()
 	}
@@ -277,12 +309,17 @@ func (f *consumerChaos) end() {
 	f.t.Helper()
 	f.freezeHolding(false)
 	healed := f.verify()
+
 	if healed[cachePool] == 0 {
-		f.t.Error("processes have written what was old to the cache, and no delay message has put it right")
+		f.t.Error("got no row of the cache that a delay message repaired, want some after the stale writes")
 	}
-	if f.stats.staleRows = len(f.diff(f.pools[noDelayPool])); f.stats.staleRows == 0 {
-		f.t.Error("the cache whose consumers pass over delay messages is equal to the table: nothing is proved of the other one")
+
+	f.stats.staleRows = len(f.diff(f.pools[noDelayPool]))
+	if f.stats.staleRows == 0 {
+		f.t.Error("got no stale row in the cache that ignores delay messages, want some: " +
+			"otherwise the other cache proves nothing")
 	}
+
 	f.t.Log(f.report())
 	for _, c := range f.pools {
 		for len(c.running) > 0 {
@@ -301,24 +338,32 @@ func (f *consumerChaos) verify() (healed []int) {
 	f.checkIndexVersions()
 	f.stats.rounds++
 	f.stats.rows = query[int](f.t, f.url, "SELECT count(*) FROM items")
+
 	stale := make([]int, len(f.pools))
 	for i, c := range f.pools {
 		stale[i] = len(f.diff(c))
 	}
+
 	f.awaitDelayMessages()
 	f.checkEqual(f.pools[indexPool])
 	f.checkEqual(f.pools[cachePool])
 	f.checkSearch("teapot")
 	f.checkSearch("kettle")
+
 	for i, c := range f.pools {
 		healed = append(healed, c.healed())
 		f.stats.healed[i] += healed[i]
 		if i != noDelayPool && healed[i] < stale[i] {
-			f.t.Errorf("%s: %d rows were stale when all instant messages were handled, and %d were put right by a delay message", c.Name, stale[i], healed[i])
+			f.t.Errorf("%s: got %d rows repaired by a delay message, "+
+				"want at least the %d that were stale after all instant messages", c.Name, healed[i], stale[i])
 		}
 		c.resetHealed()
 	}
-	f.t.Logf("round %d is judged: %d rows; stale when all instant messages were handled: %d of the index, %d of the cache, %d of the one without delay messages; put right by a delay message alone: %d, %d",
-		f.stats.rounds, f.stats.rows, stale[indexPool], stale[cachePool], stale[noDelayPool], healed[indexPool], healed[cachePool])
+
+	f.t.Logf("round %d is verified: %d rows; "+
+		"stale when all instant messages were handled: %d of the index, %d of the cache, "+
+		"%d of the one without delay messages; repaired by a delay message alone: %d, %d",
+		f.stats.rounds, f.stats.rows, stale[indexPool], stale[cachePool], stale[noDelayPool],
+		healed[indexPool], healed[cachePool])
 	return healed
 }

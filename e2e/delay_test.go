@@ -19,7 +19,7 @@ type delayFixture struct {
 	url     string
 	brokers string
 	topic   string
-	site    *site
+	sandbox *sandbox
 	killed  time.Time // when a node was last killed; zero if none was
 }
 
@@ -27,16 +27,18 @@ func newDelayFixture(t *testing.T, a, b string) *delayFixture {
 	t.Helper()
 	d := &delayFixture{t: t, url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
 	execute(t, d.url, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
-	d.site = newSite(t, raced, d.kafka(), d.pipeline(a, b))
+	d.sandbox = newSandbox(t, raceBuild, d.kafka(), d.pipeline(a, b))
 	return d
 }
 
 func (d *delayFixture) kafka() string {
-	return fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", d.brokers, partitions)
+	return kafkaSection(d.brokers, partitions)
 }
 
 func (d *delayFixture) pipeline(a, b string) string {
-	return pipelineText("delayed", d.url, fmt.Sprintf("- {match: public.a, topic: %[1]s, delay: %[2]s}\n- {match: public.b, topic: %[1]s, delay: %[3]s}", d.topic, a, b))
+	return pipelineText("delayed", d.url,
+		fmt.Sprintf("- {match: public.a, topic: %[1]s, delay: %[2]s}\n- {match: public.b, topic: %[1]s, delay: %[3]s}",
+			d.topic, a, b))
 }
 
 // change restarts the node with other delays.
@@ -45,8 +47,8 @@ func (d *delayFixture) change(n *node, a, b string) *node {
 	if code := n.terminate(d.t); code != 0 {
 		d.t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 	}
-	d.site.rewrite(d.t, d.kafka(), d.pipeline(a, b))
-	n = d.site.start(d.t)
+	d.sandbox.rewrite(d.t, d.kafka(), d.pipeline(a, b))
+	n = d.sandbox.start(d.t)
 	n.awaitState(d.t, "streaming")
 	return n
 }
@@ -61,9 +63,11 @@ func (d *delayFixture) write(table string, from, rows int) {
 // is set, otherwise the instant messages.
 func (d *delayFixture) messages(table string, delay time.Duration, repeats bool) map[int64]message {
 	d.t.Helper()
-	found, repeated := map[int64]message{}, map[int64]bool{}
+	found := map[int64]message{}
+	repeated := map[int64]bool{}
+
 	readTo(d.t, d.brokers, endOffsets(d.t, d.brokers, d.topic), func(r *kgo.Record) {
-		m := parse(d.t, r)
+		m := parseRecord(d.t, r)
 		if m.Table != "public."+table || m.Delay+m.Delayed != delay || (m.Delayed != 0) != repeats {
 			return
 		}
@@ -74,7 +78,7 @@ func (d *delayFixture) messages(table string, delay time.Duration, repeats bool)
 			// the killed node had sent it but not committed the offset
 			repeated[m.Seq] = true
 		default:
-			d.t.Errorf("%s: seq %d is there already at %s", where(&m), m.Seq, where(&first))
+			d.t.Errorf("%s: got seq %d again, want it only at %s", locationOf(&m), m.Seq, locationOf(&first))
 		}
 	})
 	return found
@@ -85,25 +89,32 @@ func (d *delayFixture) awaitResent(table string, delay time.Duration, rows int) 
 	d.t.Helper()
 	var repeats map[int64]message
 	eventually(d.t, time.Minute, func() string {
-		if repeats = d.messages(table, delay, true); len(repeats) < rows {
-			return fmt.Sprintf("%d of %d rows of %s have their delay message after %s", len(repeats), rows, table, delay)
+		repeats = d.messages(table, delay, true)
+		if len(repeats) < rows {
+			return fmt.Sprintf("%d of %d rows of %s have their delay message after %s",
+				len(repeats), rows, table, delay)
 		}
 		return ""
 	})
+
 	first := d.messages(table, delay, false)
 	if len(first) != rows || len(repeats) != rows {
-		d.t.Errorf("got %d messages of %s and %d delay messages with the delay %s, want %d of each", len(first), table, len(repeats), delay, rows)
+		d.t.Errorf("got %d messages of %s and %d delay messages with the delay %s, want %d of each",
+			len(first), table, len(repeats), delay, rows)
 	}
+
 	for seq, delayed := range repeats {
 		m, ok := first[seq]
 		switch after := delayed.appended.Sub(m.appended); {
 		case !ok:
-			d.t.Errorf("%s: a delay message of nothing", where(&delayed))
+			d.t.Errorf("%s: got a delay message without an instant message", locationOf(&delayed))
 		case after < delay || after > delay+time.Minute:
-			d.t.Errorf("%s: came %s after its message, want %s, and at most a minute later", where(&delayed), after, delay)
+			d.t.Errorf("%s: came %s after its message, want %s, and at most a minute later",
+				locationOf(&delayed), after, delay)
 		case string(delayed.Key) != string(m.Key) || string(delayed.Value) != string(m.Value) || delayed.Op != m.Op ||
-			delayed.Pipeline != m.Pipeline || delayed.Pos != m.Pos || !delayed.Committed.Equal(m.Committed) || delayed.Partition != m.Partition:
-			d.t.Errorf("got the delay message %+v, want what its message is: %+v", delayed, m)
+			delayed.Pipeline != m.Pipeline || delayed.Pos != m.Pos || !delayed.Committed.Equal(m.Committed) ||
+			delayed.Partition != m.Partition:
+			d.t.Errorf("got the delay message %+v, want a copy of %+v", delayed, m)
 		}
 	}
 }
@@ -111,7 +122,7 @@ func (d *delayFixture) awaitResent(table string, delay time.Duration, rows int) 
 // shown returns the topic's delays from the node's status.
 func (d *delayFixture) shown() (all []api.Delay) {
 	d.t.Helper()
-	status, err := d.site.status(d.t.Context())
+	status, err := d.sandbox.status(d.t.Context())
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -137,9 +148,11 @@ func (d *delayFixture) late(table string, delay time.Duration) (n int) {
 
 func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
 	tier.Set(t, tier.Kafka)
+
 	d := newDelayFixture(t, "2s", "3s")
-	n := d.site.start(t)
+	n := d.sandbox.start(t)
 	n.awaitState(t, "streaming")
+
 	d.write("a", 1, 1)
 	d.write("b", 1, 1)
 	d.awaitResent("a", 2*time.Second, 1) // the consumer groups have formed
@@ -161,30 +174,32 @@ func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
 		}
 		return ""
 	})
+
 	eventually(t, time.Minute, func() string {
 		for _, one := range d.shown() {
 			if one.Waiting != 0 || one.NextDue != nil || one.Lost != 0 || one.Error != "" {
-				return fmt.Sprintf("got %+v, want nothing that waits", one)
+				return fmt.Sprintf("got %+v, want no waiting or lost message, and no error", one)
 			}
 		}
 		return ""
 	})
-	out, _, _ := d.site.command(t, "status")
-	if problem := contains("status", out, "DELAYED TOPIC", d.topic, "2s", "3s"); problem != "" {
-		t.Error(problem)
-	}
+
+	out, _, _ := d.sandbox.command(t, "status")
+	checkContains(t, "status", out, "DELAYED TOPIC", d.topic, "2s", "3s")
+
 	// Metrics appear only after a scan has finished, so a zero for waiting messages may date from
 	// before the last round.
 	labels := fmt.Sprintf(`{delay="2000",topic="%s"}`, d.topic)
 	all := fmt.Sprintf("%s %d", labels, rows)
-	d.site.awaitMetrics(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
+	d.sandbox.awaitMetrics(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
 		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+all)
 }
 
 func TestDelayer_ReportsWaitingMessages(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	d := newDelayFixture(t, "1h", "0")
-	d.site.start(t).awaitState(t, "streaming")
+	d.sandbox.start(t).awaitState(t, "streaming")
+
 	d.write("a", 1, 500)
 	eventually(t, time.Minute, func() string {
 		if all := d.shown(); len(all) != 1 || all[0].Waiting <= 0 || all[0].NextDue == nil {
@@ -197,8 +212,9 @@ func TestDelayer_ReportsWaitingMessages(t *testing.T) {
 func TestDelay_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	d := newDelayFixture(t, "4s", "5s")
-	n := d.site.start(t)
+	n := d.sandbox.start(t)
 	n.awaitState(t, "streaming")
+
 	d.write("a", 1, 200)
 	d.write("b", 1, 200)
 	awaitDrained(t, d.url, "kafkasync_delayed")
@@ -207,19 +223,22 @@ func TestDelay_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
 	n = d.change(n, "0", "2s")
 	d.write("a", 1000, 100)
 	d.write("b", 1000, 100)
+
 	// A killed node's delayer is replaced once its session times out.
 	awaitDrained(t, d.url, "kafkasync_delayed")
 	n.kill(t)
 	d.killed = time.Now()
-	n = d.site.start(t)
+	n = d.sandbox.start(t)
 	n.awaitState(t, "streaming")
 
 	d.awaitResent("a", 4*time.Second, 200)
 	d.awaitResent("b", 5*time.Second, 200)
 	d.awaitResent("b", 2*time.Second, 100)
+
 	if got := len(d.messages("a", 0, false)); got != 100 {
 		t.Errorf("got %d messages of a without a delay, want 100", got)
 	}
+
 	eventually(t, time.Minute, func() string {
 		var known []int64
 		for _, one := range d.shown() {
@@ -227,10 +246,11 @@ func TestDelay_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
 		}
 		slices.Sort(known)
 		if want := []int64{2000, 4000, 5000}; !slices.Equal(known, want) {
-			return fmt.Sprintf("got the delays %v shown, want %v: what may still wait is shown", known, want)
+			return fmt.Sprintf("got the delays %v shown, want %v, for which messages may still wait", known, want)
 		}
 		return ""
 	})
+
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}

@@ -12,17 +12,20 @@ import (
 // disk is a small file system that holds only a node's data directory.
 type disk struct{ dir string }
 
-// unmounting is a script that unmounts a disk once its parent closes the pipe or dies.
-const unmounting = `read -r _; exec umount -l "$1"`
+// unmountScript is a script that unmounts a disk once its parent closes the pipe or dies.
+const unmountScript = `read -r _; exec umount -l "$1"`
 
 // newDisk mounts a disk on an empty directory until the test ends.
 func newDisk(t testing.TB, dir string) *disk {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m,mode=0700"); err != nil {
-		t.Fatalf("mounting a tmpfs on %s: %v; each node of this test has a disk of its own, which takes root, and in a container the capability SYS_ADMIN", dir, err)
+		t.Fatalf("mounting a tmpfs on %s: %v; "+
+			"each node of this test has a disk of its own, which takes root, "+
+			"and in a container the capability SYS_ADMIN", dir, err)
 	}
-	unmount := exec.Command("sh", "-c", unmounting, "unmounting", dir) //nolint:noctx // it must outlive every context
-	unmount.SysProcAttr = &syscall.SysProcAttr{Setsid: true}           // Ctrl-C does not reach it
+
+	unmount := exec.Command("sh", "-c", unmountScript, "unmounting", dir) //nolint:noctx // it must outlive every context
+	unmount.SysProcAttr = &syscall.SysProcAttr{Setsid: true}              // Ctrl-C does not reach it
 	pipe, err := unmount.StdinPipe()
 	if err == nil {
 		err = unmount.Start()
@@ -30,6 +33,7 @@ func newDisk(t testing.TB, dir string) *disk {
 	if err != nil {
 		t.Fatal(errors.Join(err, syscall.Unmount(dir, syscall.MNT_DETACH)))
 	}
+
 	t.Cleanup(func() {
 		if err := errors.Join(pipe.Close(), unmount.Wait()); err != nil {
 			t.Errorf("unmounting %s: %v", dir, err)
@@ -48,8 +52,8 @@ func (d *disk) fill() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	for some := make([]byte, os.Getpagesize()); ; {
-		_, err := f.Write(some)
+	for page := make([]byte, os.Getpagesize()); ; {
+		_, err := f.Write(page)
 		switch {
 		case errors.Is(err, syscall.ENOSPC):
 			return nil
@@ -76,8 +80,8 @@ func (d *disk) breakLog() error {
 	return errors.Join(os.MkdirAll(d.data(), 0o700), os.WriteFile(d.broken(), nil, 0o600))
 }
 
-// mendLog undoes breakLog. The node must then be restarted.
-func (d *disk) mendLog() error { return os.RemoveAll(d.broken()) }
+// repairLog undoes breakLog. The node must then be restarted.
+func (d *disk) repairLog() error { return os.RemoveAll(d.broken()) }
 
 func (d *disk) data() string { return filepath.Join(d.dir, "data") }
 

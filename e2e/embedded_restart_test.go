@@ -29,15 +29,15 @@ func (w *embeddedFixture) stop() {
 
 // resume starts the node, and returns once its HTTP API responds.
 func (w *embeddedFixture) resume() {
-	w.node = w.site.start(w.t)
-	w.site.awaitStores(w.t, "a status", func([]api.Store) bool { return true })
+	w.node = w.sandbox.start(w.t)
+	w.sandbox.awaitStores(w.t, "a status", func([]api.Store) bool { return true })
 }
 
 // checkEqualAfterStoreWait compares the targets once, right after 'store wait'.
 func (w *embeddedFixture) checkEqualAfterStoreWait(after string) {
 	w.t.Helper()
 	for _, name := range []string{"search", "cache", "app"} {
-		w.site.mustRun(w.t, "store", "wait", name)
+		w.sandbox.mustRun(w.t, "store", "wait", name)
 	}
 	if problem := w.difference(); problem != "" {
 		w.t.Fatalf("after %s, %s", after, problem)
@@ -54,9 +54,11 @@ func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
 		defer w.app.mu.Unlock()
 		return n, maps.Clone(w.app.versions)
 	}
+
 	indexBefore, before := count()
 	do()
 	index, after := count()
+
 	maps.DeleteFunc(after, func(id string, version int64) bool { return before[id] == version })
 	return index - indexBefore, len(after)
 }
@@ -66,16 +68,20 @@ func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
 func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
-	w.site.write(t, withoutBackgroundPasses(w.site.text(t)))
+
+	w := newEmbeddedFixture(t, raceBuild)
+	w.sandbox.write(t, withoutBackgroundPasses(w.sandbox.text(t)))
 	w.db.exec("DELETE FROM products WHERE id >= 1200")
 	w.load()
+
 	underLoad := func(d time.Duration) {
-		for end := time.Now().Add(d); time.Now().Before(end) && w.node.alive(); sleep(t, 50*time.Millisecond) {
+		end := time.Now().Add(d)
+		for time.Now().Before(end) && w.node.alive() {
 			w.change(5)
+			sleep(t, 50*time.Millisecond)
 		}
 	}
-	upTo := func(ms int) time.Duration { return time.Duration(w.r.IntN(ms)) * time.Millisecond }
+	randomDuration := func(ms int) time.Duration { return time.Duration(w.r.IntN(ms)) * time.Millisecond }
 	targetDown := func() {
 		w.refusing.Store(http.StatusServiceUnavailable)
 		underLoad(500 * time.Millisecond)
@@ -84,6 +90,7 @@ func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 		w.node.signal(t, syscall.SIGTERM)
 		underLoad(within)
 	}
+
 	stops := []struct {
 		name string
 		do   func()
@@ -92,22 +99,25 @@ func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 		{"kill -9 with a target down", targetDown},
 		{"SIGTERM with a target down", func() { targetDown(); terminate(time.Minute) }},
 		{"kill -9", func() {}},
-		{"a kill during the drain of a target that is down", func() { targetDown(); terminate(upTo(3000)) }},
-		{"a kill during the drain", func() { terminate(upTo(200)) }},
+		{"a kill during the drain of a target that is down", func() { targetDown(); terminate(randomDuration(3000)) }},
+		{"a kill during the drain", func() { terminate(randomDuration(200)) }},
 	}
+
 	restarts := envInt(t, "E2E_RESTARTS", len(stops))
 	for round := range restarts {
 		stop := stops[round%len(stops)]
 		if round >= len(stops) {
 			stop = stops[w.r.IntN(len(stops))]
 		}
-		underLoad(upTo(1000))
+
+		underLoad(randomDuration(1000))
 		stop.do()
 		w.node.kill(t)
 		w.refusing.Store(0)
 		w.change(5)
+
 		w.resume()
-		underLoad(upTo(1000))
+		underLoad(randomDuration(1000))
 		t.Logf("restart %d: %s", round+1, stop.name)
 		// Otherwise the next stop interrupts the recovery from this one.
 		if round < len(stops) || round == restarts-1 || w.r.IntN(3) > 0 {
@@ -119,7 +129,8 @@ func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
+
+	w := newEmbeddedFixture(t, raceBuild)
 	w.load()
 	restart := func(after string) func() {
 		return func() {
@@ -127,6 +138,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 			w.checkEqualAfterStoreWait(after)
 		}
 	}
+
 	w.checkEqualAfterStoreWait("the initial load")
 	w.stop()
 	w.db.exec("UPDATE products SET name = 'during the downtime' WHERE id BETWEEN 1000 AND 1039")
@@ -145,15 +157,18 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
-	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))
+
+	w := newEmbeddedFixture(t, raceBuild)
+	w.sandbox.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.sandbox.text(t), "delay: 0", "delay: 10m")))
 	w.load()
+
 	w.db.exec("UPDATE products SET name = 'delayed' WHERE id = 1000")
 	w.checkEqualAfterStoreWait("a change")
 	w.stop()
+
 	index, app := w.writesDuring(func() {
 		w.resume()
-		w.site.awaitStores(t, "a pass of the stores that can be read back", func(all []api.Store) bool {
+		w.sandbox.awaitStores(t, "a pass of the stores that can be read back", func(all []api.Store) bool {
 			return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
 				passed := s.Reconciliation != nil && s.Reconciliation.AgeSeconds >= 0
 				return s.State != api.StoreFollowing || passed != (s.Name != "app")
@@ -161,10 +176,13 @@ func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
 		})
 		w.checkEqualAfterStoreWait("the pass")
 	})
+
 	if index != 0 || app != 0 {
 		t.Errorf("got %d writes to the index and %d to the receiver, want none", index, app)
 	}
-	if w.stop(); strings.Contains(w.node.Log(), "created again") {
+
+	w.stop()
+	if strings.Contains(w.node.Log(), "created again") {
 		t.Errorf("got a warning about a recreated topic, want none:\n%s", w.node.Tail(20))
 	}
 }
@@ -172,18 +190,22 @@ func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
 func TestEmbeddedBroker_UpgradeNeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
-	old, current := release(t, "445db8a8"), w.site.binary
-	w.site.binary = old
+
+	w := newEmbeddedFixture(t, raceBuild)
+	old := release(t, "445db8a8")
+	current := w.sandbox.binary
+	w.sandbox.binary = old
 	w.load()
 	name := w.indexName()
+
 	for round := range 2 { // the second upgrade follows a downgrade after a clean stop
 		w.refusing.Store(http.StatusServiceUnavailable)
 		w.db.exec(fmt.Sprintf("UPDATE products SET name = 'lost %d' WHERE id = 1000", round))
 		w.withhold(fmt.Sprint("DELETE FROM products WHERE id = ", 2000+round))
+
 		w.node.terminate(t)
 		w.refusing.Store(0)
-		w.site.binary = current
+		w.sandbox.binary = current
 		writes, _ := w.writesDuring(func() {
 			w.resume()
 			w.checkEqualAfterStoreWait("the upgrade")
@@ -191,10 +213,13 @@ func TestEmbeddedBroker_UpgradeNeedsNoReindex(t *testing.T) {
 		if got := w.indexName(); got != name || writes != 1 {
 			t.Fatalf("got %d writes and the index %s, want one write to %s", writes, got, name)
 		}
+
 		w.stop()
-		w.site.binary = old
+		w.sandbox.binary = old
 		w.resume()
-		devtest.Until(t, time.Minute, "the resend", func() bool { return strings.Contains(w.node.Log(), "a backfill is complete") })
+		devtest.Until(t, time.Minute, "the resend", func() bool {
+			return strings.Contains(w.node.Log(), "a backfill is complete")
+		})
 		w.checkEqualAfterStoreWait("the downgrade")
 	}
 }

@@ -28,22 +28,26 @@ const (
 	maxEmbeddedOverhead   = 32 << 20 // bytes on disk in addition to the messages
 )
 
-// newNarrowTableSite creates a table of two columns, and the config file of a node with kafka:
+// newNarrowTableSandbox creates a table of two columns, and the config file of a node with kafka:
 // embedded that stores the table in a target.
-func newNarrowTableSite(t *testing.T, rows int, target string) (s *site, url string) {
+func newNarrowTableSandbox(t *testing.T, rows int, target string) (s *sandbox, url string) {
 	t.Helper()
 	url = devtest.Database(t)
-	execute(t, url, "CREATE TABLE items (id bigint, n int NOT NULL) WITH (fillfactor = 50)",
-		fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), 0", rows), "ALTER TABLE items ADD PRIMARY KEY (id)", "VACUUM ANALYZE items")
-	pipeline := pipelineText(fmt.Sprint("narrow", sites.Add(1)), url, "- {match: public.items, delay: 0}")
-	s = newSite(t, plain, "embedded", pipeline+"\n  backfill_rate: max")
+	execute(t, url,
+		"CREATE TABLE items (id bigint, n int NOT NULL) WITH (fillfactor = 50)",
+		fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), 0", rows),
+		"ALTER TABLE items ADD PRIMARY KEY (id)",
+		"VACUUM ANALYZE items")
+
+	pipeline := pipelineText(fmt.Sprint("narrow", lastID.Add(1)), url, "- {match: public.items, delay: 0}")
+	s = newSandbox(t, plainBuild, "embedded", pipeline+"\n  backfill_rate: max")
 	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: items, table: public.items, %s}\n", target))
 	return s, url
 }
 
 // diskUse returns the bytes in the node's data_dir.
-func (s *site) diskUse(t testing.TB) (bytes int64) {
+func (s *sandbox) diskUse(t testing.TB) (bytes int64) {
 	t.Helper()
 	noError(t, filepath.WalkDir(filepath.Join(s.dir, "data"), func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil {
@@ -59,13 +63,13 @@ func (s *site) diskUse(t testing.TB) (bytes int64) {
 
 // embeddedUsage is what a node and the store process that it has started use.
 type embeddedUsage struct {
-	site        *site
+	sandbox     *sandbox
 	node, store *devtest.Memory
 }
 
 func watchUsage(t testing.TB, n *node) embeddedUsage {
 	t.Helper()
-	u := embeddedUsage{site: n.site, node: devtest.WatchMemory(t, n.PID())}
+	u := embeddedUsage{sandbox: n.sandbox, node: devtest.WatchMemory(t, n.PID())}
 
 	eventually(t, time.Minute, func() string {
 		all, _ := filepath.Glob("/proc/[0-9]*/status") // the pattern is valid
@@ -87,7 +91,8 @@ func watchUsage(t testing.TB, n *node) embeddedUsage {
 
 func (u embeddedUsage) describe(t testing.TB) string {
 	t.Helper()
-	return fmt.Sprintf("peak memory of the node %d MB, of the store process %d MB; data_dir %d MB", u.node.PeakMB(), u.store.PeakMB(), u.site.diskUse(t)/1e6)
+	return fmt.Sprintf("peak memory of the node %d MB, of the store process %d MB; data_dir %d MB",
+		u.node.PeakMB(), u.store.PeakMB(), u.sandbox.diskUse(t)/1e6)
 }
 
 // All changes are within one retention period, so the broker keeps all of their messages.
@@ -96,24 +101,27 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	const rows, steps = 500, 10 // with few rows, a batch of messages needs few loads
 	perStep := max(1, envInt(t, "E2E_ROWS", 500_000)/rows/steps)
 	rounds := steps*perStep + 1
+
 	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
-	s, url := newNarrowTableSite(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
+	s, url := newNarrowTableSandbox(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
 	usage := watchUsage(t, s.start(t))
 	s.awaitFollowing(t)
 
 	began := time.Now()
 	for step := 1; step <= steps; step++ {
-		execute(t, url, append([]string{"SET synchronous_commit = off"}, slices.Repeat([]string{"UPDATE items SET n = n + 1"}, perStep)...)...)
-		t.Logf("%d changes committed after %s: %s", step*perStep*rows, time.Since(began).Round(time.Second), usage.describe(t))
+		updates := slices.Repeat([]string{"UPDATE items SET n = n + 1"}, perStep)
+		execute(t, url, append([]string{"SET synchronous_commit = off"}, updates...)...)
+		t.Logf("%d changes committed after %s: %s",
+			step*perStep*rows, time.Since(began).Round(time.Second), usage.describe(t))
 	}
 	// with a synchronous commit, which flushes the others
 	execute(t, url, "UPDATE items SET n = n + 1")
 	eventually(t, 30*time.Minute, func() string {
-		if _, said, code := s.command(t, "store", "wait", "items"); code != 0 {
+		if _, stderr, code := s.command(t, "store", "wait", "items"); code != 0 {
 			t.Logf("the store is behind after %s: %s", time.Since(began).Round(time.Second), usage.describe(t))
-			return said
+			return stderr
 		}
 		return ""
 	})
@@ -124,6 +132,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 			t.Fatalf("document %d: got %v, want n = %d", id, got, rounds)
 		}
 	}
+
 	disk := s.diskUse(t)
 	t.Logf("%d changes in %s: %s", rounds*rows, time.Since(began).Round(time.Second), usage.describe(t))
 	if max(usage.node.PeakMB(), usage.store.PeakMB()) > maxEmbeddedMemoryMB {
@@ -139,6 +148,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)
+
 	devtest.InstallComponents(t, devstack.ComponentOpenSearch)
 	// as in the benchmarks
 	engine, err := devstack.StartOpenSearchWithJVMOptions(t.Context(), "-Xms1g -Xmx1g")
@@ -146,10 +156,13 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, engine.Close()) })
+
 	search := searchIndex{engine.URL(), "items"}
-	s, _ := newNarrowTableSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
-	began, n := time.Now(), s.start(t)
+	s, _ := newNarrowTableSandbox(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
+	began := time.Now()
+	n := s.start(t)
 	usage := watchUsage(t, n)
+
 	// A load is complete once the index has had the given number of writes and the store has
 	// finished its sweep or its pass.
 	await := func(t *testing.T, writes int) {
@@ -161,21 +174,25 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 			}
 			status, err := s.fullStatus(t.Context())
 			if err != nil || len(status.Stores) != 1 || status.Stores[0].State != api.StoreFollowing {
-				return fmt.Sprintf("got %+v, %v, want that the store follows", status.Stores, err)
+				return fmt.Sprintf("got %+v, %v, want one store that is following", status.Stores, err)
 			}
 			return ""
 		})
 		took := time.Since(began)
-		t.Logf("%d rows in %.1f s, %.0f rows/s: %s", rows, took.Seconds(), float64(rows)/took.Seconds(), usage.describe(t))
+		t.Logf("%d rows in %.1f s, %.0f rows/s: %s",
+			rows, took.Seconds(), float64(rows)/took.Seconds(), usage.describe(t))
 	}
+
 	t.Run("load", func(t *testing.T) { await(t, rows) })
 	t.Run("repair", func(t *testing.T) {
 		loaded, err := search.writes(t.Context())
 		if err != nil {
 			t.Fatalf("the repair needs the subtest load: %v", err)
 		}
+
 		n.kill(t)
-		began, n = time.Now(), s.start(t)
+		began = time.Now()
+		n = s.start(t)
 		usage = watchUsage(t, n)
 		await(t, loaded)
 		if got, err := search.writes(t.Context()); err != nil || got != loaded {
@@ -186,7 +203,7 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 
 // writes returns how many documents were written to the index, overwritten ones included.
 func (x searchIndex) writes(ctx context.Context) (int, error) {
-	body, err := x.ask(ctx, http.MethodGet, "/_stats/indexing", "")
+	body, err := x.request(ctx, http.MethodGet, "/_stats/indexing", "")
 	if err != nil {
 		return 0, err
 	}

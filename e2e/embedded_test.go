@@ -28,38 +28,49 @@ import (
 // target.
 type embeddedFixture struct {
 	*storeCluster
-	site  *site
-	node  *node
-	topic string
+	sandbox *sandbox
+	node    *node
+	topic   string
 }
 
 // newEmbeddedFixture creates the tables and the config file. Random changes leave the products from
 // 1000 to 2999 alone.
-func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
-	db, topic := newPostgresDB(t), devtest.Topic(t)
+func newEmbeddedFixture(t *testing.T, f buildVariant) *embeddedFixture {
+	db := newPostgresDB(t)
+	topic := devtest.Topic(t)
 	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
-		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
-		redis: devtest.StartDedicatedRedis(t, devstack.RedisConfig{}), app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
-		query: storeQuery,
+		t:      t,
+		db:     db,
+		r:      rand.New(rand.NewPCG(testSeed(t), 7)),
+		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
+		redis:  devtest.StartDedicatedRedis(t, devstack.RedisConfig{}),
+		app:    &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		query:  storeQuery,
 	}}
+
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
 	t.Cleanup(func() { noError(t, w.cache.Close()) })
 	engine, err := url.Parse(w.search.url)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The pipeline has backfill: off, which must not keep a restart from repairing the stores.
-	w.site = newSite(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
-	w.site.addToken(t)
+	w.sandbox = newSandbox(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
+	w.sandbox.addToken(t)
+
 	var stores strings.Builder
 	for name, target := range map[string]string{
-		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
-		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
-		"app":    fmt.Sprintf("http: {url: %q}", w.proxy(w.app)),
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}",
+			w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
+		"cache": fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
+		"app":   fmt.Sprintf("http: {url: %q}", w.proxy(w.app)),
 	} {
-		fmt.Fprintf(&stores, "- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
+		fmt.Fprintf(&stores, "- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n",
+			name, db.schema, indent(indent(storeQuery)), target)
 	}
-	w.site.write(t, w.site.text(t)+"stores:\n"+stores.String())
+	w.sandbox.write(t, w.sandbox.text(t)+"stores:\n"+stores.String())
+
 	db.exec(storeSchema)
 	db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
 	db.exec("INSERT INTO products SELECT n, 'old', 1, 1 FROM generate_series(1000, 2999) n")
@@ -69,14 +80,14 @@ func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
 
 // load starts the node, and waits for the initial load.
 func (w *embeddedFixture) load() {
-	w.node = w.site.start(w.t)
-	w.site.awaitFollowing(w.t)
+	w.node = w.sandbox.start(w.t)
+	w.sandbox.awaitFollowing(w.t)
 	w.awaitEqual("the initial load")
 }
 
 func (w *embeddedFixture) restart() {
 	w.node.kill(w.t)
-	w.node = w.site.start(w.t)
+	w.node = w.sandbox.start(w.t)
 }
 
 // lose kills the node while its broker holds deletes that the index and the application have not
@@ -107,25 +118,28 @@ func (w *embeddedFixture) withhold(sql string) {
 func (w *embeddedFixture) awaitCheckpoint() {
 	for i := range 2 {
 		position := func() string {
-			if status, err := w.site.fullStatus(w.t.Context()); err == nil {
+			if status, err := w.sandbox.fullStatus(w.t.Context()); err == nil {
 				return status.Pipelines[0].Position
 			}
 			return ""
 		}
 		before := position()
-		w.db.exec(fmt.Sprintf("INSERT INTO variants VALUES (%d, NULL, 0)", 1_000_000+2*sites.Add(1)+int64(i)))
-		devtest.Until(w.t, time.Minute, "the next checkpoint", func() bool { return !slices.Contains([]string{"", before}, position()) })
+		w.db.exec(fmt.Sprintf("INSERT INTO variants VALUES (%d, NULL, 0)", 1_000_000+2*lastID.Add(1)+int64(i)))
+		devtest.Until(w.t, time.Minute, "the next checkpoint", func() bool {
+			return !slices.Contains([]string{"", before}, position())
+		})
 	}
 }
 
 func (w *embeddedFixture) indexName() string {
-	return searchIndex{w.search.url, "_cat/indices/"}.must(w.t, http.MethodGet, w.search.alias+"?h=index", "")
+	return searchIndex{w.search.url, "_cat/indices/"}.mustRequest(w.t, http.MethodGet, w.search.alias+"?h=index", "")
 }
 
 func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
+
+	w := newEmbeddedFixture(t, raceBuild)
 	w.load()
 	index := w.indexName()
 
@@ -141,10 +155,12 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 		w.restart()
 	}
 	w.awaitEqual("kills at random moments")
-	w.site.awaitFollowing(t)
-	w.site.mustRun(t, "check")
-	w.site.mustRun(t, "store", "verify", "search")
-	if got := w.site.mustRun(t, "consume", w.topic, "--from-beginning", "--limit", "1"); !strings.Contains(got, `{"id":`) {
+
+	w.sandbox.awaitFollowing(t)
+	w.sandbox.mustRun(t, "check")
+	w.sandbox.mustRun(t, "store", "verify", "search")
+	got := w.sandbox.mustRun(t, "consume", w.topic, "--from-beginning", "--limit", "1")
+	if !strings.Contains(got, `{"id":`) {
 		t.Errorf("consume: got %q, want a message", got)
 	}
 
@@ -152,7 +168,8 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 	// deletes, does not wait for an operator.
 	w.lose("id >= 1000")
 	w.restart()
-	w.site.awaitStores(t, "that the deletes are withheld", func(stores []api.Store) bool {
+
+	w.sandbox.awaitStores(t, "withheld deletes", func(stores []api.Store) bool {
 		return len(stores) == 3 && !slices.ContainsFunc(stores, func(s api.Store) bool {
 			held := strings.Contains(fmt.Sprint(health.SingleStoreProblems(&s)), "not deleted yet")
 			return held != (s.Name != "cache") || s.Name != "app" && s.State != api.StoreFollowing
@@ -161,14 +178,15 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 	if docs, err := w.search.all(t.Context()); err != nil || docs["2999"] == nil {
 		t.Errorf("got %d documents, %v, want none deleted", len(docs), err)
 	}
-	w.site.mustRun(t, "store", "adopt", "search", "--yes")
-	w.site.mustRun(t, "store", "adopt", "app", "--yes")
+
+	w.sandbox.mustRun(t, "store", "adopt", "search", "--yes")
+	w.sandbox.mustRun(t, "store", "adopt", "app", "--yes")
 	w.awaitEqual("store adopt")
-	w.site.awaitFollowing(t)
+	w.sandbox.awaitFollowing(t)
 
 	w.moveToKafka()
 	if got := w.indexName(); got != index {
-		t.Errorf("got the index %s, want that %s is still served", got, index)
+		t.Errorf("got the index %s, want %s to stay live", got, index)
 	}
 	w.node.kill(t)
 }
@@ -176,24 +194,27 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 // moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that
 // does not change.
 func (w *embeddedFixture) moveToKafka() {
-	t, brokers := w.t, devtest.Kafka(w.t).Brokers()
+	t := w.t
+	brokers := devtest.Kafka(w.t).Brokers()
 	w.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
 	w.awaitEqual("a new row")
+
 	ctx, stop := context.WithCancel(t.Context())
 	var searching sync.WaitGroup
 	defer searching.Wait()
 	defer stop()
 	searching.Go(func() {
 		for ; ctx.Err() == nil; sleep(t, 100*time.Millisecond) {
-			found, err := w.search.ask(ctx, http.MethodGet, "/_search?q=_id:5000", "")
+			found, err := w.search.request(ctx, http.MethodGet, "/_search?q=_id:5000", "")
 			if ctx.Err() == nil && !strings.Contains(found, "constant") {
 				t.Errorf("a search during the move: got %s, %v, want the document 5000", found, err)
 				return
 			}
 		}
 	})
+
 	w.lose("id < 40")
-	w.site.write(t, strings.Replace(w.site.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
+	w.sandbox.write(t, strings.Replace(w.sandbox.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
 	w.restart()
 	w.change(100)
 	w.awaitEqual("the move to Kafka")
@@ -203,8 +224,9 @@ func (w *embeddedFixture) moveToKafka() {
 func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, raced)
-	data := filepath.Join(w.site.dir, "data")
+
+	w := newEmbeddedFixture(t, raceBuild)
+	data := filepath.Join(w.sandbox.dir, "data")
 	if err := os.Mkdir(data, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -219,44 +241,49 @@ func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 		t.Fatalf("got exit status %d, want 1 and the disk error in the log", code)
 	}
 	w.change(100)
-	w.node = w.site.start(t)
+	w.node = w.sandbox.start(t)
 	if code := w.node.exit(t); code != 1 || !strings.Contains(w.node.Log(), "free disk space") {
 		t.Fatalf("a start on the full disk: got exit status %d, want 1 and the fix in the log", code)
 	}
 
 	noError(t, disk.free())
 	w.refusing.Store(0)
-	w.node = w.site.start(t)
+	w.node = w.sandbox.start(t)
 	w.awaitEqual("a full disk")
-	w.site.awaitFollowing(t)
+	w.sandbox.awaitFollowing(t)
 }
 
 func TestEmbeddedBroker_StoresCatchUpAfterMessagesExpire(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
-	w := newEmbeddedFixture(t, alwaysHurried)
+
+	w := newEmbeddedFixture(t, alwaysHurriedBuild)
 	w.load()
 	index := w.indexName()
+
 	// A store whose writes fail keeps merging new messages in memory, so none would expire unread.
 	stores := []string{"search", "app"}
 	for _, name := range stores {
-		w.site.mustRun(t, "store", "pause", name)
+		w.sandbox.mustRun(t, "store", "pause", name)
 	}
-	w.withhold("UPDATE products SET name = 'last' WHERE id >= 2900; DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
+
+	w.withhold("UPDATE products SET name = 'last' WHERE id >= 2900; " +
+		"DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
 	eventually(t, 5*time.Minute, func() string {
-		segments, err := filepath.Glob(filepath.Join(w.site.dir, "data", "kafka.embedded", "run", "log", "*", "*", "*.dat"))
+		pattern := filepath.Join(w.sandbox.dir, "data", "kafka.embedded", "run", "log", "*", "*", "*.dat")
+		segments, err := filepath.Glob(pattern)
 		if err != nil || len(segments) > 0 {
-			return fmt.Sprintf("got the segments %q, %v, want that all messages expire", segments, err)
+			return fmt.Sprintf("got the segments %q, %v, want none once all messages have expired", segments, err)
 		}
 		return ""
 	})
 
 	w.refusing.Store(0)
 	for _, name := range stores {
-		w.site.mustRun(t, "store", "resume", name)
+		w.sandbox.mustRun(t, "store", "resume", name)
 	}
 	w.change(100)
 	w.awaitEqual("an outage longer than the retention")
 	devtest.Until(t, 3*time.Minute, "a new index", func() bool { return w.indexName() != index })
-	w.site.awaitFollowing(t)
+	w.sandbox.awaitFollowing(t)
 }

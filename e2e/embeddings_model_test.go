@@ -29,14 +29,17 @@ const catalogSchema = `
 
 // startModel returns a database with pgvector, and llama.cpp with a real model.
 func startModel(t *testing.T) (string, searchIndex) {
-	url, address := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, devstack.PostgresWithVectors)), devtest.FreeAddress(t)
+	url := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, devstack.PostgresWithVectors))
+
+	address := devtest.FreeAddress(t)
 	server, err := devstack.LlamaCommand(context.WithoutCancel(t.Context()), os.Stderr, address)
 	must(t, err)
 	launch(t, "llama-server", server)
+
 	model := searchIndex{"http://" + address, "v1"}
 	eventually(t, 2*time.Minute, func() string {
-		answer, err := model.ask(t.Context(), http.MethodPost, "/embeddings", `{"input": "ready"}`)
-		return contains("llama.cpp", fmt.Sprint(answer, err), `"embedding"`)
+		answer, err := model.request(t.Context(), http.MethodPost, "/embeddings", `{"input": "ready"}`)
+		return missingText("llama.cpp", fmt.Sprint(answer, err), `"embedding"`)
 	})
 	return url, model
 }
@@ -45,13 +48,16 @@ func embedQuestion(t *testing.T, model searchIndex, question string) string {
 	var answer struct {
 		Data []struct{ Embedding json.RawMessage }
 	}
-	must(t, json.Unmarshal([]byte(model.must(t, http.MethodPost, "/embeddings", fmt.Sprintf(`{"input": %q}`, question))), &answer))
+
+	body := model.mustRequest(t, http.MethodPost, "/embeddings", fmt.Sprintf(`{"input": %q}`, question))
+	must(t, json.Unmarshal([]byte(body), &answer))
 	return string(answer.Data[0].Embedding)
 }
 
-func createPrintedTables(t *testing.T, url, said string) {
+func createPrintedTables(t *testing.T, url, output string) {
+	statement := regexp.MustCompile(`(CREATE (EXTENSION|SCHEMA|TABLE) |ALTER TABLE \S+ ADD FOREIGN )[^;]+;`)
 	created := map[string]bool{}
-	for _, sql := range regexp.MustCompile(`(CREATE (EXTENSION|SCHEMA|TABLE) |ALTER TABLE \S+ ADD FOREIGN )[^;]+;`).FindAllString(oneLine(said), -1) {
+	for _, sql := range statement.FindAllString(oneLine(output), -1) {
 		if !created[sql] {
 			created[sql] = true
 			execute(t, url, sql)
@@ -65,46 +71,55 @@ func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 	url, model := startModel(t)
 
 	execute(t, url, catalogSchema)
-	s := newInitSite(t, binary(t, raced))
-	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"),
-		[]byte("SELECT p.id, concat_ws(', ', p.name, c.name) AS text FROM products p LEFT JOIN categories c ON c.id = p.category_id"), 0o600))
-	said := s.mustRun(t, "init", "--store", "postgres="+url, "--table", "products", "--query", "products.sql", "--database", url,
-		"--brokers", "embedded", "--listen", s.http, "--embed", "text="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2")
-	if problem := contains("what init says", oneLine(said), `"embedding" vector(384)`); problem != "" {
+	s := newInitSandbox(t, binary(t, raceBuild))
+	const productsQuery = "SELECT p.id, concat_ws(', ', p.name, c.name) AS text " +
+		"FROM products p LEFT JOIN categories c ON c.id = p.category_id"
+	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(productsQuery), 0o600))
+
+	output := s.mustRun(t, "init", "--store", "postgres="+url, "--table", "products", "--query", "products.sql",
+		"--database", url, "--brokers", "embedded", "--listen", s.http,
+		"--embed", "text="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2")
+	if problem := missingText("what init says", oneLine(output), `"embedding" vector(384)`); problem != "" {
 		t.Fatal(problem)
 	}
-	createPrintedTables(t, url, said)
-	execute(t, url, "CREATE INDEX ON search.products USING hnsw (embedding vector_cosine_ops)", "ALTER TABLE search.products ALTER embedding TYPE vector(3)")
+
+	createPrintedTables(t, url, output)
+	execute(t, url, "CREATE INDEX ON search.products USING hnsw (embedding vector_cosine_ops)",
+		"ALTER TABLE search.products ALTER embedding TYPE vector(3)")
 	if out, _, code := s.command(t, "check"); code == 0 || !strings.Contains(oneLine(out), "vector(384)") {
-		t.Errorf("got exit status %d and %s, want that check names the right dimensions", code, out)
+		t.Errorf("got exit status %d and %s, want a failed check that names vector(384)", code, out)
 	}
+
 	execute(t, url, "ALTER TABLE search.products ALTER embedding TYPE vector(384)")
 	s.mustRun(t, "check")
 	s.start(t)
 	s.awaitFollowing(t)
 
-	finds := func(search string, want int) {
+	checkSearch := func(search string, want int) {
 		t.Helper()
 		s.mustRun(t, "store", "wait", "products")
-		got := queryAll[int](t, url, fmt.Sprintf("SELECT id FROM search.products ORDER BY embedding <=> '%s' LIMIT 5", embedQuestion(t, model, search)))
+		got := queryAll[int](t, url, fmt.Sprintf("SELECT id FROM search.products ORDER BY embedding <=> '%s' LIMIT 5",
+			embedQuestion(t, model, search)))
 		if len(got) == 0 || got[0] != want {
 			t.Errorf("%s: got the products %v, want %d first", search, got, want)
 		}
 	}
-	finds("something to wear in the rain", 2)
-	finds("a musical instrument", 5)
+
+	checkSearch("something to wear in the rain", 2)
+	checkSearch("a musical instrument", 5)
+
 	execute(t, url, "UPDATE categories SET name = 'guitars, violins and trumpets' WHERE id = 4")
-	finds("a musical instrument", 4)
+	checkSearch("a musical instrument", 4)
 	s.awaitMetrics(t, `kafkasync_store_embedded_texts_total{store="products"} 6`)
 
 	// llama.cpp fails the whole batch for a text beyond the model's 512 tokens.
 	execute(t, url, "INSERT INTO products VALUES (6, repeat('茶 ', 1000), 1), (7, 'mountain bike', NULL)")
-	finds("cycling", 7)
+	checkSearch("cycling", 7)
 	s.awaitMetrics(t, `kafkasync_store_refused{store="products"} 1`, `kafkasync_store_waiting{store="products"} 0`)
 
 	execute(t, url, "DELETE FROM products WHERE id = 6")
 	s.mustRun(t, "store", "rebuild", "products")
-	finds("a musical instrument", 4)
+	checkSearch("a musical instrument", 4)
 	s.mustRun(t, "store", "verify", "products")
 	s.awaitMetrics(t, `kafkasync_store_embedded_texts_total{store="products"} 7`)
 }
@@ -112,20 +127,32 @@ func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 func TestChunks_QuestionFindsPassageWithRealModel(t *testing.T) {
 	tier.Set(t, tier.Model)
 	url, model := startModel(t)
-	const fact, newFact = "Honeybees survive the winter by huddling around their queen and shivering.", "Sourdough rises because wild yeast ferments the flour."
+
+	const (
+		fact    = "Honeybees survive the winter by huddling around their queen and shivering."
+		newFact = "Sourdough rises because wild yeast ferments the flour."
+	)
 	execute(t, url, "CREATE TABLE articles (id int PRIMARY KEY, title text, body text)",
-		`INSERT INTO articles SELECT 1, 'Minutes', string_agg(format('Meeting %s approved the budget of department %s. The auditors asked about invoice %s.',
-			g, g % 17, g * 31), E'\n\n' ORDER BY g) || E'\n\n# Other business\n\n`+fact+` That was all.' FROM generate_series(1, 600) g`,
+		`INSERT INTO articles SELECT 1, 'Minutes', 
+			string_agg(format('Meeting %s approved the budget of department %s. The auditors asked about invoice %s.',
+			g, g % 17, g * 31), E'\n\n' ORDER BY g) || E'\n\n# Other business\n\n`+fact+` That was all.' 
+		FROM generate_series(1, 600) g`,
 		"INSERT INTO articles VALUES (2, 'Cars', 'Change the engine oil once a year.')")
-	s := newInitSite(t, binary(t, raced))
-	createPrintedTables(t, url, s.mustRun(t, "init", "--store", "postgres="+url, "--table", "articles", "--database", url, "--brokers", "embedded",
-		"--listen", s.http, "--embed", "body="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2", "--embed-chunks"))
+
+	s := newInitSandbox(t, binary(t, raceBuild))
+	output := s.mustRun(t, "init", "--store", "postgres="+url, "--table", "articles",
+		"--database", url, "--brokers", "embedded", "--listen", s.http,
+		"--embed", "body="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2", "--embed-chunks")
+	createPrintedTables(t, url, output)
 	s.mustRun(t, "check")
 
 	execute(t, url, "ALTER TABLE search.articles_embedding ALTER embedding TYPE vector(3)")
 	s.start(t)
-	s.awaitStores(t, "the wrong dimensions", func(all []api.Store) bool { return len(all) == 1 && strings.Contains(all[0].Error, "vector(384)") })
+	s.awaitStores(t, "the wrong dimensions", func(all []api.Store) bool {
+		return len(all) == 1 && strings.Contains(all[0].Error, "vector(384)")
+	})
 	s.awaitMetrics(t, `kafkasync_store_embedded_texts_total{store="articles"} 0`)
+
 	execute(t, url, "ALTER TABLE search.articles_embedding ALTER embedding TYPE halfvec(384)",
 		"CREATE INDEX ON search.articles_embedding USING hnsw (embedding halfvec_cosine_ops)")
 	s.awaitStores(t, "the corrected column", func(all []api.Store) bool { return all[0].Error == "" })
@@ -133,18 +160,24 @@ func TestChunks_QuestionFindsPassageWithRealModel(t *testing.T) {
 	manual, err := os.ReadFile("../docs/guides/embeddings.md")
 	must(t, err)
 	search := regexp.MustCompile("(?s)```sql\n(WITH.*?);").FindSubmatch(manual)[1]
-	finds := func(question, passage string) {
+
+	checkSearch := func(question, passage string) {
 		t.Helper()
 		s.mustRun(t, "store", "wait", "--strict", "articles")
-		got := queryAll[string](t, url, "SELECT chunk_text FROM ("+strings.ReplaceAll(string(search), "$1", "'"+embedQuestion(t, model, question)+"'")+") q")
+		sql := strings.ReplaceAll(string(search), "$1", "'"+embedQuestion(t, model, question)+"'")
+		got := queryAll[string](t, url, "SELECT chunk_text FROM ("+sql+") q")
 		if len(got) == 0 || len(got) > 2 || !strings.Contains(got[0], passage) {
 			t.Errorf("%s: got %q, want each article at most once, and first %q", question, got, passage)
 		}
 	}
-	finds("How do insects keep warm?", fact)
+
+	checkSearch("How do insects keep warm?", fact)
 	execute(t, url, "UPDATE articles SET body = replace(body, '"+fact+"', '"+newFact+"')")
-	finds("What makes bread grow?", newFact)
+	checkSearch("What makes bread grow?", newFact)
+
 	s.mustRun(t, "store", "verify", "articles")
-	chunks := query[int64](t, url, "SELECT count(*) FROM search.articles_embedding JOIN articles USING (id) WHERE substr(body, chunk_start + 1, length(chunk_text)) = chunk_text")
+	chunks := query[int64](t, url,
+		"SELECT count(*) FROM search.articles_embedding JOIN articles USING (id) "+
+			"WHERE substr(body, chunk_start + 1, length(chunk_text)) = chunk_text")
 	s.awaitMetrics(t, fmt.Sprintf(`kafkasync_store_embedded_texts_total{store="articles"} %d`, chunks+1))
 }

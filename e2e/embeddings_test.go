@@ -23,7 +23,8 @@ import (
 const (
 	embedKey        = "sk-e2e-never-shown"
 	embedDimensions = 8
-	embedQuery      = "SELECT p.id, p.price, concat_ws(' ', p.name, c.name) AS text FROM products p LEFT JOIN categories c ON c.id = p.category_id"
+	embedQuery      = "SELECT p.id, p.price, concat_ws(' ', p.name, c.name) AS text " +
+		"FROM products p LEFT JOIN categories c ON c.id = p.category_id"
 )
 
 // startProvider returns a fake embedding provider, and the config line of a store that uses it with
@@ -32,7 +33,8 @@ func startProvider(t *testing.T, dimensions int) (*devembed.Provider, string) {
 	provider := &devembed.Provider{Dimensions: dimensions, APIKey: embedKey}
 	server := httptest.NewServer(provider)
 	t.Cleanup(server.Close)
-	return provider, fmt.Sprintf("embed: [{from: text, to: embedding, url: %q, api_key: %s, model: small}]", server.URL+"/v1", embedKey)
+	return provider, fmt.Sprintf("embed: [{from: text, to: embedding, url: %q, api_key: %s, model: small}]",
+		server.URL+"/v1", embedKey)
 }
 
 // takeVectors removes the vectors from documents, and describes one that does not belong to its
@@ -42,7 +44,8 @@ func takeVectors(docs map[string]map[string]any, model string) (problem string) 
 		got, _ := doc["embedding"].([]any)
 		want := devembed.FakeEmbedding(model, fmt.Sprint(doc["text"]), embedDimensions)
 		if !slices.EqualFunc(got, want, func(a any, b float32) bool { return float32(a.(float64)) == b }) {
-			problem = fmt.Sprintf("document %s: got the vector %v, want that of %q from the model %s", id, got, doc["text"], model)
+			problem = fmt.Sprintf("document %s: got the vector %v, want that of %q from the model %s",
+				id, got, doc["text"], model)
 		}
 		delete(doc, "embedding")
 		delete(doc, "kafkasync")
@@ -52,7 +55,7 @@ func takeVectors(docs map[string]map[string]any, model string) (problem string) 
 
 // embedFixture is a node with the embedded broker, and a store with vectors in each kind of target.
 type embedFixture struct {
-	*site
+	*sandbox
 	t        *testing.T
 	database string
 	provider *devembed.Provider
@@ -64,19 +67,26 @@ type embedFixture struct {
 func newEmbedFixture(t *testing.T) *embedFixture {
 	e := &embedFixture{t: t, database: devtest.Database(t)}
 	execute(t, e.database, shopSchema)
-	search, redis := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}, devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+
+	search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+	redis := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	cache := &storeCluster{cache: goredis.NewClient(&goredis.Options{Addr: redis.Addr()})}
 	t.Cleanup(func() { noError(t, cache.cache.Close()) })
-	e.targets = map[string]func(context.Context) (map[string]map[string]any, error){"search": search.all, "cache": cache.cached}
+	e.targets = map[string]func(context.Context) (map[string]map[string]any, error){
+		"search": search.all,
+		"cache":  cache.cached,
+	}
 	// The shared server has no pgvector, and pgvector's text format is JSON.
 	execute(t, e.database, "CREATE TABLE mirror (id bigint PRIMARY KEY, price numeric, text text, embedding text)")
 	e.targets["table"] = func(ctx context.Context) (map[string]map[string]any, error) {
-		return queried(ctx, e.database, "SELECT id, price, text, embedding::json FROM mirror")
+		return queryDocuments(ctx, e.database, "SELECT id, price, text, embedding::json FROM mirror")
 	}
 
 	rules := "- {match: public.products, topic: products, delay: 1s}"
-	e.site = newSite(t, raced, "embedded", strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), e.database, rules), "backfill: off", "backfill: all", 1))
+	pipeline := pipelineText("shop"+fmt.Sprint(lastID.Add(1)), e.database, rules)
+	e.sandbox = newSandbox(t, raceBuild, "embedded", withBackfill(pipeline))
 	e.addToken(t)
+
 	var embed, stores string
 	e.provider, embed = startProvider(t, embedDimensions)
 	for name, target := range map[string]string{
@@ -84,7 +94,8 @@ func newEmbedFixture(t *testing.T) *embedFixture {
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", redis.URL()),
 		"table":  fmt.Sprintf("postgres: {url: %q, table: public.mirror}", e.database),
 	} {
-		stores += fmt.Sprintf("- {name: %s, table: public.products, query: %q, %s, %s}\n", name, embedQuery, target, embed)
+		stores += fmt.Sprintf("- {name: %s, table: public.products, query: %q, %s, %s}\n",
+			name, embedQuery, target, embed)
 	}
 	e.edit("pipelines:", "stores:\n"+stores+"pipelines:")
 	return e
@@ -99,10 +110,10 @@ func (e *embedFixture) edit(old, replacement string) {
 // run runs a command, and checks its exit status and its output.
 func (e *embedFixture) run(command string, status int, parts ...string) {
 	e.t.Helper()
-	out, said, code := e.command(e.t, strings.Fields(command)...)
-	e.output.WriteString(out + said)
-	if problem := contains(command, oneLine(out+said), parts...); problem != "" || code != status {
-		e.t.Fatalf("%s: got exit status %d, want %d: %s\n%s%s", command, code, status, problem, out, said)
+	out, stderr, code := e.command(e.t, strings.Fields(command)...)
+	e.output.WriteString(out + stderr)
+	if problem := missingText(command, oneLine(out+stderr), parts...); problem != "" || code != status {
+		e.t.Fatalf("%s: got exit status %d, want %d: %s\n%s%s", command, code, status, problem, out, stderr)
 	}
 }
 
@@ -116,20 +127,21 @@ func (e *embedFixture) runForAllStores(command string, parts ...string) {
 // compare checks that a target equals the query, and returns a problem with its vectors, or "".
 func (e *embedFixture) compare(name, model string) string {
 	e.t.Helper()
-	want, err := queried(e.t.Context(), e.database, embedQuery)
+	want, err := queryDocuments(e.t.Context(), e.database, embedQuery)
 	must(e.t, err)
 	got, err := e.targets[name](e.t.Context())
 	must(e.t, err)
+
 	vectors := takeVectors(got, model)
-	if problem := differenceOf(got, want); problem != "" {
+	if problem := diffDocuments(got, want); problem != "" {
 		e.t.Fatalf("store %s: %s", name, problem)
 	}
 	return vectors
 }
 
-// wantTextsEmbedded checks that all vectors are current, and how many texts each store has
+// checkTextsEmbedded checks that all vectors are current, and how many texts each store has
 // embedded.
-func (e *embedFixture) wantTextsEmbedded(after string, want int) {
+func (e *embedFixture) checkTextsEmbedded(after string, want int) {
 	e.t.Helper()
 	e.runForAllStores("store wait --strict")
 	for name := range e.targets {
@@ -137,15 +149,18 @@ func (e *embedFixture) wantTextsEmbedded(after string, want int) {
 			e.t.Fatalf("after %s, store %s: %s", after, name, problem)
 		}
 	}
+
 	if got, _ := e.provider.ReadAndResetRequestCounts(); got != want*len(e.targets) {
 		e.t.Errorf("after %s: got %d texts embedded, want %d for each of %d stores", after, got, want, len(e.targets))
 	}
 }
 
-func (e *embedFixture) awaitAll(what string, is func(*api.Store) bool) {
+func (e *embedFixture) awaitAll(what string, condition func(*api.Store) bool) {
 	e.t.Helper()
 	e.awaitStores(e.t, what, func(all []api.Store) bool {
-		return len(all) > 0 && !slices.ContainsFunc(all, func(s api.Store) bool { return s.Embeddings == nil || !is(&s) })
+		return len(all) > 0 && !slices.ContainsFunc(all, func(s api.Store) bool {
+			return s.Embeddings == nil || !condition(&s)
+		})
 	})
 }
 
@@ -157,58 +172,72 @@ func (e *embedFixture) restart() {
 func TestEmbeddings_EachTextIsSentToProviderOnce(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	e := newEmbedFixture(t)
 	execute(t, e.database, "ANALYZE")
 	e.run("check", 0, "the model small returns 8 dimensions", "tokens for 600 rows")
+
 	e.edit("p.name, c.name", "p.name, clock_timestamp()")
 	e.run("check", 1, "the column text has a different text on every load")
 	e.edit("clock_timestamp()", "c.name")
 	e.provider.ReadAndResetRequestCounts()
 
 	e.node = e.start(t)
-	e.wantTextsEmbedded("the initial load", 600)
+	e.checkTextsEmbedded("the initial load", 600)
+
 	execute(t, e.database, "UPDATE products SET price = price + 1")
-	e.wantTextsEmbedded("new prices", 0)
+	e.checkTextsEmbedded("new prices", 0)
+
 	eventually(t, time.Minute, func() string {
-		if status, err := e.fullStatus(t.Context()); err != nil || len(status.Delays) == 0 || status.Delays[0].Waiting != 0 {
-			return fmt.Sprintf("got the delays %+v and %v, want that all delay messages were sent", status.Delays, err)
+		status, err := e.fullStatus(t.Context())
+		if err != nil || len(status.Delays) == 0 || status.Delays[0].Waiting != 0 {
+			return fmt.Sprintf("got the delays %+v and %v, want no waiting delay message", status.Delays, err)
 		}
 		return ""
 	})
-	e.wantTextsEmbedded("the delay messages", 0)
+	e.checkTextsEmbedded("the delay messages", 0)
 
 	e.node.terminate(t)
 	e.restart()
 	execute(t, e.database, "UPDATE products SET price = price + 1 WHERE id <= 300")
-	e.wantTextsEmbedded("a clean restart", 0)
+	e.checkTextsEmbedded("a clean restart", 0)
+
 	e.node.kill(t)
 	e.restart()
-	e.wantTextsEmbedded("kill -9", 0)
+	e.checkTextsEmbedded("kill -9", 0)
+
 	e.runForAllStores("store verify", "matches its query")
 	e.runForAllStores("store rebuild")
-	e.wantTextsEmbedded("a verification and a rebuild", 0)
+	e.checkTextsEmbedded("a verification and a rebuild", 0)
+
 	execute(t, e.database, "UPDATE products SET name = name || '!' WHERE id % 100 = 0")
-	e.wantTextsEmbedded("a change of 1%", 6)
+	e.checkTextsEmbedded("a change of 1%", 6)
 	execute(t, e.database, "UPDATE categories SET name = 'cups' WHERE id = 3")
-	e.wantTextsEmbedded("a renamed category", 24)
+	e.checkTextsEmbedded("a renamed category", 24)
 
 	e.checkProviderOutage()
 	e.checkModelChange()
+
 	if strings.Contains(e.output.String()+e.node.Log(), embedKey) {
-		t.Error("the API key appears in the output")
+		t.Error("got the API key in the output or the log, want it nowhere")
 	}
 }
 
 func (e *embedFixture) checkProviderOutage() {
 	e.provider.SetFault(devembed.Broken)
-	execute(e.t, e.database, "UPDATE products SET name = 'new ' || name, price = 5 WHERE id <= 50", "DELETE FROM products WHERE id > 590")
+	execute(e.t, e.database, "UPDATE products SET name = 'new ' || name, price = 5 WHERE id <= 50",
+		"DELETE FROM products WHERE id > 590")
 	e.runForAllStores("store wait", "Not included: the pending vectors of 50 documents")
 	for name := range e.targets {
 		if e.compare(name, "small") == "" {
-			e.t.Errorf("store %s has current vectors during the outage", name)
+			e.t.Errorf("store %s: got current vectors during the outage, want pending ones", name)
 		}
 	}
-	e.awaitAll("the outage", func(s *api.Store) bool { return s.Embeddings.Pending == 50 && strings.Contains(s.Error, "status 500") })
+
+	e.awaitAll("the outage", func(s *api.Store) bool {
+		return s.Embeddings.Pending == 50 && strings.Contains(s.Error, "status 500")
+	})
+
 	e.run("store list", 0, "50 pending")
 	for name := range e.targets {
 		e.run("store explain "+name+" 1", 0, "waits for a vector")
@@ -219,33 +248,42 @@ func (e *embedFixture) checkProviderOutage() {
 	e.node.kill(e.t)
 	e.provider.SetFault(devembed.None)
 	e.restart()
-	e.wantTextsEmbedded("an outage", 50)
+	e.checkTextsEmbedded("an outage", 50)
 
-	execute(e.t, e.database, "UPDATE products SET name = CASE id WHEN 7 THEN '"+devembed.Poison+"' ELSE name || '?' END WHERE id <= 20")
+	execute(e.t, e.database,
+		"UPDATE products SET name = CASE id WHEN 7 THEN '"+devembed.Poison+"' ELSE name || '?' END WHERE id <= 20")
 	e.awaitAll("a refused text", func(s *api.Store) bool { return len(s.Refused) == 1 && s.Refused[0].ID == "7" })
+
 	execute(e.t, e.database, "UPDATE products SET name = 'harmless' WHERE id = 7")
-	e.wantTextsEmbedded("a refused text", 20)
+	e.checkTextsEmbedded("a refused text", 20)
 }
 
 // checkModelChange changes the model during an outage, which keeps the new index incomplete.
 func (e *embedFixture) checkModelChange() {
 	e.edit("model: small", "model: large")
 	e.run("check", 0, "no reusable vector for 100 of the first 100 texts")
+
 	e.provider.SetFault(devembed.Broken)
 	e.run("reload", 0)
 	e.awaitAll("the estimate", func(s *api.Store) bool {
 		return s.Name != "search" || strings.Contains(fmt.Sprint(s.Warnings), "embedding them all takes about")
 	})
 	e.awaitAll("a refusal in place, and a loaded index", func(s *api.Store) bool {
-		return strings.Contains(s.Error, "holds the vectors of the previous model") || s.Name == "search" && s.Embeddings.Pending == 590
+		return strings.Contains(s.Error, "holds the vectors of the previous model") ||
+			s.Name == "search" && s.Embeddings.Pending == 590
 	})
+
 	if problem := e.compare("search", "small"); problem != "" {
 		e.t.Errorf("before the new index is complete: %s", problem)
 	}
+
 	e.provider.SetFault(devembed.None)
 	e.run("store wait search", 0)
 	for name := range e.targets {
-		model := map[bool]string{true: "large", false: "small"}[name == "search"]
+		model := "small"
+		if name == "search" {
+			model = "large"
+		}
 		if problem := e.compare(name, model); problem != "" {
 			e.t.Errorf("store %s: %s", name, problem)
 		}
@@ -256,18 +294,26 @@ func (e *embedFixture) checkModelChange() {
 func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	w := newStoreCluster(t, newPostgresDB(t))
 	provider, embed := startProvider(t, embedDimensions)
 	crash := w.addTableStores()
+
 	// The texts get from one to about ten chunks.
 	w.query = "SELECT id, repeat(text || '. ', 1 + length(text) % 9) AS text FROM (" + storeQuery + ") q"
 	w.text = strings.ReplaceAll(w.text, indent(indent(storeQuery)), indent(indent(w.query)))
-	for target, line := range map[string]string{"\n  opensearch: ": withChunks(embed), "\n  postgres: {url": withChunks(embed), "\n  redis: ": embed} {
+	for target, line := range map[string]string{
+		"\n  opensearch: ":   withChunks(embed),
+		"\n  postgres: {url": withChunks(embed),
+		"\n  redis: ":        embed,
+	} {
 		w.text = strings.ReplaceAll(w.text, target, "\n  "+line+target)
 	}
 	for _, url := range w.tables {
-		execute(t, url, "ALTER TABLE search.products ADD embedding text", fmt.Sprintf(createChunkTable, "search.products"))
+		execute(t, url, "ALTER TABLE search.products ADD embedding text",
+			fmt.Sprintf(createChunkTable, "search.products"))
 	}
+
 	w.inspect = func(store string, docs map[string]map[string]any) (problem string) {
 		switch store {
 		case "search":
@@ -280,10 +326,13 @@ func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) 
 		}
 		return problem
 	}
+
 	w.keys = "\n  background_share: 100%"
 	w.startAll()
+
 	outages := []devembed.Fault{
-		devembed.Broken, devembed.RateLimited, devembed.Short, devembed.Reordered, devembed.WrongDimensions, devembed.OtherModel, devembed.Silent,
+		devembed.Broken, devembed.RateLimited, devembed.Short, devembed.Reordered, devembed.WrongDimensions,
+		devembed.OtherModel, devembed.Silent,
 	}
 	faults := append(w.faults(), crash)
 	for n, i := range w.r.Perm(len(faults)) {
@@ -304,6 +353,6 @@ func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) 
 				end()
 			}
 		}}, envInt(t, "E2E_STORES", 2700)/len(faults))
-		w.showsNoDrift(faults[i].name)
+		w.checkNoDrift(faults[i].name)
 	}
 }

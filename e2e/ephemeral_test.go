@@ -14,12 +14,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-const ephemeralQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
+const ephemeralQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v " +
+	"WHERE v.product_id = p.id)) AS text FROM products p"
 
 // ephemeralFixture acts as an application's test suite: it recreates its tables and runs an
 // ephemeral node.
 type ephemeralFixture struct {
-	*site
+	*sandbox
 	t      *testing.T
 	db     *sourceDB
 	search searchIndex
@@ -30,10 +31,11 @@ func newEphemeralFixture(t *testing.T, db *sourceDB) *ephemeralFixture {
 	s := &ephemeralFixture{t: t, db: db, tmp: t.TempDir()}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 	rules := fmt.Sprintf("- match: %s.products", db.schema)
-	// has backfill: off, which must be overridden
-	s.site = newSite(t, raced, "embedded", db.pipeline(rules))
+	// The pipeline has backfill: off, which an ephemeral run must override.
+	s.sandbox = newSandbox(t, raceBuild, "embedded", db.pipeline(rules))
 	s.addToken(t)
-	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, query: %q, opensearch: {url: %q, index: %s}}\n",
+	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, "+
+		"query: %q, opensearch: {url: %q, index: %s}}\n",
 		db.schema, ephemeralQuery, s.search.url, s.search.alias))
 	s.env = []string{"TMPDIR=" + s.tmp}
 	return s
@@ -46,8 +48,10 @@ func (s *ephemeralFixture) recreate(products int) {
 	} else {
 		s.db.exec("DROP DATABASE shop; CREATE DATABASE shop")
 	}
+
 	sql := `CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20));
-		CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT); CREATE INDEX of_product ON variants (product_id)`
+		CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT);
+		CREATE INDEX of_product ON variants (product_id)`
 	var rows []string
 	for id := range products {
 		rows = append(rows, fmt.Sprintf("(%d, 'of %d')", id, products))
@@ -58,26 +62,29 @@ func (s *ephemeralFixture) recreate(products int) {
 	s.db.exec(sql)
 }
 
-// equals waits for less than the minute that a normal run grants a recreated table.
-func (s *ephemeralFixture) equals(after string) {
+// awaitEqual waits for less than the minute that a normal run grants a recreated table.
+func (s *ephemeralFixture) awaitEqual(after string) {
 	s.t.Helper()
 	began := time.Now()
+
 	rows, err := s.db.rows(s.t.Context(), ephemeralQuery)
 	must(s.t, err)
 	want := map[string]map[string]any{}
 	for id, text := range rows {
 		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
 	}
+
 	eventually(s.t, 50*time.Second, func() string {
 		got, err := s.search.all(s.t.Context())
 		if err != nil {
 			return fmt.Sprintf("after %s: %v", after, err)
 		}
-		if problem := differenceOf(got, want); problem != "" {
+		if problem := diffDocuments(got, want); problem != "" {
 			return "after " + after + ": " + problem
 		}
 		return ""
 	})
+
 	s.mustRun(s.t, "store", "wait", "search")
 	s.t.Logf("%s: equal after %s", after, time.Since(began))
 }
@@ -113,29 +120,34 @@ func TestEphemeralNode_StreamsRecreatedDatabaseAndCleansUpOnExit(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newEphemeralFixture(t, start(t))
 			normal := "kafkasync_" + s.db.name
 			if name == "postgres" {
 				s.db.exec("SELECT pg_create_logical_replication_slot('" + normal + "', 'pgoutput')")
 				s.db.exec("CREATE PUBLICATION " + normal)
 			}
+
 			s.recreate(300)
 			n := s.startEphemeral(t)
-			s.equals("the first start")
+			s.awaitEqual("the first start")
 			n.kill(t)
 
 			s.recreate(200)
 			n = s.startEphemeral(t)
-			s.equals("a start after a kill")
+			s.awaitEqual("a start after a kill")
+
 			s.db.exec("DELETE FROM variants")
-			s.equals("a delete in a joined table")
+			s.awaitEqual("a delete in a joined table")
 			for _, products := range []int{3, 0} { // a normal run would guard against both
 				s.recreate(products)
-				s.equals(fmt.Sprintf("recreating the tables with %d rows", products))
+				s.awaitEqual(fmt.Sprintf("recreating the tables with %d rows", products))
 			}
+
 			if code := interruptAndTerminate(t, n); code != 0 || s.leftovers() != 0 {
-				t.Errorf("got exit status %d and %d slots or publications, want none", code, s.leftovers())
+				t.Errorf("got exit status %d and %d slots or publications, want 0 and none", code, s.leftovers())
 			}
+
 			dirs, _ := filepath.Glob(filepath.Join(s.tmp, "*"))
 			if _, err := os.Stat(filepath.Join(s.dir, "data")); len(dirs) > 0 || err == nil {
 				t.Errorf("got the temporary files %q and %v for data_dir, want neither", dirs, err)

@@ -46,7 +46,12 @@ func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavou
 // virtualAddress returns an address that forwards to whichever server primary returns.
 func virtualAddress(t *testing.T, primary func() string) string {
 	address := devtest.FreeAddress(t)
-	newFaultyNetwork(t).proxy(t, tcpProxy{address: address, moved: primary, to: toDatabase, from: func(*net.TCPConn) string { return "" }})
+	newFaultyNetwork(t).proxy(t, tcpProxy{
+		address: address,
+		moved:   primary,
+		to:      toDatabase,
+		from:    func(*net.TCPConn) string { return "" },
+	})
 	return address
 }
 
@@ -59,35 +64,47 @@ func must(t testing.TB, err error) {
 
 func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 	devtest.InstallComponents(t, devstack.PostgresComponent(version))
-	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"}})
+	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		Version:  version,
+		Settings: map[string]string{"fsync": "off", "max_connections": "50"},
+	})
 	must(t, err)
 	t.Cleanup(func() { noError(t, first.Close()) })
 	must(t, first.CreateDatabase(t.Context(), "shop"))
+
 	var primary atomic.Pointer[devstack.Postgres]
 	// One client per primary: an old connection would fail once more after a failover.
 	var reader atomic.Pointer[pgClient]
 	primary.Store(first)
 	reader.Store(&pgClient{url: first.URL("shop")})
 	url := "postgres://postgres@" + virtualAddress(t, func() string { return primary.Load().Addr() }) + "/shop"
+
 	l := &failoverDB{sourceDB: &sourceDB{
 		name: "shop", schema: "public",
-		rows:     func(ctx context.Context, sql string) (map[int64]string, error) { return reader.Load().rows(ctx, sql) },
+		rows: func(ctx context.Context, sql string) (map[int64]string, error) {
+			return reader.Load().rows(ctx, sql)
+		},
 		pipeline: func(rules string) string { return pipelineText("shop", url, rules) },
 		exec:     func(sql string) { execute(t, primary.Load().URL("shop"), sql) },
 	}}
+
 	l.standby = func() *standbyServer {
 		old := primary.Load()
 		standby, err := old.StartStandby(t.Context(), devstack.PostgresConfig{})
 		must(t, err)
 		t.Cleanup(func() { noError(t, standby.Close()) })
+
 		return &standbyServer{
 			catchUp: func() {
 				if version >= "17" {
 					// Otherwise the published WAL could be ahead of the new primary's.
-					execute(t, old.URL("shop"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", standby.StandbySlot()), "SELECT pg_reload_conf()")
+					execute(t, old.URL("shop"),
+						fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", standby.StandbySlot()),
+						"SELECT pg_reload_conf()")
 					must(t, standby.WaitSlotSynced(t.Context(), "kafkasync_shop", "0/0"))
 				}
-				must(t, standby.WaitReplayed(t.Context(), query[string](t, old.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")))
+				flushed := query[string](t, old.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")
+				must(t, standby.WaitReplayed(t.Context(), flushed))
 			},
 			promote: func() { must(t, standby.Promote(t.Context())) },
 			url:     standby.URL("shop"),
@@ -104,9 +121,11 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 
 func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 	var primary atomic.Pointer[devstack.MySQL]
-	primary.Store(ownMySQL(t, flavour, nil))
+	primary.Store(startDedicatedMySQL(t, flavour, nil))
 	executeMySQL(t, primary.Load(), "", "CREATE DATABASE shop")
-	url := strings.Replace(primary.Load().URL(""), primary.Load().Addr(), virtualAddress(t, func() string { return primary.Load().Addr() }), 1)
+	address := virtualAddress(t, func() string { return primary.Load().Addr() })
+	url := strings.Replace(primary.Load().URL(""), primary.Load().Addr(), address, 1)
+
 	l := &failoverDB{sourceDB: &sourceDB{
 		name: "shop", schema: "shop",
 		pipeline: func(rules string) string { return mysqlPipelineAt("shop", flavour, url, rules) },
@@ -116,30 +135,34 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 		},
 		loseUnread: func() { purgeBinlog(t, primary.Load()) },
 	}}
+
 	l.standby = func() *standbyServer {
 		old := primary.Load()
 		replica, err := old.StartReplica(t.Context(), devstack.MySQLConfig{})
 		must(t, err)
 		t.Cleanup(func() { noError(t, replica.Close()) })
+
 		return &standbyServer{
 			catchUp: func() {
 				executed, err := old.ExecutedGTIDs(t.Context())
 				must(t, err)
 				must(t, replica.WaitForGTIDs(t.Context(), executed))
 			},
-			promote:  func() { must(t, replica.Promote(t.Context())) },
-			takeOver: func() { must(t, old.Kill()); primary.Store(replica) },
-			url:      replica.URL(""),
-			exec:     func(sql string) { executeMySQL(t, replica, "shop", sql) },
+			promote: func() { must(t, replica.Promote(t.Context())) },
+			takeOver: func() {
+				must(t, old.Kill())
+				primary.Store(replica)
+			},
+			url:  replica.URL(""),
+			exec: func(sql string) { executeMySQL(t, replica, "shop", sql) },
 		}
 	}
 	return l
 }
 
-// site returns a site whose node repairs gaps automatically. Tables go to the topics
+// sandbox returns a site whose node repairs gaps automatically. Tables go to the topics
 // "<topic>-<table>".
-func (l *failoverDB) site(t *testing.T, f flavour, topic, more string) *site {
+func (l *failoverDB) sandbox(t *testing.T, f buildVariant, topic, more string) *sandbox {
 	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)
-	return newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()),
-		strings.Replace(l.pipeline(rule), "backfill: off", "backfill: all", 1))
+	return newSandbox(t, f, kafkaSection(devtest.Kafka(t).Brokers(), 1), withBackfill(l.pipeline(rule)))
 }

@@ -27,7 +27,7 @@ type mysqlPair struct {
 
 func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 	t.Helper()
-	w := &mysqlPair{primary: ownMySQL(t, flavour, nil)}
+	w := &mysqlPair{primary: startDedicatedMySQL(t, flavour, nil)}
 	var err error
 	if w.replica, err = w.primary.StartReplica(t.Context(), devstack.MySQLConfig{}); err != nil {
 		t.Fatal(err)
@@ -36,9 +36,11 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 	if err := w.primary.SetSemiSync(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
+
 	executeMySQL(t, w.primary, "", "CREATE DATABASE shop")
 	executeMySQL(t, w.primary, "shop", mysqlSchema)
 	w.load = newMySQLLoad(w.primary, "shop", devtest.Topic(t), testSeed(t))
+
 	after := &mysqlLoad{writerPool: w.load.writerPool, server: w.replica, database: "shop"}
 	w.load.open = func(ctx context.Context, writer int) (session, error) {
 		if w.promoted.Load() {
@@ -49,8 +51,8 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 	return w
 }
 
-// ownMySQL starts a dedicated server for the test.
-func ownMySQL(t testing.TB, flavour string, settings map[string]string) *devstack.MySQL {
+// startDedicatedMySQL starts a dedicated server for the test.
+func startDedicatedMySQL(t testing.TB, flavour string, settings map[string]string) *devstack.MySQL {
 	t.Helper()
 	start, component := devstack.StartMySQL, devstack.ComponentMySQL
 	if flavour == "mariadb" {
@@ -86,19 +88,23 @@ func (w *mysqlPair) fail(t *testing.T) {
 // node before the replica has acknowledged it.
 func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
 	t.Helper()
-	executeMySQL(t, w.replica, "", "STOP "+map[string]string{"mysql": "REPLICA", "mariadb": "SLAVE"}[w.primary.Flavour()]+" IO_THREAD")
+	replica := map[string]string{"mysql": "REPLICA", "mariadb": "SLAVE"}[w.primary.Flavour()]
+	executeMySQL(t, w.replica, "", "STOP "+replica+" IO_THREAD")
+
 	size, still := -1, 0
 	eventually(t, time.Minute, func() string {
 		const enough = 25 // polls without progress
 		if now := w.load.ledger.size(); now != size {
 			size, still = now, 0
 		}
-		if still++; still < enough {
+		still++
+		if still < enough {
 			return "transactions are still being committed"
 		}
+
 		problem := "Kafka has nothing that waits for the replica"
 		readTo(t, brokers, endOffsets(t, brokers, w.load.topic("ledger")), func(r *kgo.Record) {
-			if w.load.ledger.of(string(r.Key)) == unknown {
+			if w.load.ledger.outcomeOf(string(r.Key)) == unknown {
 				problem = ""
 			}
 		})
@@ -106,8 +112,8 @@ func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
 	})
 }
 
-// of returns the outcome of a transaction, given the key of its ledger row.
-func (l *ledger) of(row string) outcome {
+// outcomeOf returns the outcome of a transaction, given the key of its ledger row.
+func (l *ledger) outcomeOf(row string) outcome {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id, err := strconv.ParseInt(row, 10, 64)
@@ -132,29 +138,36 @@ func TestMySQLFailover_SemiSyncLosesNothing(t *testing.T) {
 		{"MariaDB, with what no replica has", "mariadb", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, brokers := newMySQLPair(t, c.flavour), devtest.Kafka(t).Brokers()
-			s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions),
-				mysqlPipelineAt("shop", c.flavour, w.url(), fmt.Sprintf("- {match: shop.*, topic: '%s-{table}', delay: 0}", w.load.topics)))
+			w := newMySQLPair(t, c.flavour)
+			brokers := devtest.Kafka(t).Brokers()
+			rules := fmt.Sprintf("- {match: shop.*, topic: '%s-{table}', delay: 0}", w.load.topics)
+			s := newSandbox(t, raceBuild, kafkaSection(brokers, partitions),
+				mysqlPipelineAt("shop", c.flavour, w.url(), rules))
 			n := s.start(t)
 			n.awaitState(t, "streaming")
+
 			w.load.start(t)
 			w.load.awaitProgress(t)
 			if c.starved {
 				w.stallReplica(t, brokers)
 			}
+
 			w.fail(t)
 			w.load.awaitProgress(t)
 			w.load.finish(t)
+
 			awaitDrainedMySQL(t, s, w.replica)
 			n.awaitState(t, "streaming")
 
 			phantoms, problems := w.verify(t, brokers, 1+s.restarts(t))
-			report(t, problems)
+			reportProblems(t, problems)
 			if c.starved && phantoms == 0 {
-				t.Error("got no message of a transaction that the new primary lacks: the test has proved nothing")
+				t.Error("got no message of a transaction that the new primary lacks, " +
+					"want some, or the test proves nothing")
 			}
+
 			if gaps, stopped := s.gaps(t), linesWith(n.Log(), "level=ERROR"); len(gaps) != 0 || len(stopped) != 0 {
-				t.Errorf("got the gaps %v and the errors %q, want none: nothing was to be done", gaps, stopped)
+				t.Errorf("got the gaps %v and the errors %q, want none", gaps, stopped)
 			}
 			if code := n.terminate(t); code != 0 {
 				t.Errorf("got exit status %d after SIGTERM, want 0", code)
@@ -169,20 +182,29 @@ func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int
 	t.Helper()
 	e := &evidence{ledgerTopic: w.load.topic("ledger"), runs: runs, lsn: w.order(t)}
 	e.committed, problems = w.load.ledger.resolve(ledgerIDsAfter(t, w.replica, "shop", 0))
-	readTo(t, brokers, endOffsets(t, brokers, w.load.topicNames()...), func(r *kgo.Record) { e.messages = append(e.messages, parse(t, r)) })
-	all, lacks := len(e.messages), w.lacks(t)
+
+	readTo(t, brokers, endOffsets(t, brokers, w.load.topicNames()...), func(r *kgo.Record) {
+		e.messages = append(e.messages, parseRecord(t, r))
+	})
+
+	all := len(e.messages)
+	lacks := w.lacks(t)
 	gone := map[string]bool{}
 	e.messages = slices.DeleteFunc(e.messages, func(m message) bool {
 		if !lacks(m.Pos) {
 			return false
 		}
 		gone[m.Pos] = true
-		if m.Topic == e.ledgerTopic && w.load.ledger.of(string(m.Key)) != unknown {
-			problems = append(problems, fmt.Sprintf("%s: transaction %s is of a place that the new primary lacks, and was acknowledged", where(&m), m.Key))
+		if m.Topic == e.ledgerTopic && w.load.ledger.outcomeOf(string(m.Key)) != unknown {
+			problems = append(problems,
+				fmt.Sprintf("%s: transaction %s was acknowledged, but the new primary lacks its GTID",
+					locationOf(&m), m.Key))
 		}
 		return true
 	})
-	t.Logf("%d transactions committed and %d not, %d messages in Kafka, %d of them of %d transactions that have never been",
+
+	t.Logf("%d transactions committed and %d not, %d messages in Kafka, "+
+		"%d of them of %d transactions that the new primary lacks",
 		len(e.committed), w.load.ledger.size()-len(e.committed), all, all-len(e.messages), len(gone))
 	return len(gone), append(problems, e.verdict()...)
 }
@@ -190,7 +212,10 @@ func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int
 // order returns a function that orders GTIDs across both servers.
 func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 	t.Helper()
-	who := map[string]string{"mysql": "SELECT CONCAT(@@server_uuid, ':')", "mariadb": "SELECT CONCAT('0-', @@server_id, '-')"}[w.replica.Flavour()]
+	who := map[string]string{
+		"mysql":   "SELECT CONCAT(@@server_uuid, ':')",
+		"mariadb": "SELECT CONCAT('0-', @@server_id, '-')",
+	}[w.replica.Flavour()]
 	prefix := queryMySQL(t, w.replica, who)[0][0]
 	return func(pos string) (uint64, error) {
 		number, err := gtidNumber(pos)
@@ -221,6 +246,7 @@ func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 			return !has.Contains(one)
 		}
 	}
+
 	has, err := gtid.ParseMariaHistory(queryMySQL(t, w.replica, "SELECT @@global.gtid_binlog_state")[0][0])
 	if err != nil {
 		t.Fatal(err)

@@ -41,10 +41,12 @@ func requireNoMemoryGrowth(t *testing.T, rows int, publish func(rows int) (peakM
 func TestHugeTransaction_PostgresMemoryDoesNotGrow(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	const rows = 800_000
+
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE big (id bigint PRIMARY KEY, filler text NOT NULL)")
-	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
-		pipelineText("growing", url, fmt.Sprintf("- {match: public.big, topic: %s, payload: [id, filler], delay: 0}", devtest.Topic(t))))
+	brokers := devtest.Kafka(t).Brokers()
+	rules := fmt.Sprintf("- {match: public.big, topic: %s, payload: [id, filler], delay: 0}", devtest.Topic(t))
+	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", brokers), pipelineText("growing", url, rules))
 
 	requireNoMemoryGrowth(t, rows, func(rows int) int {
 		n := s.start(t)
@@ -52,7 +54,8 @@ func TestHugeTransaction_PostgresMemoryDoesNotGrow(t *testing.T) {
 		memory := devtest.WatchMemory(t, n.PID())
 		n.awaitState(t, "streaming")
 
-		execute(t, url, fmt.Sprintf("INSERT INTO big SELECT %d + i, repeat('x', 500) FROM generate_series(1, %[1]d) i", rows))
+		execute(t, url,
+			fmt.Sprintf("INSERT INTO big SELECT %d + i, repeat('x', 500) FROM generate_series(1, %[1]d) i", rows))
 		awaitDrained(t, url, "kafkasync_growing")
 		return memory.PeakMB()
 	})
@@ -60,12 +63,17 @@ func TestHugeTransaction_PostgresMemoryDoesNotGrow(t *testing.T) {
 
 func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	tier.Set(t, tier.Soak)
+
 	rows := envInt(t, "E2E_ROWS", 500_000)
-	brokers, url, topic := devtest.Kafka(t).Brokers(), devtest.Database(t), devtest.Topic(t)
+	brokers := devtest.Kafka(t).Brokers()
+	url := devtest.Database(t)
+	topic := devtest.Topic(t)
 	execute(t, url,
-		"CREATE TABLE big (id bigint PRIMARY KEY, n int NOT NULL DEFAULT 0, filler text NOT NULL) WITH (fillfactor = 50)",
+		"CREATE TABLE big (id bigint PRIMARY KEY, n int NOT NULL DEFAULT 0, "+
+			"filler text NOT NULL) WITH (fillfactor = 50)",
 		fmt.Sprintf("INSERT INTO big SELECT i, 0, repeat('x', 100) FROM generate_series(1, %d) i", rows))
-	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", brokers),
+
+	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", brokers),
 		pipelineText("huge", url, fmt.Sprintf("- {match: public.big, topic: %s}", topic)))
 	n := s.start(t)
 	memory := devtest.WatchMemory(t, n.PID())
@@ -76,14 +84,17 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	updated := time.Now()
 	awaitDrained(t, url, "kafkasync_huge")
 	first := memory.PeakMB()
-	t.Logf("the UPDATE of %d rows took %s, the rest %s; the process had at most %d MB", rows, updated.Sub(began).Round(time.Millisecond), time.Since(updated).Round(time.Millisecond), first)
+	t.Logf("the UPDATE of %d rows took %s, the rest %s; the process had at most %d MB",
+		rows, updated.Sub(began).Round(time.Millisecond), time.Since(updated).Round(time.Millisecond), first)
+
 	found := countKeys(t, brokers, topic, rows)
 	if len(found) != 1 {
 		t.Fatalf("got messages at %d positions, want those of one transaction", len(found))
 	}
 	for pos, seen := range found {
 		if seen.messages != rows || seen.distinct != rows {
-			t.Errorf("at %s: got %d messages about %d rows, want each of %d rows once", pos, seen.messages, seen.distinct, rows)
+			t.Errorf("at %s: got %d messages about %d rows, want each of %d rows once",
+				pos, seen.messages, seen.distinct, rows)
 		}
 		delete(found, pos)
 	}
@@ -99,13 +110,16 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 		}
 		return ""
 	})
+
 	killed := memory.PeakMB()
 	n.kill(t)
 	n = s.start(t)
 	memory = devtest.WatchMemory(t, n.PID())
 	awaitDrained(t, url, "kafkasync_huge")
 	second := memory.PeakMB()
-	t.Logf("killed after %d of %d messages; the processes had at most %d MB and %d MB", endOffsets(t, brokers, topic).total()-start-int64(rows), rows, killed, second)
+	t.Logf("killed after %d of %d messages; the processes had at most %d MB and %d MB",
+		endOffsets(t, brokers, topic).total()-start-int64(rows), rows, killed, second)
+
 	again := 0
 	for pos, seen := range countKeys(t, brokers, topic, rows) {
 		if seen.distinct != rows {
@@ -116,11 +130,17 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	if again != 2 {
 		t.Errorf("got messages at %d positions, want 2", again)
 	}
-	for what, mb := range map[string]int{"the first process": first, "the one that was killed": killed, "the one after it": second} {
+
+	for what, mb := range map[string]int{
+		"the first process":       first,
+		"the one that was killed": killed,
+		"the one after it":        second,
+	} {
 		if mb > maxMemoryMB {
-			t.Errorf("%s had %d MB of memory, want at most %d", what, mb, maxMemoryMB)
+			t.Errorf("%s: got %d MB of peak memory, want at most %d", what, mb, maxMemoryMB)
 		}
 	}
+
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
@@ -142,14 +162,17 @@ func countKeysBetween(t testing.TB, brokers string, from, to offsets, rows int) 
 	t.Helper()
 	found := map[string]*keyCount{}
 	readBetween(t, brokers, from, to, func(r *kgo.Record) {
-		m := parse(t, r)
+		m := parseRecord(t, r)
 		if m.Delayed > 0 {
 			return
 		}
+
 		id, err := strconv.Atoi(string(m.Key))
-		if err != nil || id < 1 || id > rows || m.Op != kafkasync.Updated || string(m.Value) != fmt.Sprintf(`{"id":%d}`, id) {
-			t.Fatalf("%s: got %c %q %q, want the update of a row", where(&m), m.Op, m.Key, m.Value)
+		if err != nil || id < 1 || id > rows || m.Op != kafkasync.Updated ||
+			string(m.Value) != fmt.Sprintf(`{"id":%d}`, id) {
+			t.Fatalf("%s: got %c %q %q, want the update of a row", locationOf(&m), m.Op, m.Key, m.Value)
 		}
+
 		k := found[m.Pos]
 		if k == nil {
 			k = &keyCount{seen: make([]bool, rows+1)}

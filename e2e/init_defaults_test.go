@@ -25,7 +25,8 @@ type defaultServer struct {
 func defaultPostgres(t *testing.T) defaultServer {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentPostgres)
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Settings: map[string]string{"wal_level": "replica"}})
+	server, err := devstack.StartPostgres(t.Context(),
+		devstack.PostgresConfig{Settings: map[string]string{"wal_level": "replica"}})
 	must(t, err)
 	t.Cleanup(func() { must(t, server.Close()) })
 
@@ -37,7 +38,10 @@ func defaultPostgres(t *testing.T) defaultServer {
 	}
 }
 
-func defaultMySQL(t *testing.T, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), settings map[string]string) defaultServer {
+func defaultMySQL(
+	t *testing.T, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error),
+	settings map[string]string,
+) defaultServer {
 	t.Helper()
 	server, err := start(t.Context(), devstack.MySQLConfig{Settings: settings})
 	must(t, err)
@@ -55,6 +59,7 @@ func defaultMySQL(t *testing.T, start func(context.Context, devstack.MySQLConfig
 func TestInit_FirstAdviceSufficesOnDefaultServer(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		open func(*testing.T) defaultServer
 		next string
@@ -62,40 +67,50 @@ func TestInit_FirstAdviceSufficesOnDefaultServer(t *testing.T) {
 		"postgres": {defaultPostgres, "then restart Postgres"},
 		"mysql": {func(t *testing.T) defaultServer {
 			devtest.InstallComponents(t, devstack.ComponentMySQL)
-			return defaultMySQL(t, devstack.StartMySQL, map[string]string{"binlog_row_metadata": "MINIMAL", "gtid_mode": "OFF"})
+			return defaultMySQL(t, devstack.StartMySQL,
+				map[string]string{"binlog_row_metadata": "MINIMAL", "gtid_mode": "OFF"})
 		}, "REPLICATION CLIENT"},
 		"mariadb": {func(t *testing.T) defaultServer {
 			devtest.InstallComponents(t, devstack.ComponentMariaDB)
-			return defaultMySQL(t, devstack.StartMariaDB, map[string]string{"skip_log_bin": "1", "binlog_format": "MIXED", "binlog_row_metadata": "NO_LOG"})
+			return defaultMySQL(t, devstack.StartMariaDB, map[string]string{
+				"skip_log_bin":        "1",
+				"binlog_format":       "MIXED",
+				"binlog_row_metadata": "NO_LOG",
+			})
 		}, "Required: fix M03"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := tt.open(t)
 			db.exec(storeSchema)
-			db.exec(teapot)
-			s, holds := newInitSite(t, binary(t, raced)), newInitReceiver(t)
+			db.exec(insertTeapot)
+			s := newInitSandbox(t, binary(t, raceBuild))
+			receiver := newInitReceiver(t)
 
-			said := s.mustRun(t, "init", "--store", "http="+holds.url, "--table", "products", "--query", "products.sql",
+			output := s.mustRun(t, "init", "--store", "http="+receiver.url, "--table",
+				"products", "--query", "products.sql",
 				"--database", db.url, "--brokers", "embedded", "--listen", s.http)
-			if _, next, _ := strings.Cut(said, "\nNext:"); !strings.Contains(next, tt.next) {
-				t.Errorf("got\n%s\nwant %q among the next steps", said, tt.next)
+			if _, next, _ := strings.Cut(output, "\nNext:"); !strings.Contains(next, tt.next) {
+				t.Errorf("got\n%s\nwant %q among the next steps", output, tt.next)
 			}
 
-			required, _, _ := strings.Cut(said, "  Optional:")
-			for _, m := range regexp.MustCompile(`(?m)^    ([A-Z].*;)( --.*)?$`).FindAllStringSubmatch(required, -1) {
+			required, _, _ := strings.Cut(output, "  Optional:")
+			statement := regexp.MustCompile(`(?m)^    ([A-Z].*;)( --.*)?$`)
+			for _, m := range statement.FindAllStringSubmatch(required, -1) {
 				db.exec(m[1])
 			}
+
+			setting := regexp.MustCompile(`(?:add|and|,) (\w+)=(\w+)`)
 			settings := map[string]string{}
-			for _, m := range regexp.MustCompile(`(?:add|and|,) (\w+)=(\w+)`).FindAllStringSubmatch(oneLine(said), -1) {
+			for _, m := range setting.FindAllStringSubmatch(oneLine(output), -1) {
 				settings[m[1]] = m[2]
 			}
 			db.restart(settings)
 
 			s.mustRun(t, "check")
 			s.start(t)
-			holds.await(t, s, "teapot in kitchen by 1 for 5")
+			receiver.await(t, s, "teapot in kitchen by 1 for 5")
 			db.exec("INSERT INTO variants VALUES (2, 1, 2)")
-			holds.await(t, s, "teapot in kitchen by 1 for 7")
+			receiver.await(t, s, "teapot in kitchen by 1 for 7")
 		})
 	}
 }
@@ -115,14 +130,14 @@ func newInitReceiver(t *testing.T) initReceiver {
 }
 
 // await waits for the store, and checks its documents.
-func (r initReceiver) await(t *testing.T, s *site, want string) {
+func (r initReceiver) await(t *testing.T, s *sandbox, want string) {
 	t.Helper()
 	s.awaitFollowing(t)
 	s.mustRun(t, "store", "wait", "products")
 
 	r.app.mu.Lock()
 	defer r.app.mu.Unlock()
-	if problem := contains("the documents", fmt.Sprint(r.app.docs), want); problem != "" {
+	if problem := missingText("the documents", fmt.Sprint(r.app.docs), want); problem != "" {
 		t.Fatal(problem)
 	}
 }
@@ -130,20 +145,23 @@ func (r initReceiver) await(t *testing.T, s *site, want string) {
 func TestQueryFile_MoveStartsNoReindexAndEditNeedsReload(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
+
 	url := devtest.Database(t)
-	execute(t, url, storeSchema, teapot)
-	s, holds := newInitSite(t, binary(t, raced)), newInitReceiver(t)
-	s.mustRun(t, "init", "--store", "http="+holds.url, "--table", "products", "--query", "products.sql",
+	execute(t, url, storeSchema, insertTeapot)
+	s := newInitSandbox(t, binary(t, raceBuild))
+	receiver := newInitReceiver(t)
+	s.mustRun(t, "init", "--store", "http="+receiver.url, "--table", "products", "--query", "products.sql",
 		"--database", url, "--brokers", "embedded", "--listen", s.http)
 
 	// The node and the commands have another working directory than init.
-	file, withFile := filepath.Join(s.dir, "products.sql"), s.text(t)
+	file := filepath.Join(s.dir, "products.sql")
+	withFile := s.text(t)
 	s.dir = t.TempDir()
 
 	const block = "      SELECT id,\n        name\n      FROM products\n"
 	s.write(t, strings.Replace(withFile, "query_file: "+file+"\n", "query: |\n"+block, 1))
 	s.start(t)
-	holds.await(t, s, "name:teapot")
+	receiver.await(t, s, "name:teapot")
 
 	generation := func() string {
 		status, err := s.fullStatus(t.Context())
@@ -164,7 +182,7 @@ func TestQueryFile_MoveStartsNoReindexAndEditNeedsReload(t *testing.T) {
 	explain(false)
 	s.mustRun(t, "reload")
 	execute(t, url, "UPDATE products SET name = 'kettle'")
-	holds.await(t, s, "name:kettle")
+	receiver.await(t, s, "name:kettle")
 	if got := generation(); got != first {
 		t.Errorf("got the generation %s after moving the query, want %s", got, first)
 	}
@@ -173,6 +191,6 @@ func TestQueryFile_MoveStartsNoReindexAndEditNeedsReload(t *testing.T) {
 	explain(true)
 	s.mustRun(t, "reload")
 	s.awaitNewGeneration(t, first)
-	holds.await(t, s, "shout:KETTLE")
+	receiver.await(t, s, "shout:KETTLE")
 	explain(false)
 }

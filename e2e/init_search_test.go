@@ -16,31 +16,37 @@ import (
 func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
+
 	url := devtest.Database(t)
-	execute(t, url, "CREATE TABLE logs (id bigint PRIMARY KEY, cost numeric, seen timestamptz)", "INSERT INTO logs VALUES (1, 10, '2026-03-02 12:00Z')",
+	execute(t, url, "CREATE TABLE logs (id bigint PRIMARY KEY, cost numeric, seen timestamptz)",
+		"INSERT INTO logs VALUES (1, 10, '2026-03-02 12:00Z')",
 		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET TimeZone = ''UTC-1''', current_database()); END $$")
-	s := &site{binary: binary(t, raced), dir: t.TempDir()}
+
+	s := &sandbox{binary: binary(t, raceBuild), dir: t.TempDir()}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
-	if err := os.WriteFile(filepath.Join(s.dir, "logs.sql"), []byte("SELECT id, cost, seen::date AS day FROM logs"), 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(s.dir, "logs.sql"), []byte("SELECT id, cost, seen::date AS day FROM logs"), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
-	said := s.mustRun(t, "init", "--store", "opensearch="+devtest.OpenSearch(t).URL(), "--table", "logs", "--query", "logs.sql",
+
+	output := s.mustRun(t, "init", "--store", "opensearch="+devtest.OpenSearch(t).URL(),
+		"--table", "logs", "--query", "logs.sql",
 		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.FreeAddress(t))
+
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(s.dir, name))
 		if err != nil {
-			t.Fatalf("%v after\n%s", err, said)
+			t.Fatalf("%v after\n%s", err, output)
 		}
 		return string(text)
 	}
-	if problems := strings.TrimSpace(strings.Join([]string{
-		contains("what init says", said, "search_logs.json: the index mapping"),
-		contains("the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: ", "separator: _"),
-		contains("the settings file", read("search_logs.json"), `"cost": {"type": "double"}`, `"day": {"type": "date"}`),
-		contains("what check says", s.mustRun(t, "check"), "accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`),
-	}, "\n")); problems != "" {
-		t.Error(problems)
-	}
+	checkContains(t, "the output of init", output, "search_logs.json: the index mapping")
+	checkContains(t, "the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: ", "separator: _")
+	checkContains(t, "the settings file", read("search_logs.json"),
+		`"cost": {"type": "double"}`, `"day": {"type": "date"}`)
+
+	checkContains(t, "the output of check", s.mustRun(t, "check"),
+		"accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`)
 }
 
 // checkInitAndRun checks that init and run of an installed binary produce an index over three
@@ -48,10 +54,15 @@ func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *test
 func checkInitAndRun(t *testing.T, program string) {
 	t.Helper()
 	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {
-		name, user := devtest.DatabaseOnMySQL(t, server), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
-		executeMySQL(t, server, "", fmt.Sprintf("CREATE USER %s; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
-		return fmt.Sprintf("mysql://%s@%s/%s", user, server.Addr(), name), func(sql string) { executeMySQL(t, server, name, sql) }
+		name := devtest.DatabaseOnMySQL(t, server)
+		user := fmt.Sprint("newcomer", os.Getpid(), "_", lastID.Add(1))
+		executeMySQL(t, server, "",
+			fmt.Sprintf("CREATE USER %s; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
+		return fmt.Sprintf("mysql://%s@%s/%s", user, server.Addr(), name), func(sql string) {
+			executeMySQL(t, server, name, sql)
+		}
 	}
+
 	for name, start := range map[string]func(*testing.T) (url string, exec func(string)){
 		"postgres": func(t *testing.T) (string, func(string)) {
 			url := devtest.Database(t)
@@ -63,20 +74,24 @@ func checkInitAndRun(t *testing.T, program string) {
 		t.Run(name, func(t *testing.T) {
 			url, exec := start(t)
 			exec(storeSchema)
-			exec(teapot)
-			s, search := newInitSite(t, program), searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
-			s.mustRun(t, "init", "--store", "opensearch="+search.url, "--index", search.alias, "--table", "products", "--query", "products.sql",
+			exec(insertTeapot)
+			s := newInitSandbox(t, program)
+			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+
+			s.mustRun(t, "init", "--store", "opensearch="+search.url, "--index", search.alias,
+				"--table", "products", "--query", "products.sql",
 				"--database", url, "--brokers", "embedded", "--listen", s.http)
 			s.start(t)
-			finds := func(want string) {
+
+			awaitIndexed := func(want string) {
 				eventually(t, 2*time.Minute, func() string {
 					docs, err := search.all(t.Context())
-					return contains("the index", fmt.Sprint(docs, err), want)
+					return missingText("the index", fmt.Sprint(docs, err), want)
 				})
 			}
-			finds("teapot in kitchen by 1 for 5")
+			awaitIndexed("teapot in kitchen by 1 for 5")
 			exec("INSERT INTO variants VALUES (2, 1, 2); UPDATE categories SET name = 'garden'")
-			finds("teapot in garden by 1 for 7")
+			awaitIndexed("teapot in garden by 1 for 7")
 		})
 	}
 }

@@ -42,6 +42,7 @@ func endOffsets(t testing.TB, brokers string, topics ...string) (found offsets) 
 	t.Helper()
 	client := newClient(t, brokers)
 	defer client.Close()
+
 	// On a busy machine, a partition can briefly be unavailable.
 	eventually(t, time.Minute, func() string {
 		var err error
@@ -57,6 +58,7 @@ func listEndOffsets(t testing.TB, client *kgo.Client, topics []string) (offsets,
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	found := offsets{}
 	for topic, partitions := range partitionsOf(ctx, t, client, topics) {
 		found[topic] = map[int32]int64{}
@@ -69,6 +71,7 @@ func listEndOffsets(t testing.TB, client *kgo.Client, topics []string) (offsets,
 			asked.Partitions = append(asked.Partitions, partition)
 		}
 		req.Topics = append(req.Topics, asked)
+
 		resp, err := req.RequestWith(ctx, client)
 		if err != nil {
 			return nil, fmt.Errorf("asking for the end of %s: %w", topic, err)
@@ -93,10 +96,12 @@ func partitionsOf(ctx context.Context, t testing.TB, client *kgo.Client, topics 
 		topic.Topic = new(name)
 		req.Topics = append(req.Topics, topic)
 	}
+
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		t.Fatalf("asking for topics: %v", err)
 	}
+
 	found := map[string]int32{}
 	for _, topic := range resp.Topics {
 		switch err := kerr.ErrorForCode(topic.ErrorCode); {
@@ -119,6 +124,7 @@ func readTo(t testing.TB, brokers string, to offsets, take func(*kgo.Record)) {
 // readBetween is readTo with start offsets.
 func readBetween(t testing.TB, brokers string, from, to offsets, take func(*kgo.Record)) {
 	t.Helper()
+
 	begin := map[string]map[int32]kgo.Offset{}
 	left := int64(0)
 	for topic, partitions := range to {
@@ -130,13 +136,17 @@ func readBetween(t testing.TB, brokers string, from, to offsets, take func(*kgo.
 			}
 		}
 	}
+
 	if left == 0 {
 		return
 	}
+
 	client := newClient(t, brokers, kgo.ConsumePartitions(begin))
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
+
 	for left > 0 {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
@@ -160,21 +170,25 @@ type message struct {
 	appended time.Time // by the broker's clock
 }
 
-// parse decodes a record. A record that kafkasync cannot have written fails the test.
-func parse(t testing.TB, r *kgo.Record) message {
+// parseRecord decodes a record. A record that kafkasync cannot have written fails the test.
+func parseRecord(t testing.TB, r *kgo.Record) message {
 	t.Helper()
 	m := message{appended: r.Timestamp, Message: kafkasync.Message{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Key: r.Key, Value: r.Value,
 	}}
+
 	for _, h := range r.Headers {
 		if err := m.SetHeader(h.Key, h.Value); err != nil {
 			t.Fatalf("%s/%d@%d: %v", r.Topic, r.Partition, r.Offset, err)
 		}
 	}
+
 	const logAppendTime = 1
 	if r.Attrs.TimestampType() != logAppendTime {
-		t.Fatalf("%s/%d@%d: its time is not the broker's, so nothing can be said about order in time", r.Topic, r.Partition, r.Offset)
+		t.Fatalf("%s/%d@%d: got timestamp type %d, want LogAppendTime, without which times cannot be compared",
+			r.Topic, r.Partition, r.Offset, r.Attrs.TimestampType())
 	}
+
 	return m
 }
 
@@ -183,13 +197,16 @@ func createTopic(t testing.TB, brokers, name string) {
 	t.Helper()
 	client := newClient(t, brokers)
 	defer client.Close()
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 3, 1
 	config := kmsg.NewCreateTopicsRequestTopicConfig()
-	config.Name, config.Value = "message.timestamp.type", new("LogAppendTime")
+	config.Name = "message.timestamp.type"
+	config.Value = new("LogAppendTime")
 	topic.Configs = append(topic.Configs, config)
 	req.Topics = append(req.Topics, topic)
+
 	resp, err := req.RequestWith(t.Context(), client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
@@ -197,6 +214,9 @@ func createTopic(t testing.TB, brokers, name string) {
 	if err != nil {
 		t.Fatalf("creating topic %s: %v", name, err)
 	}
+
 	// The controller answers before the broker knows the topic.
-	devtest.Until(t, time.Minute, "the broker knows the topic "+name, func() bool { return len(endOffsets(t, brokers, name)[name]) == int(topic.NumPartitions) })
+	devtest.Until(t, time.Minute, "the broker knows the topic "+name, func() bool {
+		return len(endOffsets(t, brokers, name)[name]) == int(topic.NumPartitions)
+	})
 }

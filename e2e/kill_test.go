@@ -15,24 +15,27 @@ import (
 
 func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	r := newKillRun(t, raced)
-	r.dba = startSchemaChanger(t, r.load, r.site, killSlot)
+	r := newKillRun(t, raceBuild)
+	r.ddl = startSchemaChanger(t, r.load, r.sandbox, killSlot)
+
 	proved, problems := r.kill(t, envInt(t, "E2E_KILLS", 10))
-	report(t, problems)
-	report(t, r.load.unverified(proved))
+	reportProblems(t, problems)
+	reportProblems(t, r.load.unverified(proved))
 
 	// After a clean shutdown, nothing is resent.
 	before := endOffsets(t, r.brokers, r.load.topicNames()...)
 	if code := r.node.terminate(t); code != 0 {
 		t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 	}
-	n := r.site.start(t)
+
+	n := r.sandbox.start(t)
 	n.awaitState(t, "streaming")
 	execute(t, r.load.url, "INSERT INTO ledger VALUES (-1)")
 	awaitDrained(t, r.load.url, killSlot)
 	if got := endOffsets(t, r.brokers, r.load.topicNames()...).total() - before.total(); got != 1 {
 		t.Errorf("got %d messages after an orderly restart and one INSERT, want 1", got)
 	}
+
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
@@ -42,7 +45,7 @@ func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 // went unnoticed, the test above would prove nothing.
 func TestLossChecker_DetectsInjectedBugThatSkipsABatchAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	r := newKillRun(t, skipping)
+	r := newKillRun(t, skipFirstBatchBuild)
 	const kills = 2
 	for range kills {
 		// Kill the node while it is idle. Otherwise the skipped batch may have been published
@@ -52,12 +55,13 @@ func TestLossChecker_DetectsInjectedBugThatSkipsABatchAfterRestart(t *testing.T)
 		r.node.kill(t)
 		r.load.start(t)
 		r.load.awaitProgress(t)
-		r.node = r.site.start(t)
+		r.node = r.sandbox.start(t)
 		r.node.awaitState(t, "streaming")
 	}
+
 	_, problems := r.verify(t, kills+1)
 	if got := strings.Join(problems, "\n"); !strings.Contains(got, "LOST") {
-		t.Errorf("got %q, want messages to be lost", got)
+		t.Errorf("got %q, want a LOST message among the problems", got)
 	}
 }
 
@@ -67,25 +71,27 @@ const killSlot = "kafkasync_killed"
 type killRun struct {
 	brokers string
 	load    *load
-	site    *site
+	sandbox *sandbox
 	node    *node
 	samples *watcher
-	dba     *schemaChanger // changes the schema; may be nil
+	ddl     *schemaChanger // changes the schema; may be nil
 	rng     *rand.Rand
 }
 
-func newKillRun(t testing.TB, f flavour) *killRun {
+func newKillRun(t testing.TB, f buildVariant) *killRun {
 	t.Helper()
 	seed := testSeed(t)
 	r := &killRun{brokers: devtest.Kafka(t).Brokers(), rng: rand.New(rand.NewPCG(seed, writers))}
 	r.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	execute(t, r.load.url, schema)
-	r.site = newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", r.brokers, partitions),
+
+	r.sandbox = newSandbox(t, f, kafkaSection(r.brokers, partitions),
 		pipelineText("killed", r.load.url+streamEarly, r.load.tables()))
-	r.node = r.site.start(t)
+
+	r.node = r.sandbox.start(t)
 	r.node.awaitState(t, "streaming")
 	r.load.start(t)
-	r.samples = watch(t, r.load.url, killSlot, r.site)
+	r.samples = watchPositions(t, r.load.url, killSlot, r.sandbox)
 	return r
 }
 
@@ -96,21 +102,24 @@ func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 		if r.rng.IntN(3) > 0 { // otherwise it may be killed before it has read anything
 			r.node.awaitState(t, "streaming")
 		}
-		sleep(t, upTo(r.rng, 600*time.Millisecond))
+		sleep(t, randomDuration(r.rng, 600*time.Millisecond))
 		if r.rng.IntN(8) == 0 { // a new table takes a few seconds to be captured
-			sleep(t, upTo(r.rng, 5*time.Second))
+			sleep(t, randomDuration(r.rng, 5*time.Second))
 		}
+
 		if !r.node.alive() {
 			t.Fatal("kafkasync has ended by itself")
 		}
+
 		r.load.requireNoError(t)
 		r.node.kill(t)
-		r.node = r.site.start(t)
+		r.node = r.sandbox.start(t)
 	}
+
 	r.node.awaitState(t, "streaming")
-	if r.dba != nil {
-		t.Logf("the schema was changed: %v", r.dba.finish(t))
-		r.site.awaitCovered(t, r.load)
+	if r.ddl != nil {
+		t.Logf("the schema was changed: %v", r.ddl.finish(t))
+		r.sandbox.awaitCovered(t, r.load)
 		r.load.awaitProgress(t)
 		r.insertIntoChangeable(t)
 	}
@@ -124,6 +133,7 @@ func (r *killRun) insertIntoChangeable(t testing.TB) {
 	conn, err := r.load.connect(t.Context())
 	must(t, err)
 	defer func() { _ = conn.Close(t.Context()) }()
+
 	for _, name := range r.load.changeable() {
 		insert := func(s *step, ctx context.Context) error {
 			return s.run(ctx, name, kafkasync.Created, r.load.table(name).insert(), r.load.ids.Add(1))
@@ -142,7 +152,8 @@ func (r *killRun) verify(t testing.TB, runs int) (verifiedCounts, []string) {
 	t.Helper()
 	r.load.finish(t)
 	awaitDrained(t, r.load.url, killSlot)
-	gaps := r.site.gaps(t)
+
+	gaps := r.sandbox.gaps(t)
 	for _, g := range gaps {
 		t.Logf("gap of %s from %q to %q: %s", g.Table, g.From, g.To, g.Cause)
 	}
@@ -157,7 +168,8 @@ func (l *load) unverified(proved verifiedCounts) []string {
 	for _, k := range l.active {
 		for _, op := range []kafkasync.Op{kafkasync.Created, kafkasync.Updated, kafkasync.Deleted} {
 			if proved[l.topic(k.name)][op] == 0 && (l.lives[k.name] == nil || op == kafkasync.Created) {
-				problems = append(problems, fmt.Sprintf("no %s of %s had to be in Kafka: nothing is proved of it", op, k.name))
+				problems = append(problems,
+					fmt.Sprintf("got no verified %s of %s, want at least one", op, k.name))
 			}
 		}
 	}
@@ -166,7 +178,8 @@ func (l *load) unverified(proved verifiedCounts) []string {
 
 // pipelineText returns the config text of a Postgres pipeline.
 func pipelineText(name, url, tables string) string {
-	return fmt.Sprintf("- name: %s\n  source: {postgres: {url: %q}}\n  backfill: off\n  tables:\n%s", name, url, indent(indent(tables)))
+	return fmt.Sprintf("- name: %s\n  source: {postgres: {url: %q}}\n  backfill: off\n  tables:\n%s",
+		name, url, indent(indent(tables)))
 }
 
 // streamEarly is a parameter of a Postgres URL. With it, the server sends a transaction before its

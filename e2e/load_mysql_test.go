@@ -31,7 +31,11 @@ type mysqlLoad struct {
 }
 
 func newMySQLLoad(server *devstack.MySQL, database, topics string, seed uint64) *mysqlLoad {
-	l := &mysqlLoad{writerPool: newWriterPool(topics, seed, "ledger", "items", "pairs"), server: server, database: database}
+	l := &mysqlLoad{
+		writerPool: newWriterPool(topics, seed, "ledger", "items", "pairs"),
+		server:     server,
+		database:   database,
+	}
 	l.open = func(ctx context.Context, writer int) (session, error) { return l.join(ctx, writer) }
 	return l
 }
@@ -52,12 +56,14 @@ func (l *mysqlLoad) join(ctx context.Context, owner int) (*mysqlSession, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	s := &mysqlSession{load: l, conn: conn, owner: owner}
 	// Avoid gap locks, so that writers do not lock each other's rows.
 	_, err = conn.Execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
 	if err == nil && l.server.Flavour() == "mysql" && owner%2 != 0 {
 		_, err = conn.Execute("SET SESSION binlog_transaction_compression = ON")
 	}
+
 	var rows *gomysql.Result
 	if err == nil {
 		rows, err = conn.Execute(fmt.Sprintf("SELECT id FROM items WHERE owner = %d ORDER BY id", owner))
@@ -78,7 +84,7 @@ func (s *mysqlSession) ended() bool { return s.lost }
 func (s *mysqlSession) close(context.Context) { _ = s.conn.Close() } // best effort
 
 func (s *mysqlSession) transact(_ context.Context, rng *rand.Rand) error {
-	_, err := s.attempt(rng, (*mysqlStep).some)
+	_, err := s.attempt(rng, (*mysqlStep).randomStatements)
 	return err
 }
 
@@ -88,8 +94,17 @@ func (s *mysqlSession) attempt(rng *rand.Rand, do func(*mysqlStep) error) (bool,
 	if err := s.conn.Begin(); err != nil {
 		return false, s.ignoreExpected(err)
 	}
+
 	id := s.load.serial.Add(1)
-	step := &mysqlStep{load: s.load, id: id, conn: s.conn, rng: rng, owner: s.owner, mine: slices.Clone(s.mine), did: changes{}}
+	step := &mysqlStep{
+		load:  s.load,
+		id:    id,
+		conn:  s.conn,
+		rng:   rng,
+		owner: s.owner,
+		mine:  slices.Clone(s.mine),
+		did:   changes{},
+	}
 	err := do(step)
 	if err == nil {
 		step.note("ledger", strconv.FormatInt(id, 10), kafkasync.Created)
@@ -100,12 +115,14 @@ func (s *mysqlSession) attempt(rng *rand.Rand, do func(*mysqlStep) error) (bool,
 		s.lost = s.conn.Rollback() != nil // a lost connection rolls back too
 		return false, s.ignoreExpected(err)
 	}
+
 	// before COMMIT, because the connection can break at any point
 	s.load.ledger.enter(id, step.did, unknown)
 	if err := s.conn.Commit(); err != nil {
 		s.lost = true
 		return false, s.ignoreExpected(err)
 	}
+
 	s.load.ledger.enter(id, step.did, committed)
 	s.mine = step.mine
 	return true, nil
@@ -120,6 +137,7 @@ func (s *mysqlSession) ignoreExpected(err error) error {
 		// hook".
 		hooked = 3100
 	)
+
 	var answer *gomysql.MyError
 	switch {
 	case err == nil:
@@ -127,7 +145,8 @@ func (s *mysqlSession) ignoreExpected(err error) error {
 	case !errors.As(err, &answer): // a connection error
 	case answer.Code == gomysql.ER_LOCK_DEADLOCK:
 		return nil
-	case !slices.Contains([]uint16{gomysql.ER_SERVER_SHUTDOWN, gomysql.ER_QUERY_INTERRUPTED, killed, hooked}, answer.Code):
+	case !slices.Contains([]uint16{gomysql.ER_SERVER_SHUTDOWN, gomysql.ER_QUERY_INTERRUPTED, killed, hooked},
+		answer.Code):
 		return fmt.Errorf("the load failed: %w", err)
 	}
 	s.lost = true
@@ -157,11 +176,11 @@ func (s *mysqlStep) run(sql string, args ...any) error {
 	return err
 }
 
-// some runs a few random statements.
-func (s *mysqlStep) some() error {
+// randomStatements runs a few random statements.
+func (s *mysqlStep) randomStatements() error {
 	steps := []func() error{
 		s.insert, s.insert, s.insert, s.change, s.change, s.change, s.change, s.change,
-		s.upsert, s.upsert, s.move, s.move, s.pair, s.pair, s.remove, s.remove, s.undone, s.all,
+		s.upsert, s.upsert, s.move, s.move, s.pair, s.pair, s.remove, s.remove, s.insertAndRollBack, s.updateAll,
 	}
 	for range 1 + s.rng.IntN(4) {
 		if err := steps[s.rng.IntN(len(steps))](); err != nil {
@@ -182,8 +201,8 @@ func (s *mysqlStep) insert() error {
 	return s.run("INSERT INTO items VALUES %s", strings.Join(values, ", "))
 }
 
-// any picks one of the writer's rows. id is 0 if there is none.
-func (s *mysqlStep) any() (at int, id int64) {
+// randomRow picks one of the writer's rows. id is 0 if there is none.
+func (s *mysqlStep) randomRow() (at int, id int64) {
 	if len(s.mine) == 0 {
 		return 0, 0
 	}
@@ -192,7 +211,7 @@ func (s *mysqlStep) any() (at int, id int64) {
 }
 
 func (s *mysqlStep) change() error {
-	_, id := s.any()
+	_, id := s.randomRow()
 	if id == 0 {
 		return nil
 	}
@@ -200,8 +219,8 @@ func (s *mysqlStep) change() error {
 	return s.run("UPDATE items SET n = n + 1 WHERE id = %d", id)
 }
 
-// all is a bulk update, which ORM callbacks would miss.
-func (s *mysqlStep) all() error {
+// updateAll is a bulk update, which ORM callbacks would miss.
+func (s *mysqlStep) updateAll() error {
 	for _, id := range s.mine {
 		s.note("items", strconv.FormatInt(id, 10), kafkasync.Updated)
 	}
@@ -209,15 +228,17 @@ func (s *mysqlStep) all() error {
 }
 
 func (s *mysqlStep) remove() error {
-	at, id := s.any()
+	at, id := s.randomRow()
 	if id == 0 {
 		return nil
 	}
+
 	s.mine = append(s.mine[:at], s.mine[at+1:]...)
 	s.note("items", strconv.FormatInt(id, 10), kafkasync.Deleted)
 	if len(s.mine) < 60 {
 		return s.run("DELETE FROM items WHERE id = %d", id)
 	}
+
 	for _, id := range s.mine { // delete all other rows too
 		s.note("items", strconv.FormatInt(id, 10), kafkasync.Deleted)
 	}
@@ -226,7 +247,7 @@ func (s *mysqlStep) remove() error {
 }
 
 func (s *mysqlStep) move() error {
-	at, id := s.any()
+	at, id := s.randomRow()
 	if id == 0 {
 		return nil
 	}
@@ -238,7 +259,7 @@ func (s *mysqlStep) move() error {
 }
 
 func (s *mysqlStep) upsert() error {
-	_, id := s.any()
+	_, id := s.randomRow()
 	if id == 0 {
 		return nil
 	}
@@ -252,8 +273,8 @@ func (s *mysqlStep) pair() error {
 	return s.run("INSERT INTO pairs VALUES ('wörld', %d)", n)
 }
 
-// undone inserts a row and rolls back to a savepoint.
-func (s *mysqlStep) undone() error {
+// insertAndRollBack inserts a row and rolls back to a savepoint.
+func (s *mysqlStep) insertAndRollBack() error {
 	return errors.Join(s.run("SAVEPOINT here"),
 		s.run("INSERT INTO items (id, owner) VALUES (%d, -1)", s.load.ids.Add(1)), s.run("ROLLBACK TO here"))
 }

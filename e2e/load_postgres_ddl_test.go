@@ -20,7 +20,7 @@ import (
 // captured tables, creates and drops tables, and removes tables from the publication.
 type schemaChanger struct {
 	load        *load
-	site        *site
+	sandbox     *sandbox
 	publication string
 	stop        chan struct{}
 	wait        sync.WaitGroup
@@ -28,11 +28,20 @@ type schemaChanger struct {
 	did         sync.Map // counts by kind of change
 }
 
-func startSchemaChanger(t testing.TB, l *load, s *site, publication string) *schemaChanger {
+func startSchemaChanger(t testing.TB, l *load, s *sandbox, publication string) *schemaChanger {
 	t.Helper()
-	d := &schemaChanger{load: l, site: s, publication: publication, stop: make(chan struct{}), failed: make(chan error, 3)}
+	d := &schemaChanger{
+		load:        l,
+		sandbox:     s,
+		publication: publication,
+		stop:        make(chan struct{}),
+		failed:      make(chan error, 3),
+	}
+
 	ctx := t.Context()
-	for i, work := range []func(context.Context, *pgx.Conn, *rand.Rand) error{d.alterTables, d.createTables, d.replace} {
+	for i, work := range []func(context.Context, *pgx.Conn, *rand.Rand) error{
+		d.alterTables, d.createTables, d.replace,
+	} {
 		d.wait.Go(func() {
 			conn, err := l.connect(ctx)
 			if err == nil {
@@ -52,11 +61,13 @@ func (d *schemaChanger) finish(t testing.TB) map[string]int64 {
 	t.Helper()
 	close(d.stop)
 	d.wait.Wait()
+
 	select {
 	case err := <-d.failed:
 		t.Fatal(err)
 	default:
 	}
+
 	did := map[string]int64{}
 	d.did.Range(func(what, n any) bool {
 		did[what.(string)] = n.(*atomic.Int64).Load()
@@ -83,7 +94,9 @@ func (d *schemaChanger) pause(ctx context.Context, t time.Duration) bool {
 	return false
 }
 
-func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
+func randomDuration(rng *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(d)))
+}
 
 // run reports whether a statement took effect. A deadlock with the load is not an error.
 func (d *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql string) (bool, error) {
@@ -109,8 +122,14 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 		on, off string
 		is      bool
 	}{
-		{"column", "ALTER TABLE bent ADD COLUMN extra text NOT NULL DEFAULT 'z'", "ALTER TABLE bent DROP COLUMN extra", false},
-		{"first column", "ALTER TABLE bent DROP COLUMN first", "ALTER TABLE bent ADD COLUMN first int DEFAULT 1", false},
+		{
+			"column", "ALTER TABLE bent ADD COLUMN extra text NOT NULL DEFAULT 'z'",
+			"ALTER TABLE bent DROP COLUMN extra", false,
+		},
+		{
+			"first column", "ALTER TABLE bent DROP COLUMN first",
+			"ALTER TABLE bent ADD COLUMN first int DEFAULT 1", false,
+		},
 		{"column's name", "ALTER TABLE bent RENAME note TO remark", "ALTER TABLE bent RENAME remark TO note", false},
 		{"key's type", "ALTER TABLE numbers ALTER id TYPE bigint", "ALTER TABLE numbers ALTER id TYPE int", false},
 		{"index", "CREATE INDEX bent_n ON bent (n)", "DROP INDEX bent_n", false},
@@ -119,20 +138,23 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 			"ALTER TABLE stock ATTACH PARTITION leaves.stock_us FOR VALUES IN ('us')", false,
 		},
 	}
+
 	const size = 5000
 	leaves := int64(1)
-	for d.pause(ctx, upTo(rng, 300*time.Millisecond)) {
+	for d.pause(ctx, randomDuration(rng, 300*time.Millisecond)) {
 		if d.load.ids.Load() > (leaves-1)*size {
 			if err := d.addPartition(ctx, conn, leaves, size); err != nil {
 				return err
 			}
 			leaves++
 		}
+
 		t := &toggles[rng.IntN(len(toggles))]
 		sql := t.on
 		if t.is {
 			sql = t.off
 		}
+
 		done, err := d.run(ctx, conn, t.what, sql)
 		if err != nil {
 			return err
@@ -148,8 +170,10 @@ func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, siz
 	bounds := fmt.Sprintf("FOR VALUES FROM (%d) TO (%d)", n*size, (n+1)*size)
 	sql := fmt.Sprintf("CREATE TABLE %s PARTITION OF sales %s", name, bounds)
 	if n%2 == 0 {
-		sql = fmt.Sprintf("CREATE TABLE %s (LIKE sales INCLUDING ALL); ALTER TABLE sales ATTACH PARTITION %[1]s %s", name, bounds)
+		sql = fmt.Sprintf("CREATE TABLE %s (LIKE sales INCLUDING ALL); ALTER TABLE sales ATTACH PARTITION %[1]s %s",
+			name, bounds)
 	}
+
 	for done := false; !done; {
 		var err error
 		if done, err = d.run(ctx, conn, "new partition", sql); err != nil {
@@ -167,19 +191,23 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 		return err
 	}
 	defer func() { _ = old.Close(ctx) }()
-	for n := 1; d.pause(ctx, upTo(rng, 4*time.Second)); n++ {
+
+	for n := 1; d.pause(ctx, randomDuration(rng, 4*time.Second)); n++ {
 		k := singleKeyTable(fmt.Sprintf("late_%d", n), fmt.Sprintf("late_%d", n), "id", "$1")
 		created := false
 		var failed error
 		_, err := d.load.transact(ctx, old, rng, func(s *step, ctx context.Context) error {
-			err := s.run(ctx, "items", kafkasync.Created, "INSERT INTO items VALUES ($1) RETURNING id::text", d.load.ids.Add(1))
+			err := s.run(ctx, "items", kafkasync.Created,
+				"INSERT INTO items VALUES ($1) RETURNING id::text", d.load.ids.Add(1))
 			if err != nil { // otherwise the transaction now has an XID
 				return err
 			}
-			if created, failed = d.create(ctx, conn, rng, k); !created || failed != nil {
+			created, failed = d.create(ctx, conn, rng, k)
+			if !created || failed != nil {
 				return failed
 			}
-			d.pause(ctx, upTo(rng, 3*time.Second))
+
+			d.pause(ctx, randomDuration(rng, 3*time.Second))
 			for range 3 {
 				if err := s.write(ctx, k); err != nil {
 					return err
@@ -187,9 +215,11 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 			}
 			return nil
 		})
+
 		if err := errors.Join(err, failed); err != nil {
 			return err
 		}
+
 		if created && n%3 == 0 {
 			if err := d.drop(ctx, conn, rng, k, rng.IntN(3) > 0); err != nil {
 				return err
@@ -201,12 +231,15 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 
 // create reports whether the table exists: its transaction may have been rolled back.
 func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable) (bool, error) {
-	var born uint64
+	var createdAt uint64
 	created, err := d.load.transact(ctx, conn, rng, func(s *step, ctx context.Context) (err error) {
-		if _, err = s.tx.Exec(ctx, fmt.Sprintf("CREATE TABLE %s (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0)", k.table)); err != nil {
+		_, err = s.tx.Exec(ctx,
+			fmt.Sprintf("CREATE TABLE %s (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0)", k.table))
+		if err != nil {
 			return err
 		}
-		if born, err = endOfWAL(ctx, s.tx); err != nil {
+
+		if createdAt, err = endOfWAL(ctx, s.tx); err != nil {
 			return err
 		}
 		// An empty table would have no gap to show when capture began, and write need not insert.
@@ -220,9 +253,10 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 		}
 		return nil
 	})
+
 	if created {
 		d.count("table")
-		d.load.add(k, born)
+		d.load.add(k, createdAt)
 	}
 	return created, err
 }
@@ -231,14 +265,16 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable, patient bool) error {
 	var gaps []span
 	if patient {
-		if !d.awaitCoverage(ctx, k.name) || !d.pause(ctx, upTo(rng, 2*time.Second)) {
+		if !d.awaitCoverage(ctx, k.name) || !d.pause(ctx, randomDuration(rng, 2*time.Second)) {
 			return nil
 		}
 		var problem string
-		if gaps, problem = d.site.gapsIfCovered(ctx, d.load, k.name); problem != "" {
+		gaps, problem = d.sandbox.gapsIfCovered(ctx, d.load, k.name)
+		if problem != "" {
 			return nil // the node was killed, or is replaying its Raft log: the table stays
 		}
 	}
+
 	d.load.remove(k)
 	for done := false; !done; {
 		var err error
@@ -246,6 +282,7 @@ func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 			return err
 		}
 	}
+
 	ended, err := endOfWAL(ctx, conn)
 	if err == nil {
 		d.load.end(k.name, gaps, ended)
@@ -257,7 +294,7 @@ func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 // being killed.
 func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 	for range 200 {
-		if _, problem := d.site.gapsIfCovered(ctx, d.load, name); problem == "" {
+		if _, problem := d.sandbox.gapsIfCovered(ctx, d.load, name); problem == "" {
 			return true
 		}
 		if !d.pause(ctx, 100*time.Millisecond) {
@@ -270,12 +307,13 @@ func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 // replace takes a table out of the publication for a while, and drops and creates another one.
 func (d *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	reborn := d.load.table("reborn")
-	for d.pause(ctx, upTo(rng, 3*time.Second)) {
+	for d.pause(ctx, randomDuration(rng, 3*time.Second)) {
 		if d.awaitCoverage(ctx, "swapped") {
 			if err := d.swap(ctx, conn, rng); err != nil {
 				return err
 			}
 		}
+
 		if err := d.drop(ctx, conn, rng, reborn, true); err != nil {
 			return err
 		}
@@ -296,12 +334,14 @@ func (d *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 	if err != nil {
 		return err
 	}
+
 	out, err := d.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+d.publication+" DROP TABLE swapped")
 	if !out {
 		return err
 	}
+
 	d.load.interrupt("swapped", at)
-	d.pause(ctx, upTo(rng, 3*time.Second))
+	d.pause(ctx, randomDuration(rng, 3*time.Second))
 	_, err = d.run(ctx, conn, "publish", "ALTER PUBLICATION "+d.publication+" ADD TABLE swapped")
 	return err
 }

@@ -23,20 +23,22 @@ func (s *step) note(table, key string, op kafkasync.Op) {
 	s.did[change{s.load.topic(table), key, op}]++
 }
 
-// some runs a few random statements.
-func (s *step) some(ctx context.Context) error {
+// randomStatements runs a few random statements.
+func (s *step) randomStatements(ctx context.Context) error {
 	steps := []func(context.Context) error{
 		s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row,
-		s.twice, s.upsert, s.move, s.bulk, s.bulkRemove, s.copy, s.scratch, s.undone,
+		s.updateTwice, s.upsert, s.move, s.bulk, s.bulkRemove, s.copy, s.scratch, s.insertAndRollBack,
 	}
+
 	for range 1 + s.rng.IntN(5) {
 		if err := steps[s.rng.IntN(len(steps))](ctx); err != nil {
 			return err
 		}
 	}
+
 	switch s.rng.IntN(400) {
 	case 0:
-		return s.all(ctx)
+		return s.updateAll(ctx)
 	case 1, 2, 3, 4, 5, 6:
 		return s.truncate(ctx)
 	}
@@ -62,6 +64,7 @@ func (s *step) moves(ctx context.Context, table, sql string, args ...any) error 
 	if err != nil {
 		return err
 	}
+
 	var before, after string
 	_, err = pgx.ForEachRow(rows, []any{&before, &after}, func() error {
 		s.note(table, before, kafkasync.Deleted)
@@ -74,7 +77,7 @@ func (s *step) moves(ctx context.Context, table, sql string, args ...any) error 
 // randomID returns a random row number to search from.
 func (s *step) randomID() int64 { return s.rng.Int64N(s.load.ids.Load() + 1) }
 
-func (s *step) row(ctx context.Context) error { return s.write(ctx, s.load.any(s.rng)) }
+func (s *step) row(ctx context.Context) error { return s.write(ctx, s.load.randomTable(s.rng)) }
 
 // write inserts, updates, rekeys or deletes one row of a table.
 func (s *step) write(ctx context.Context, k *loadTable) error {
@@ -90,13 +93,15 @@ func (s *step) write(ctx context.Context, k *loadTable) error {
 	}
 }
 
-func (s *step) twice(ctx context.Context) error {
+func (s *step) updateTwice(ctx context.Context) error {
 	id := s.load.ids.Add(1)
-	if err := s.run(ctx, "items", kafkasync.Created, "INSERT INTO items VALUES ($1) RETURNING id::text", id); err != nil {
+	err := s.run(ctx, "items", kafkasync.Created, "INSERT INTO items VALUES ($1) RETURNING id::text", id)
+	if err != nil {
 		return err
 	}
 	for range 2 {
-		if err := s.run(ctx, "items", kafkasync.Updated, "UPDATE items SET n = n + 1 WHERE id = $1 RETURNING id::text", id); err != nil {
+		err := s.run(ctx, "items", kafkasync.Updated, "UPDATE items SET n = n + 1 WHERE id = $1 RETURNING id::text", id)
+		if err != nil {
 			return err
 		}
 	}
@@ -112,6 +117,7 @@ func (s *step) upsert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	op := kafkasync.Updated
 	if created {
 		op = kafkasync.Created
@@ -131,12 +137,14 @@ func (s *step) move(ctx context.Context) error {
 
 func (s *step) bulk(ctx context.Context) error {
 	from := s.randomID()
-	return s.run(ctx, "items", kafkasync.Updated, "UPDATE items SET n = n + 1 WHERE id BETWEEN $1 AND $2 RETURNING id::text", from, from+50)
+	return s.run(ctx, "items", kafkasync.Updated,
+		"UPDATE items SET n = n + 1 WHERE id BETWEEN $1 AND $2 RETURNING id::text", from, from+50)
 }
 
 func (s *step) bulkRemove(ctx context.Context) error {
 	from := s.randomID()
-	return s.run(ctx, "items", kafkasync.Deleted, "DELETE FROM items WHERE id BETWEEN $1 AND $2 RETURNING id::text", from, from+5)
+	return s.run(ctx, "items", kafkasync.Deleted,
+		"DELETE FROM items WHERE id BETWEEN $1 AND $2 RETURNING id::text", from, from+5)
 }
 
 // copy inserts rows with COPY.
@@ -151,17 +159,18 @@ func (s *step) copy(ctx context.Context) error {
 	return err
 }
 
-// all changes every row of a table in one statement.
-func (s *step) all(ctx context.Context) error {
+// updateAll changes every row of a table in one statement.
+func (s *step) updateAll(ctx context.Context) error {
 	return s.run(ctx, "wide", kafkasync.Updated, "UPDATE wide SET n = n + 1 RETURNING id::text")
 }
 
 func (s *step) scratch(ctx context.Context) error {
-	return s.run(ctx, "scratch", kafkasync.Created, "INSERT INTO scratch VALUES ($1) RETURNING id::text", s.load.ids.Add(1))
+	return s.run(ctx, "scratch", kafkasync.Created,
+		"INSERT INTO scratch VALUES ($1) RETURNING id::text", s.load.ids.Add(1))
 }
 
-// undone inserts a row and rolls back to a savepoint, which must produce no message.
-func (s *step) undone(ctx context.Context) error {
+// insertAndRollBack inserts a row and rolls back to a savepoint, which must produce no message.
+func (s *step) insertAndRollBack(ctx context.Context) error {
 	inner, err := s.tx.Begin(ctx)
 	if err != nil {
 		return err

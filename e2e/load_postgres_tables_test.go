@@ -78,7 +78,10 @@ func loadTables() []*loadTable {
 		singleKeyTable("swapped", "swapped", "id", "$1"),
 		singleKeyTable("reborn", "reborn", "id", "$1"),
 		docs,
-		{"lines", "lines", "region, line", regions + ", $1", "line", "$1", `'[' || to_json(r.region)::text || ',' || r.line || ']'`},
+		{
+			"lines", "lines", "region, line", regions + ", $1", "line", "$1",
+			`'[' || to_json(r.region)::text || ',' || r.line || ']'`,
+		},
 		{
 			"stock", "stock", "region, line", "(ARRAY['eu', 'us', 'asia'])[1 + ($1 % 3)::int], $1", "line", "$1",
 			`'[' || to_json(r.region)::text || ',' || r.line || ']'`,
@@ -94,14 +97,14 @@ func loadTables() []*loadTable {
 	}
 }
 
-// numbered formats a statement and casts its parameters, whose inferred type would otherwise depend
+// sqlWithBigintParams formats a statement and casts its parameters, whose inferred type would otherwise depend
 // on their use.
-func numbered(format string, args ...any) string {
+func sqlWithBigintParams(format string, args ...any) string {
 	return strings.NewReplacer("$1", "$1::bigint", "$2", "$2::bigint").Replace(fmt.Sprintf(format, args...))
 }
 
 func (k *loadTable) insert() string {
-	return numbered("INSERT INTO %s AS r (%s) VALUES (%s) RETURNING %s", k.table, k.columns, k.values, k.key)
+	return sqlWithBigintParams("INSERT INTO %s AS r (%s) VALUES (%s) RETURNING %s", k.table, k.columns, k.values, k.key)
 }
 
 // near finds the first row from number $1 on.
@@ -110,16 +113,18 @@ func (k *loadTable) near() string {
 }
 
 func (k *loadTable) update() string {
-	return numbered("UPDATE %s AS r SET n = r.n + 1 WHERE r.%s = %s RETURNING %s", k.table, k.at, k.near(), k.key)
+	return sqlWithBigintParams("UPDATE %s AS r SET n = r.n + 1 WHERE r.%s = %s RETURNING %s",
+		k.table, k.at, k.near(), k.key)
 }
 
 func (k *loadTable) remove() string {
-	return numbered("DELETE FROM %s AS r WHERE r.%s = %s RETURNING %s", k.table, k.at, k.near(), k.key)
+	return sqlWithBigintParams("DELETE FROM %s AS r WHERE r.%s = %s RETURNING %s", k.table, k.at, k.near(), k.key)
 }
 
 // rekey gives a row near $1 the number $2, and returns its key before and after.
 func (k *loadTable) rekey() string {
-	return numbered(`WITH old AS (SELECT * FROM %s WHERE %s = %s FOR UPDATE)
+	return sqlWithBigintParams(`WITH old AS (SELECT * FROM %s WHERE %s = %s FOR UPDATE)
 		UPDATE %[1]s AS r SET %[2]s = %[4]s FROM old WHERE r.%[2]s = old.%[2]s RETURNING %[5]s, %[6]s`,
-		k.table, k.at, k.near(), strings.ReplaceAll(k.value, "$1", "$2"), strings.ReplaceAll(k.key, "r.", "old."), k.key)
+		k.table, k.at, k.near(), strings.ReplaceAll(k.value, "$1", "$2"), strings.ReplaceAll(k.key,
+			"r.", "old."), k.key)
 }

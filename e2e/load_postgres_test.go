@@ -25,6 +25,7 @@ func newLoad(url, topics string, seed uint64) *load {
 	for _, k := range l.active {
 		l.names = append(l.names, k.name)
 	}
+
 	l.open = func(ctx context.Context, _ int) (session, error) {
 		conn, err := l.connect(ctx)
 		return &postgresSession{load: l, conn: conn}, err
@@ -32,8 +33,8 @@ func newLoad(url, topics string, seed uint64) *load {
 	return l
 }
 
-// any returns a random table to write to.
-func (l *load) any(rng *rand.Rand) *loadTable {
+// randomTable returns a random table to write to.
+func (l *load) randomTable(rng *rand.Rand) *loadTable {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.active[rng.IntN(len(l.active))]
@@ -57,7 +58,7 @@ type postgresSession struct {
 func (s *postgresSession) ended() bool { return s.conn.IsClosed() }
 
 func (s *postgresSession) transact(ctx context.Context, rng *rand.Rand) error {
-	_, err := s.load.transact(ctx, s.conn, rng, (*step).some)
+	_, err := s.load.transact(ctx, s.conn, rng, (*step).randomStatements)
 	return err
 }
 
@@ -65,11 +66,14 @@ func (s *postgresSession) close(ctx context.Context) { _ = s.conn.Close(ctx) } /
 
 // transact runs one transaction, and reports whether it is known to have committed. It returns only
 // unexpected errors.
-func (l *load) transact(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do func(*step, context.Context) error) (bool, error) {
+func (l *load) transact(
+	ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do func(*step, context.Context) error,
+) (bool, error) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return false, ignoreExpected(err)
 	}
+
 	id := l.serial.Add(1)
 	s := &step{load: l, id: id, tx: tx, rng: rng, did: changes{}}
 	err = do(s, ctx)
@@ -82,15 +86,18 @@ func (l *load) transact(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do 
 		_ = tx.Rollback(ctx)
 		return false, ignoreExpected(err)
 	}
+
 	if rng.IntN(20) == 0 {
 		l.ledger.enter(id, s.did, rolledBack)
 		return false, ignoreExpected(tx.Rollback(ctx))
 	}
+
 	// before COMMIT, because the connection can break at any point
 	l.ledger.enter(id, s.did, unknown)
 	if err := tx.Commit(ctx); err != nil {
 		return false, ignoreExpected(err)
 	}
+
 	l.ledger.enter(id, s.did, committed)
 	return true, nil
 }

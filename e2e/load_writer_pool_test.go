@@ -47,7 +47,15 @@ type session interface {
 }
 
 func newWriterPool(topics string, seed uint64, names ...string) *writerPool {
-	return &writerPool{topics: topics, seed: seed, ledger: newLedger(), names: names, lives: map[string][]tableLifetime{}, pace: writers, failed: make(chan error, maxWriters)}
+	return &writerPool{
+		topics: topics,
+		seed:   seed,
+		ledger: newLedger(),
+		names:  names,
+		lives:  map[string][]tableLifetime{},
+		pace:   writers,
+		failed: make(chan error, maxWriters),
+	}
 }
 
 func (c *writerPool) topic(table string) string { return c.topics + "-" + table }
@@ -67,6 +75,7 @@ func (c *writerPool) start(t testing.TB) {
 	t.Helper()
 	ctx := t.Context()
 	c.stop = make(chan struct{})
+
 	first := uint64(c.serial.Load()) // so that a restart does not repeat the random choices
 	for w := range c.pace {
 		c.wait.Go(func() {
@@ -111,18 +120,21 @@ func (c *writerPool) awaitProgress(t testing.TB) {
 func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) error {
 	tick := time.NewTicker(txEvery)
 	defer tick.Stop()
+
 	var s session
 	defer func() {
 		if s != nil {
 			s.close(ctx)
 		}
 	}()
+
 	for {
 		select {
 		case <-c.stop:
 			return nil
 		case <-tick.C:
 		}
+
 		if s != nil && s.ended() {
 			s.close(ctx)
 			s = nil
@@ -134,6 +146,7 @@ func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) erro
 				continue
 			}
 		}
+
 		if err := s.transact(ctx, rng); err != nil {
 			return err
 		}

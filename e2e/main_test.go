@@ -28,32 +28,32 @@ func TestMain(m *testing.M) {
 	devtest.Main(m, removeBinaries)
 }
 
-// flavour is a way to build the binary. Memory is measured without -race, which multiplies it.
-type flavour struct {
+// buildVariant is a way to build the binary. Memory is measured without -race, which multiplies it.
+type buildVariant struct {
 	race    bool   // only if the tests run with -race
 	hurried bool   // short policy intervals, and edits overtake every batch
 	patches string // space-separated patch files to apply to the source
 }
 
 var (
-	plain = flavour{}
-	raced = flavour{race: true}
+	plainBuild = buildVariant{}
+	raceBuild  = buildVariant{race: true}
 	// For tests that would wait a minute each time before the node gives up lost WAL or binlog,
 	// sweeps a table, or checks its topics.
-	hurried = flavour{race: true, hurried: os.Getenv("E2E_REAL_INTERVALS") == ""}
+	hurriedBuild = buildVariant{race: true, hurried: os.Getenv("E2E_REAL_INTERVALS") == ""}
 	// For a test whose real interval no run can wait out, such as the embedded broker's retention
 	// of an hour.
-	alwaysHurried = flavour{race: true, hurried: true}
+	alwaysHurriedBuild = buildVariant{race: true, hurried: true}
 	// Each of these has a planted bug.
-	confirming = flavour{patches: "../internal/datapath/pipeline/testdata/confirm_before_ack.patch"}
-	skipping   = flavour{patches: "../internal/datapath/pipeline/testdata/skip_first_batch.patch"}
+	confirmBeforeAckBuild = buildVariant{patches: "../internal/datapath/pipeline/testdata/confirm_before_ack.patch"}
+	skipFirstBatchBuild   = buildVariant{patches: "../internal/datapath/pipeline/testdata/skip_first_batch.patch"}
 	// In these, writes to the Raft log can be made to fail: see disk.breakLog.
-	chaotic      = flavour{patches: "testdata/breakable_disk.patch"}
-	chaoticRaced = flavour{race: true, patches: "testdata/breakable_disk.patch"}
+	breakableDiskBuild     = buildVariant{patches: "testdata/breakable_disk.patch"}
+	breakableDiskRaceBuild = buildVariant{race: true, patches: "testdata/breakable_disk.patch"}
 )
 
 // with adds patches, such as those of a planted bug.
-func (f flavour) with(patches string) flavour {
+func (f buildVariant) with(patches string) buildVariant {
 	f.patches = strings.TrimSpace(f.patches + " " + patches)
 	return f
 }
@@ -63,21 +63,22 @@ func (f flavour) with(patches string) flavour {
 type binaryCache struct {
 	mu    sync.Mutex
 	dir   string
-	built map[flavour]string
+	built map[buildVariant]string
 }
 
 var binaries binaryCache
 
 // path returns the path of a flavour's binary, and whether it has been built.
-func (w *binaryCache) path(f flavour) (path string, built bool, err error) {
-	if path, built = w.built[f]; built {
+func (w *binaryCache) path(f buildVariant) (path string, built bool, err error) {
+	path, built = w.built[f]
+	if built {
 		return path, true, nil
 	}
 	if w.dir == "" {
 		if w.dir, err = os.MkdirTemp("", "kafkasync-e2e-"); err != nil {
 			return "", false, err
 		}
-		w.built = map[flavour]string{}
+		w.built = map[buildVariant]string{}
 	}
 	return filepath.Join(w.dir, fmt.Sprintf("kafkasync-%d", len(w.built))), false, nil
 }
@@ -90,15 +91,15 @@ func removeBinaries() error {
 }
 
 // need names the flavour for tier.Claim.
-func (f flavour) need() string {
-	if f == raced {
+func (f buildVariant) need() string {
+	if f == raceBuild {
 		return "binary kafkasync"
 	}
 	return fmt.Sprintf("binary kafkasync %+v", f)
 }
 
 // binary builds kafkasync if necessary, and returns its path.
-func binary(t testing.TB, f flavour) string {
+func binary(t testing.TB, f buildVariant) string {
 	t.Helper()
 	tier.Claim(t, f.need())
 
@@ -106,25 +107,28 @@ func binary(t testing.TB, f flavour) string {
 	if f.hurried {
 		f = f.with("testdata/hurried.patch")
 	}
-	w := &binaries
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	path, built, err := w.path(f)
+	binaries.mu.Lock()
+	defer binaries.mu.Unlock()
+
+	path, built, err := binaries.path(f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if built {
 		return path
 	}
+
 	args := []string{"build", "-ldflags=-s -w", "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {
 		args = append(args, patch.WriteBuildOverlay(t, strings.Fields(f.patches)...))
 	}
+
 	cmd := exec.CommandContext(t.Context(), "go", append(args, "github.com/kafkasync/kafkasync/cmd/kafkasync")...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)
 	}
-	w.built[f] = path
+
+	binaries.built[f] = path
 	return path
 }
 
@@ -135,6 +139,7 @@ func envInt(t testing.TB, name string, otherwise int) int {
 	if text == "" {
 		return otherwise
 	}
+
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
 		t.Fatalf("%s: got %q, want a positive whole number", name, text)
@@ -153,6 +158,7 @@ func testSeed(t testing.TB) uint64 {
 		}
 	}
 	t.Logf("the seed is %d: repeat with E2E_SEED=%d", seed, seed)
+
 	return seed
 }
 
@@ -163,12 +169,21 @@ func eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 	devtest.Eventually(t, limit, ask)
 }
 
-// contains returns a problem for eventually if text lacks one of the parts.
-func contains(what, text string, parts ...string) string {
+// missingText returns a problem for eventually if text lacks one of the parts.
+func missingText(what, text string, parts ...string) string {
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
 			return fmt.Sprintf("%s lacks %q:\n%s", what, part, text)
 		}
 	}
+
 	return ""
+}
+
+// checkContains fails the test if text lacks one of the parts.
+func checkContains(t testing.TB, what, text string, parts ...string) {
+	t.Helper()
+	if problem := missingText(what, text, parts...); problem != "" {
+		t.Error(problem)
+	}
 }

@@ -147,7 +147,9 @@ func (c *tableCopy) handler(table string, session sqlSession) consumer.Handler {
 }
 
 // startCopying runs a consumer until the test ends. copies are keyed by the header table.
-func startCopying(t *testing.T, cfg consumer.Config, session sqlSession, copies map[string]*tableCopy) *consumer.Consumer {
+func startCopying(
+	t *testing.T, cfg consumer.Config, session sqlSession, copies map[string]*tableCopy,
+) *consumer.Consumer {
 	tables := consumer.Tables{}
 	for table, c := range copies {
 		tables[table] = c.handler(table, session)

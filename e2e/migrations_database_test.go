@@ -42,7 +42,8 @@ func newMigratedDB(t *testing.T, flavour string, namelessBinlog bool) *migratedD
 		return newMigratedPostgres(t, devtest.Postgres(t))
 	case namelessBinlog:
 		metadata := map[string]string{"mysql": "MINIMAL", "mariadb": "NO_LOG"}[flavour]
-		db := newMigratedMySQL(t, flavour, ownMySQL(t, flavour, map[string]string{"binlog_row_metadata": metadata}))
+		db := newMigratedMySQL(t, flavour,
+			startDedicatedMySQL(t, flavour, map[string]string{"binlog_row_metadata": metadata}))
 		db.namelessBinlog = true
 		return db
 	case flavour == "mysql":
@@ -52,10 +53,15 @@ func newMigratedDB(t *testing.T, flavour string, namelessBinlog bool) *migratedD
 	}
 }
 
-func newRoleName() string { return fmt.Sprintf("migrated_%d_%d", os.Getpid(), sites.Add(1)) }
+func newRoleName() string { return fmt.Sprintf("migrated_%d_%d", os.Getpid(), lastID.Add(1)) }
 
 func newMigratedPostgres(t *testing.T, server *devstack.Postgres) *migratedDB {
-	db := &migratedDB{flavour: "postgres", name: newRoleName(), schema: "public", adminURL: devtest.DatabaseOnPostgres(t, server)}
+	db := &migratedDB{
+		flavour:  "postgres",
+		name:     newRoleName(),
+		schema:   "public",
+		adminURL: devtest.DatabaseOnPostgres(t, server),
+	}
 	u, err := url.Parse(db.adminURL)
 	must(t, err)
 
@@ -100,7 +106,8 @@ func connectToPostgres(t *testing.T, url string) sqlSession {
 func newMigratedMySQL(t *testing.T, flavour string, server *devstack.MySQL) *migratedDB {
 	db := &migratedDB{flavour: flavour, name: newRoleName(), schema: devtest.DatabaseOnMySQL(t, server)}
 	must(t, server.Exec(t.Context(), "", fmt.Sprintf("CREATE USER %s IDENTIFIED BY 'secret'; "+
-		"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO %[1]s; GRANT SELECT ON `%s`.* TO %[1]s", db.name, db.schema)))
+		"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO %[1]s; GRANT SELECT ON `%s`.* TO %[1]s",
+		db.name, db.schema)))
 
 	u, err := url.Parse(server.URL(db.schema))
 	must(t, err)

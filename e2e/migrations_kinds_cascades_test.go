@@ -14,9 +14,16 @@ func withCascades(kinds []migrationKind) []migrationKind {
 	kinds[drops].resend = allowed
 
 	return append(kinds,
-		migrationKind{name: "delete through a foreign key", fits: when(isPlain), resend: allowed, statements: cascade("DELETE FROM %s WHERE id = 0")},
 		migrationKind{
-			name: "delete after a key change", fits: when(isPlain), resend: allowed,
+			name:       "delete through a foreign key",
+			fits:       when(isPlain),
+			resend:     allowed,
+			statements: cascade("DELETE FROM %s WHERE id = 0"),
+		},
+		migrationKind{
+			name:       "delete after a key change",
+			fits:       when(isPlain),
+			resend:     allowed,
 			statements: cascade("UPDATE %s SET id = id + 10; DELETE FROM %[1]s WHERE id = 11"),
 		},
 	)
@@ -25,12 +32,15 @@ func withCascades(kinds []migrationKind) []migrationKind {
 // cascade gives a table a parent for a while. The format gets the parent's name.
 func cascade(format string) func(*tableModel) []string {
 	return func(m *tableModel) []string {
-		parent, column, key := m.fresh("parent"), m.fresh("parent_id"), m.fresh("fk")
+		parent := m.fresh("parent")
+		column := m.fresh("parent_id")
+		key := m.fresh("fk")
 
 		return []string{
 			fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY); INSERT INTO %[1]s VALUES (0), (1), (2)", parent),
 			m.alter("ADD %s int", column),
-			m.alter("ADD CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (id) ON DELETE CASCADE ON UPDATE CASCADE", key, column, parent),
+			m.alter("ADD CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (id) ON DELETE CASCADE ON UPDATE CASCADE",
+				key, column, parent),
 			fmt.Sprintf("UPDATE %s SET %s = code %% 3", m.name, column),
 			fmt.Sprintf(format, parent),
 			m.alter("DROP FOREIGN KEY %s", key),

@@ -21,46 +21,106 @@ func keyKinds() []migrationKind {
 	return []migrationKind{
 		{name: "replace the key by itself", statements: oneStatement(replaceKey)},
 		{name: "lengthen a key", fits: when(hasID(textID)), needsNames: true, statements: retypeID(longID)},
-		{name: "int key to bigint", fits: when(onMySQL, hasID(intID)), needsNames: true, statements: retypeID(bigintID)},
-		{name: "move a key that no message has", fits: when(keyedByCode), needsNames: true, statements: oneStatement(moveKey)},
-
-		{name: "rename the key and back", fits: when(mayRenameID), resend: allowed, statements: func(m *tableModel) []string {
-			aside := m.fresh("aside")
-			return []string{m.alter("RENAME COLUMN id TO %s", aside), m.alter("RENAME COLUMN %s TO id", aside)}
-		}},
-
-		{name: "move the key", fits: when(keyedByPrimaryKey, mayRenameID), resend: needed, statements: oneStatement(moveKey)},
 		{
-			name: "move the key within the payload", resend: needed, statements: oneStatement(moveKey),
-			fits: when(func(m *tableModel) bool { return m.rule.namesID }),
+			name:       "int key to bigint",
+			fits:       when(onMySQL, hasID(intID)),
+			needsNames: true,
+			statements: retypeID(bigintID),
 		},
-		{name: "int key to bigint by a rewrite", fits: when(onPostgres, hasID(intID)), resend: needed, statements: retypeID(bigintID)},
-		{name: "int key to text", fits: when(hasID(intID)), resend: needed, noWrites: true, statements: retypeID(textID)},
-		{name: "give a key more decimals", fits: when(keyedByPrimaryKey, hasID(decimalID)), resend: needed, statements: retypeID(centsID)},
-		{name: "give a key a time zone", fits: when(hasID(localTimeID)), resend: needed, statements: retypeID(utcTimeID)},
-		{name: "renumber the key", fits: when(onPostgres, hasID(bigintID)), resend: needed, statements: oneStatement(func(m *tableModel) string {
-			return m.alter("ALTER id TYPE bigint USING id + 1000000")
-		})},
+		{
+			name:       "move a key that no message has",
+			fits:       when(keyedByCode),
+			needsNames: true,
+			statements: oneStatement(moveKey),
+		},
 
-		{name: "replace the key by a new column", fits: when(mayRenameID), resend: needed, noWrites: true, statements: func(m *tableModel) []string {
-			successor, statements := addNextID(m)
+		{
+			name:   "rename the key and back",
+			fits:   when(mayRenameID),
+			resend: allowed,
+			statements: func(m *tableModel) []string {
+				aside := m.fresh("aside")
+				return []string{m.alter("RENAME COLUMN id TO %s", aside), m.alter("RENAME COLUMN %s TO id", aside)}
+			},
+		},
 
-			m.key[0] = successor
-			statements = append(statements, replaceKey(m)+", DROP COLUMN id")
+		{
+			name:       "move the key",
+			fits:       when(keyedByPrimaryKey, mayRenameID),
+			resend:     needed,
+			statements: oneStatement(moveKey),
+		},
+		{
+			name:       "move the key within the payload",
+			fits:       when(func(m *tableModel) bool { return m.rule.namesID }),
+			resend:     needed,
+			statements: oneStatement(moveKey),
+		},
+		{
+			name:       "int key to bigint by a rewrite",
+			fits:       when(onPostgres, hasID(intID)),
+			resend:     needed,
+			statements: retypeID(bigintID),
+		},
+		{
+			name:       "int key to text",
+			fits:       when(hasID(intID)),
+			resend:     needed,
+			noWrites:   true,
+			statements: retypeID(textID),
+		},
+		{
+			name:       "give a key more decimals",
+			fits:       when(keyedByPrimaryKey, hasID(decimalID)),
+			resend:     needed,
+			statements: retypeID(centsID),
+		},
+		{
+			name:       "give a key a time zone",
+			fits:       when(hasID(localTimeID)),
+			resend:     needed,
+			statements: retypeID(utcTimeID),
+		},
+		{
+			name:   "renumber the key",
+			fits:   when(onPostgres, hasID(bigintID)),
+			resend: needed,
+			statements: oneStatement(func(m *tableModel) string {
+				return m.alter("ALTER id TYPE bigint USING id + 1000000")
+			}),
+		},
 
-			m.key[0] = "id"
-			return append(statements, m.alter("RENAME COLUMN %s TO id", successor))
-		}},
-		{name: "give the key's name to a new column", fits: when(mayRenameID), resend: needed, noWrites: true, statements: func(m *tableModel) []string {
-			successor, statements := addNextID(m)
-			former := m.fresh("former")
+		{
+			name:     "replace the key by a new column",
+			fits:     when(mayRenameID),
+			resend:   needed,
+			noWrites: true,
+			statements: func(m *tableModel) []string {
+				successor, statements := addNextID(m)
 
-			return append(statements,
-				m.alter("RENAME COLUMN id TO %s", former),
-				m.alter("RENAME COLUMN %s TO id", successor),
-				replaceKey(m),
-				m.alter("DROP COLUMN %s", former))
-		}},
+				m.key[0] = successor
+				statements = append(statements, replaceKey(m)+", DROP COLUMN id")
+
+				m.key[0] = "id"
+				return append(statements, m.alter("RENAME COLUMN %s TO id", successor))
+			},
+		},
+		{
+			name:     "give the key's name to a new column",
+			fits:     when(mayRenameID),
+			resend:   needed,
+			noWrites: true,
+			statements: func(m *tableModel) []string {
+				successor, statements := addNextID(m)
+				former := m.fresh("former")
+
+				return append(statements,
+					m.alter("RENAME COLUMN id TO %s", former),
+					m.alter("RENAME COLUMN %s TO id", successor),
+					replaceKey(m),
+					m.alter("DROP COLUMN %s", former))
+			},
+		},
 	}
 }
 

@@ -8,7 +8,8 @@ func hasNotices(value string) tableTest {
 
 // partitionKinds add, remove and replace partitions.
 func partitionKinds() []migrationKind {
-	postgres, mysql := when(isPartitioned, onPostgres), when(isPartitioned, onMySQL)
+	postgres := when(isPartitioned, onPostgres)
+	mysql := when(isPartitioned, onMySQL)
 	withNotices := func(value string) []tableTest { return when(isPartitioned, onPostgres, hasNotices(value)) }
 
 	dropTable := rotate("DROP TABLE %[2]s")
@@ -16,40 +17,81 @@ func partitionKinds() []migrationKind {
 
 	return []migrationKind{
 		{name: "add an empty partition", fits: when(isPartitioned), statements: addPartition},
-		{name: "compact a partition", fits: when(isPartitioned), noTransaction: true, statements: oneStatement(func(m *tableModel) string {
-			partition := m.partition(m.parts[0])
-			return m.either(drawOne(m.random, "VACUUM FULL ", "VACUUM (FULL, ANALYZE) ")+partition, m.alter("REBUILD PARTITION %s", partition))
-		})},
+		{
+			name:          "compact a partition",
+			fits:          when(isPartitioned),
+			noTransaction: true,
+			statements: oneStatement(func(m *tableModel) string {
+				partition := m.partition(m.parts[0])
+				return m.either(drawOne(m.random, "VACUUM FULL ", "VACUUM (FULL, ANALYZE) ")+partition,
+					m.alter("REBUILD PARTITION %s", partition))
+			}),
+		},
 
 		{name: "drop a partition", fits: withNotices(""), notice: needed, leavesStale: true, statements: dropTable},
 		{name: "detach a partition", fits: withNotices(""), notice: needed, leavesStale: true, statements: detach},
 		{name: "drop a partition without notices", fits: withNotices("off"), leavesStale: true, statements: dropTable},
 		{name: "drop a partition for a resend", fits: withNotices("resend"), resend: needed, statements: dropTable},
-		{name: "drop a partition by a statement", fits: mysql, resend: needed, statements: rotate("ALTER TABLE %s DROP PARTITION %s")},
+		{
+			name:       "drop a partition by a statement",
+			fits:       mysql,
+			resend:     needed,
+			statements: rotate("ALTER TABLE %s DROP PARTITION %s"),
+		},
 
 		{name: "truncate a partition", fits: when(isPartitioned), resend: needed, statements: reloadPartition},
-		{name: "truncate and index a partition", fits: postgres, resend: needed, statements: func(m *tableModel) []string {
-			partition := m.partition(m.parts[0])
-			return append(reloadPartition(m), drawOne(m.random, "ANALYZE "+partition, "CREATE INDEX ON "+partition+" (code)"))
-		}},
-		{name: "attach a partition with rows", fits: postgres, resend: needed, statements: func(m *tableModel) []string {
-			part := m.next()
-			m.parts = append(m.parts, part)
+		{
+			name:   "truncate and index a partition",
+			fits:   postgres,
+			resend: needed,
+			statements: func(m *tableModel) []string {
+				partition := m.partition(m.parts[0])
+				return append(reloadPartition(m),
+					drawOne(m.random, "ANALYZE "+partition, "CREATE INDEX ON "+partition+" (code)"))
+			},
+		},
+		{
+			name:   "attach a partition with rows",
+			fits:   postgres,
+			resend: needed,
+			statements: func(m *tableModel) []string {
+				part := m.next()
+				m.parts = append(m.parts, part)
 
-			return []string{
-				fmt.Sprintf("CREATE TABLE %s (LIKE %s INCLUDING ALL)", m.partition(part), m.name),
-				m.fill(m.partition(part), part),
-				attachPartition(m, part),
-			}
-		}},
-		{name: "change a partition while it is detached", fits: postgres, resend: needed, notice: allowed, statements: func(m *tableModel) []string {
-			partition := m.partition(m.parts[0])
-			return []string{m.alter("DETACH PARTITION %s", partition), "UPDATE " + partition + " SET n = n + 1", attachPartition(m, m.parts[0])}
-		}},
-		{name: "load a partition while it is unlogged", fits: postgres, resend: needed, statements: func(m *tableModel) []string {
-			partition := m.partition(m.parts[0])
-			return []string{"ALTER TABLE " + partition + " SET UNLOGGED", m.fill(m.name, m.parts[0]), "ALTER TABLE " + partition + " SET LOGGED"}
-		}},
+				return []string{
+					fmt.Sprintf("CREATE TABLE %s (LIKE %s INCLUDING ALL)", m.partition(part), m.name),
+					m.fill(m.partition(part), part),
+					attachPartition(m, part),
+				}
+			},
+		},
+		{
+			name:   "change a partition while it is detached",
+			fits:   postgres,
+			resend: needed,
+			notice: allowed,
+			statements: func(m *tableModel) []string {
+				partition := m.partition(m.parts[0])
+				return []string{
+					m.alter("DETACH PARTITION %s", partition),
+					"UPDATE " + partition + " SET n = n + 1",
+					attachPartition(m, m.parts[0]),
+				}
+			},
+		},
+		{
+			name:   "load a partition while it is unlogged",
+			fits:   postgres,
+			resend: needed,
+			statements: func(m *tableModel) []string {
+				partition := m.partition(m.parts[0])
+				return []string{
+					"ALTER TABLE " + partition + " SET UNLOGGED",
+					m.fill(m.name, m.parts[0]),
+					"ALTER TABLE " + partition + " SET LOGGED",
+				}
+			},
+		},
 
 		{name: "exchange a partition", fits: mysql, resend: needed, statements: func(m *tableModel) []string {
 			other := m.fresh("exchanged")
@@ -61,18 +103,31 @@ func partitionKinds() []migrationKind {
 				"DROP TABLE " + other,
 			}
 		}},
-		{name: "reorganize a partition's rows away", fits: mysql, resend: needed, statements: func(m *tableModel) []string {
-			old, part := m.parts[0], m.next()
-			m.parts = append(m.parts[1:], part)
+		{
+			name:   "reorganize a partition's rows away",
+			fits:   mysql,
+			resend: needed,
+			statements: func(m *tableModel) []string {
+				old := m.parts[0]
+				part := m.next()
+				m.parts = append(m.parts[1:], part)
 
-			return []string{
-				m.alter("REORGANIZE PARTITION %s INTO (PARTITION %s VALUES IN (%d))", m.partition(old), m.partition(part), part),
-				m.fill(m.name, part),
-			}
-		}},
-		{name: "partition a table anew", fits: mysql, resend: allowed, noWrites: true, statements: func(m *tableModel) []string {
-			return []string{m.alter("REMOVE PARTITIONING"), m.alter("%s", m.partitioning())}
-		}},
+				return []string{
+					m.alter("REORGANIZE PARTITION %s INTO (PARTITION %s VALUES IN (%d))",
+						m.partition(old), m.partition(part), part),
+					m.fill(m.name, part),
+				}
+			},
+		},
+		{
+			name:     "partition a table anew",
+			fits:     mysql,
+			resend:   allowed,
+			noWrites: true,
+			statements: func(m *tableModel) []string {
+				return []string{m.alter("REMOVE PARTITIONING"), m.alter("%s", m.partitioning())}
+			},
+		},
 	}
 }
 
@@ -98,7 +153,10 @@ func attachPartition(m *tableModel, part int) string {
 
 func reloadPartition(m *tableModel) []string {
 	partition := m.partition(m.parts[0])
-	return []string{m.either("TRUNCATE "+partition, m.alter("TRUNCATE PARTITION %s", partition)), m.fill(m.name, m.parts[0])}
+	return []string{
+		m.either("TRUNCATE "+partition, m.alter("TRUNCATE PARTITION %s", partition)),
+		m.fill(m.name, m.parts[0]),
+	}
 }
 
 // tableKinds give the table's name to another table, or take it away for a while.
@@ -109,7 +167,8 @@ func tableKinds() []migrationKind {
 			return []string{renameTable(m.name, away), m.insert(away, m.parts[0]), renameTable(away, m.name)}
 		}},
 		{name: "swap in another table", resend: needed, noWrites: true, statements: func(m *tableModel) []string {
-			successor, old := drawOne(m.random, m.fresh("new"), "_"+m.name+"_new"), m.fresh("old")
+			successor := drawOne(m.random, m.fresh("new"), "_"+m.name+"_new")
+			old := m.fresh("old")
 			m.newParts()
 
 			swap := m.either(
@@ -120,7 +179,12 @@ func tableKinds() []migrationKind {
 		{name: "drop a table for another", resend: needed, noWrites: true, statements: func(m *tableModel) []string {
 			successor := m.fresh("new")
 			m.newParts()
-			return []string{m.create(successor), m.fill(successor, m.parts...), "DROP TABLE " + m.name, renameTable(successor, m.name)}
+			return []string{
+				m.create(successor),
+				m.fill(successor, m.parts...),
+				"DROP TABLE " + m.name,
+				renameTable(successor, m.name),
+			}
 		}},
 		{name: "recreate a table", resend: needed, noWrites: true, statements: func(m *tableModel) []string {
 			return []string{"DROP TABLE " + m.name, m.create(m.name) + "; " + m.fill(m.name, m.parts...)}

@@ -111,30 +111,57 @@ func harmlessKinds() []migrationKind {
 			m.spares = m.spares[1:]
 			return m.alter("DROP COLUMN %s", spare)
 		})},
-		{name: "lengthen a varchar", fits: when(hasType("a", "varchar")), statements: oneStatement(func(m *tableModel) string {
-			return m.retype("a", fmt.Sprintf("varchar(%d)", m.next()))
-		})},
-		{name: "varchar to text", fits: when(onPostgres, hasType("a", "varchar")), statements: oneStatement(func(m *tableModel) string {
-			return m.retype("a", "text")
-		})},
-		{name: "more digits", fits: when(hasType("price", "decimal(10,2)")), statements: oneStatement(func(m *tableModel) string {
-			return m.retype("price", "decimal(12,2)")
-		})},
-		{name: "more decimals", fits: when(onMySQL, hasType("price", "decimal(10,2)")), statements: oneStatement(func(m *tableModel) string {
-			return m.retype("price", "decimal(11,3)")
-		})},
-		{name: "int to bigint", fits: when(onMySQL, hasType("n", "int")), statements: oneStatement(func(m *tableModel) string {
-			return m.retype("n", "bigint")
-		})},
+		{
+			name: "lengthen a varchar",
+			fits: when(hasType("a", "varchar")),
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("a", fmt.Sprintf("varchar(%d)", m.next()))
+			}),
+		},
+		{
+			name: "varchar to text",
+			fits: when(onPostgres, hasType("a", "varchar")),
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("a", "text")
+			}),
+		},
+		{
+			name: "more digits",
+			fits: when(hasType("price", "decimal(10,2)")),
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("price", "decimal(12,2)")
+			}),
+		},
+		{
+			name: "more decimals",
+			fits: when(onMySQL, hasType("price", "decimal(10,2)")),
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("price", "decimal(11,3)")
+			}),
+		},
+		{
+			name: "int to bigint",
+			fits: when(onMySQL, hasType("n", "int")),
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("n", "bigint")
+			}),
+		},
 		{name: "add an enum label", statements: oneStatement(func(m *tableModel) string {
 			label := m.fresh("label")
 			m.labels = append(m.labels, label)
 			return m.either(fmt.Sprintf("ALTER TYPE %s_state ADD VALUE '%s'", m.name, label), m.restate("state"))
 		})},
-		{name: "compact a table", fits: when(isPlain), noTransaction: true, statements: oneStatement(func(m *tableModel) string {
-			postgres := drawOne(m.random, "VACUUM FULL "+m.name, "VACUUM (FULL, ANALYZE) "+m.name, "CLUSTER "+m.name+" USING "+m.constraint)
-			return m.either(postgres, drawOne(m.random, "OPTIMIZE TABLE "+m.name, m.alter("FORCE"), m.alter("ENGINE = InnoDB")))
-		})},
+		{
+			name:          "compact a table",
+			fits:          when(isPlain),
+			noTransaction: true,
+			statements: oneStatement(func(m *tableModel) string {
+				postgres := drawOne(m.random, "VACUUM FULL "+m.name, "VACUUM (FULL, ANALYZE) "+m.name,
+					"CLUSTER "+m.name+" USING "+m.constraint)
+				return m.either(postgres,
+					drawOne(m.random, "OPTIMIZE TABLE "+m.name, m.alter("FORCE"), m.alter("ENGINE = InnoDB")))
+			}),
+		},
 		{name: "update all rows", replacesRows: true, statements: oneStatement(func(m *tableModel) string {
 			return "UPDATE " + m.name + " SET n = n + 1"
 		})},
@@ -157,8 +184,18 @@ func newColumnKinds() []migrationKind {
 	return []migrationKind{
 		{name: "add a column", statements: add("int")},
 		{name: "add a column with a default", statements: add("int DEFAULT 5", "int NOT NULL DEFAULT 5")},
-		{name: "add a column in front", fits: when(onMySQL), needsNames: true, statements: add("int DEFAULT 3 FIRST", "int AFTER id")},
-		{name: "add a column that rewrites", fits: when(onPostgres), resend: needed, statements: add("int DEFAULT random() * 9")},
+		{
+			name:       "add a column in front",
+			fits:       when(onMySQL),
+			needsNames: true,
+			statements: add("int DEFAULT 3 FIRST", "int AFTER id"),
+		},
+		{
+			name:       "add a column that rewrites",
+			fits:       when(onPostgres),
+			resend:     needed,
+			statements: add("int DEFAULT random() * 9"),
+		},
 	}
 }
 
@@ -169,7 +206,11 @@ func valueKinds() []migrationKind {
 			m.columns["a"], m.columns["b"] = m.columns["b"], m.columns["a"]
 
 			aside := m.fresh("aside")
-			return []string{m.alter("RENAME COLUMN a TO %s", aside), m.alter("RENAME COLUMN b TO a"), m.alter("RENAME COLUMN %s TO b", aside)}
+			return []string{
+				m.alter("RENAME COLUMN a TO %s", aside),
+				m.alter("RENAME COLUMN b TO a"),
+				m.alter("RENAME COLUMN %s TO b", aside),
+			}
 		}},
 		{name: "replace a column", resend: needed, statements: func(m *tableModel) []string {
 			m.columns["n"] = &modelColumn{sqlType: "int"}
@@ -197,24 +238,49 @@ func valueKinds() []migrationKind {
 			m.columns["opt"].rest = fmt.Sprint("DEFAULT ", m.next())
 			return []string{m.alter("RENAME COLUMN opt TO %s", spare), m.alter("ADD COLUMN %s", m.define("opt"))}
 		}},
-		{name: "fewer decimals", fits: when(lacksType("price", "decimal(10,1)")), resend: needed, statements: oneStatement(func(m *tableModel) string {
-			return m.retype("price", "decimal(10,1)")
-		})},
+		{
+			name:   "fewer decimals",
+			fits:   when(lacksType("price", "decimal(10,1)")),
+			resend: needed,
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("price", "decimal(10,1)")
+			}),
+		},
 		{name: "round and restore a scale", resend: needed, statements: func(m *tableModel) []string {
 			before := m.columns["price"].sqlType
 			return []string{m.retype("price", "decimal(10,0)"), m.retype("price", before)}
 		}},
-		{name: "shorten a varchar", fits: when(lacksType("a", "varchar(25)")), resend: allowed, statements: oneStatement(func(m *tableModel) string {
-			return m.retype("a", "varchar(25)")
-		})},
-		{name: "varchar to char", fits: when(hasType("a", "varchar")), resend: needed, statements: oneStatement(func(m *tableModel) string {
-			return m.retype("a", "char(30)")
-		})},
+		{
+			name:   "shorten a varchar",
+			fits:   when(lacksType("a", "varchar(25)")),
+			resend: allowed,
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("a", "varchar(25)")
+			}),
+		},
+		{
+			name:   "varchar to char",
+			fits:   when(hasType("a", "varchar")),
+			resend: needed,
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("a", "char(30)")
+			}),
+		},
 		{name: "add or remove a time zone", resend: needed, statements: oneStatement(toggleTimeZone)},
-		{name: "convert values within a type", fits: when(onPostgres), resend: needed, statements: oneStatement(shiftByRewrite)},
-		{name: "int to bigint by a rewrite", fits: when(onPostgres, hasType("n", "int")), resend: needed, statements: oneStatement(func(m *tableModel) string {
-			return m.retype("n", "bigint")
-		})},
+		{
+			name:       "convert values within a type",
+			fits:       when(onPostgres),
+			resend:     needed,
+			statements: oneStatement(shiftByRewrite),
+		},
+		{
+			name:   "int to bigint by a rewrite",
+			fits:   when(onPostgres, hasType("n", "int")),
+			resend: needed,
+			statements: oneStatement(func(m *tableModel) string {
+				return m.retype("n", "bigint")
+			}),
+		},
 		{name: "change an expression", resend: needed, statements: oneStatement(func(m *tableModel) string {
 			m.columns["g"].rest = fmt.Sprintf("GENERATED ALWAYS AS (code + %d) STORED", m.next())
 			return m.either(m.alter("DROP COLUMN g, ADD COLUMN %s", m.define("g")), m.restate("g"))
@@ -222,7 +288,8 @@ func valueKinds() []migrationKind {
 		{name: "respell an enum label", resend: needed, statements: oneStatement(func(m *tableModel) string {
 			old := m.labels[0]
 			m.labels[0] = map[string]string{"new": "NEW", "NEW": "new"}[old]
-			return m.either(fmt.Sprintf("ALTER TYPE %s_state RENAME VALUE '%s' TO '%s'", m.name, old, m.labels[0]), m.restate("state"))
+			return m.either(fmt.Sprintf("ALTER TYPE %s_state RENAME VALUE '%s' TO '%s'", m.name, old, m.labels[0]),
+				m.restate("state"))
 		})},
 		{name: "turn NULL into 0", fits: when(onMySQL), resend: needed, statements: func(m *tableModel) []string {
 			return []string{
@@ -231,9 +298,14 @@ func valueKinds() []migrationKind {
 				m.restate("opt"),
 			}
 		}},
-		{name: "convert the character set", fits: when(onMySQL), resend: allowed, statements: func(m *tableModel) []string {
-			return []string{m.alter("CONVERT TO CHARACTER SET latin1"), m.alter("CONVERT TO CHARACTER SET utf8mb4")}
-		}},
+		{
+			name:   "convert the character set",
+			fits:   when(onMySQL),
+			resend: allowed,
+			statements: func(m *tableModel) []string {
+				return []string{m.alter("CONVERT TO CHARACTER SET latin1"), m.alter("CONVERT TO CHARACTER SET utf8mb4")}
+			},
+		},
 	}
 }
 

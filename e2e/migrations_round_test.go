@@ -35,44 +35,44 @@ type migrationStep struct {
 // migrationOutage is what happens to kafkasync during a part of a round.
 type migrationOutage struct {
 	name  string
-	begin func(*migrationWorld) (end func())
+	begin func(*migrationFixture) (end func())
 }
 
-var noOutage = migrationOutage{"no outage", func(*migrationWorld) func() { return func() {} }}
+var noOutage = migrationOutage{"no outage", func(*migrationFixture) func() { return func() {} }}
 
 var migrationOutages = []migrationOutage{
 	noOutage,
-	{"a pause", func(w *migrationWorld) func() {
-		w.cluster.any().mustRun(w.t, "pipeline", "pause", w.db.name)
-		return func() { w.cluster.any().mustRun(w.t, "pipeline", "resume", w.db.name) }
+	{"a pause", func(w *migrationFixture) func() {
+		w.cluster.anyNode().mustRun(w.t, "pipeline", "pause", w.db.name)
+		return func() { w.cluster.anyNode().mustRun(w.t, "pipeline", "resume", w.db.name) }
 	}},
-	{"a stop", func(w *migrationWorld) func() {
+	{"a stop", func(w *migrationFixture) func() {
 		for _, id := range nodeIDs {
 			w.cluster.terminate(w.t, id)
 		}
 		return func() { w.cluster.start(w.t, nodeIDs...) }
 	}},
-	{"a kill", func(w *migrationWorld) func() {
+	{"a kill", func(w *migrationFixture) func() {
 		for _, id := range nodeIDs {
 			w.cluster.kill(w.t, id)
 		}
 		return func() { w.cluster.start(w.t, nodeIDs...) }
 	}},
-	{"a failover", func(w *migrationWorld) func() {
+	{"a failover", func(w *migrationFixture) func() {
 		leader := w.cluster.leader(w.t)
 		w.cluster.kill(w.t, leader)
 		return func() { w.cluster.start(w.t, leader) }
 	}},
-	{"a frozen leader", func(w *migrationWorld) func() {
+	{"a frozen leader", func(w *migrationFixture) func() {
 		leader := w.cluster.nodes[w.cluster.leader(w.t)]
 		leader.signal(w.t, syscall.SIGSTOP)
 		return func() { leader.signal(w.t, syscall.SIGCONT) }
 	}},
 }
 
-// deal gives each kind to a table that it fits, as far as there are any. In the first round, each
+// assignKinds gives each kind to a table that it fits, as far as there are any. In the first round, each
 // table gets the kind that it was drawn for.
-func (w *migrationWorld) deal(kinds []migrationKind) {
+func (w *migrationFixture) assignKinds(kinds []migrationKind) {
 	if w.round == 1 {
 		return
 	}
@@ -83,14 +83,16 @@ func (w *migrationWorld) deal(kinds []migrationKind) {
 
 	tables := shuffled(w, w.tables)
 	for _, kind := range shuffled(w, kinds) {
-		i := slices.IndexFunc(tables, func(table *migratedTable) bool { return table.kinds == nil && kind.fitsTable(table.tableModel) })
+		i := slices.IndexFunc(tables, func(table *migratedTable) bool {
+			return table.kinds == nil && kind.fitsTable(table.tableModel)
+		})
 		if i >= 0 {
 			tables[i].kinds = []migrationKind{kind}
 		}
 	}
 }
 
-func shuffled[T any](w *migrationWorld, list []T) []T {
+func shuffled[T any](w *migrationFixture, list []T) []T {
 	list = slices.Clone(list)
 	w.random.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	return list
@@ -98,7 +100,7 @@ func shuffled[T any](w *migrationWorld, list []T) []T {
 
 // planRound returns the steps of all tables, interleaved. After the first round, some tables get a
 // harmless migration on top, which must not hide the other.
-func (w *migrationWorld) planRound(kinds []migrationKind) (steps []migrationStep) {
+func (w *migrationFixture) planRound(kinds []migrationKind) (steps []migrationStep) {
 	plans := map[int][]migrationStep{}
 	for i, table := range w.tables {
 		table.written = w.random.IntN(3) > 0
@@ -119,7 +121,8 @@ func (w *migrationWorld) planRound(kinds []migrationKind) (steps []migrationStep
 		i := drawOne(w.random, slices.Sorted(maps.Keys(plans))...)
 		steps = append(steps, plans[i][0])
 
-		if plans[i] = plans[i][1:]; len(plans[i]) == 0 {
+		plans[i] = plans[i][1:]
+		if len(plans[i]) == 0 {
 			delete(plans, i)
 		}
 	}
@@ -166,12 +169,12 @@ func (m *migratedTable) plan(kind *migrationKind) (steps []migrationStep) {
 	return append(steps, last)
 }
 
-// play runs a round of migrations, with an outage during most of it, and judges the result.
-func (w *migrationWorld) play(kinds []migrationKind, outage migrationOutage) {
+// runRound runs a round of migrations, with an outage during most of it, and verifies the result.
+func (w *migrationFixture) runRound(kinds []migrationKind, outage migrationOutage) {
 	w.round++
 	w.t.Logf("round %d, with %s", w.round, outage.name)
 
-	w.deal(kinds)
+	w.assignKinds(kinds)
 	steps := w.planRound(kinds)
 
 	begin := w.random.IntN(len(steps) / 2)
@@ -179,7 +182,7 @@ func (w *migrationWorld) play(kinds []migrationKind, outage migrationOutage) {
 
 	w.note(fmt.Sprint("round ", w.round))
 	w.runSteps(steps[:begin])
-	w.sometimesAwaitLook()
+	w.sometimesAwaitInspection()
 
 	w.note("begin of " + outage.name)
 	endOutage := outage.begin(w)
@@ -187,15 +190,15 @@ func (w *migrationWorld) play(kinds []migrationKind, outage migrationOutage) {
 
 	w.note("end of " + outage.name)
 	endOutage()
-	w.sometimesAwaitLook()
+	w.sometimesAwaitInspection()
 	w.runSteps(steps[end:])
 
 	w.settle()
-	w.judge()
+	w.verifyRound()
 }
 
 // note adds a comment to the history of every table.
-func (w *migrationWorld) note(text string) {
+func (w *migrationFixture) note(text string) {
 	for _, table := range w.tables {
 		table.history = append(table.history, "-- "+text)
 	}
@@ -204,7 +207,7 @@ func (w *migrationWorld) note(text string) {
 // causedByCapture matches the errors that a publication or a lock of kafkasync would cause.
 var causedByCapture = regexp.MustCompile("(?i)replica identity|publication|lock timeout|lock wait")
 
-func (w *migrationWorld) runSteps(steps []migrationStep) {
+func (w *migrationFixture) runSteps(steps []migrationStep) {
 	for _, step := range steps {
 		table := step.table
 		if step.deploy != nil {

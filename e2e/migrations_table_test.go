@@ -36,7 +36,12 @@ var (
 	longID    = &idType{postgres: "varchar(40)", mysql: "varchar(40)", literal: formatted("'k%d'"), quoted: true}
 	decimalID = &idType{postgres: "decimal(12,1)", mysql: "decimal(12,1)", literal: formatted("%d.5"), quoted: true}
 	centsID   = &idType{postgres: "decimal(13,2)", mysql: "decimal(13,2)", literal: formatted("%d.5"), quoted: true}
-	uuidID    = &idType{postgres: "uuid", mysql: "char(36)", literal: formatted("'00000000-0000-4000-8000-%012d'"), quoted: true}
+	uuidID    = &idType{
+		postgres: "uuid",
+		mysql:    "char(36)",
+		literal:  formatted("'00000000-0000-4000-8000-%012d'"),
+		quoted:   true,
+	}
 
 	localTimeID = &idType{
 		postgres: "timestamp", mysql: "datetime", literal: timeLiteral, quoted: true,

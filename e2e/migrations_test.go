@@ -17,25 +17,26 @@ import (
 func TestMigrations_ConsumerEqualsPostgresTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	playQuickMigrations(t, "postgres")
+	runQuickMigrations(t, "postgres")
 }
 
 func TestMigrations_ConsumerEqualsMySQLTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	playQuickMigrations(t, "mysql")
+	runQuickMigrations(t, "mysql")
 }
 
 func TestMigrations_ConsumerEqualsMariaDBTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	playQuickMigrations(t, "mariadb")
+	runQuickMigrations(t, "mariadb")
 }
 
-// playQuickMigrations leaves out the kinds whose sweep waits for a minute.
-func playQuickMigrations(t *testing.T, flavour string) {
+// runQuickMigrations leaves out the kinds whose sweep waits for a minute.
+func runQuickMigrations(t *testing.T, flavour string) {
 	kinds := slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
-	playMigrations(t, migrationSetup{db: newMigratedDB(t, flavour, false), binary: raced, seed: testSeed(t), kinds: kinds}, 2)
+	setup := migrationSetup{db: newMigratedDB(t, flavour, false), binary: raceBuild, seed: testSeed(t), kinds: kinds}
+	runMigrations(t, setup, 2)
 }
 
 // Three seeds in four have a binlog without column names, which is the servers' default.
@@ -52,25 +53,27 @@ func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 				t.Parallel()
 
 				db := newMigratedDB(t, flavour, seed%4 != 0)
-				playMigrations(t, migrationSetup{db: db, binary: hurried, seed: seed, kinds: migrationKinds()}, len(migrationOutages))
+				setup := migrationSetup{db: db, binary: hurriedBuild, seed: seed, kinds: migrationKinds()}
+				runMigrations(t, setup, len(migrationOutages))
 			})
 		}
 	}
 }
 
-// playMigrations plays rounds, each with another outage. Even seeds follow cascades.
-func playMigrations(t *testing.T, setup migrationSetup, rounds int) {
+// runMigrations plays rounds, each with another outage. Even seeds follow cascades.
+func runMigrations(t *testing.T, setup migrationSetup, rounds int) {
 	setup.rules = drawnRules
 	setup.mark = oneStatement(toggleTimeZone)
 
-	if setup.followsCascades = setup.db.flavour != "postgres" && setup.seed%2 == 0; setup.followsCascades {
+	setup.followsCascades = setup.db.flavour != "postgres" && setup.seed%2 == 0
+	if setup.followsCascades {
 		setup.kinds = withCascades(setup.kinds)
 	}
 
-	w := newMigrationWorld(t, setup)
+	w := newMigrationFixture(t, setup)
 	w.start()
 
 	for _, outage := range shuffled(w, migrationOutages)[:rounds] {
-		w.play(setup.kinds, outage)
+		w.runRound(setup.kinds, outage)
 	}
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// maintainedWorld has the table events, which a tool maintains.
-type maintainedWorld struct {
-	*migrationWorld
+// maintenanceFixture has the table events, which a tool maintains.
+type maintenanceFixture struct {
+	*migrationFixture
 
 	events *migratedTable
 	lastID int
 }
 
-// newMaintainedWorld runs adminSQL as a superuser, and then the statements that create events.
-func newMaintainedWorld(t *testing.T, adminSQL string, create ...string) *maintainedWorld {
+// newMaintenanceFixture runs adminSQL as a superuser, and then the statements that create events.
+func newMaintenanceFixture(t *testing.T, adminSQL string, create ...string) *maintenanceFixture {
 	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.ComponentPostgresTools)
 
 	db := newMigratedPostgres(t, devtest.SharedPostgresOfVersion(t, ""))
@@ -36,21 +36,23 @@ func newMaintainedWorld(t *testing.T, adminSQL string, create ...string) *mainta
 		history:    create,
 	}
 
-	w := &maintainedWorld{events: events}
-	w.migrationWorld = newMigrationWorld(t, migrationSetup{
-		db: db, binary: raced, seed: testSeed(t), rules: []ruleOptions{{}},
+	w := &maintenanceFixture{events: events}
+	w.migrationFixture = newMigrationFixture(t, migrationSetup{
+		db: db, binary: raceBuild, seed: testSeed(t), rules: []ruleOptions{{}},
 		given: []*migratedTable{events}, mark: oneStatement(toggleTimeZone),
 	})
 	return w
 }
 
-func (w *maintainedWorld) insert(rows int) {
-	w.migrate(w.events, []string{fmt.Sprintf("INSERT INTO events SELECT i, 0 FROM generate_series(%d, %d) i", w.lastID+1, w.lastID+rows)})
+func (w *maintenanceFixture) insert(rows int) {
+	w.migrate(w.events, []string{
+		fmt.Sprintf("INSERT INTO events SELECT i, 0 FROM generate_series(%d, %d) i", w.lastID+1, w.lastID+rows),
+	})
 	w.lastID += rows
 }
 
 // maintain runs the tool during each kind of outage.
-func (w *maintainedWorld) maintain(expected migrationKind, run func()) {
+func (w *maintenanceFixture) maintain(expected migrationKind, run func()) {
 	w.start()
 
 	for _, outage := range migrationOutages {
@@ -58,12 +60,12 @@ func (w *maintainedWorld) maintain(expected migrationKind, run func()) {
 		w.note(outage.name)
 		w.events.kinds = []migrationKind{expected}
 
-		end := outage.begin(w.migrationWorld)
+		end := outage.begin(w.migrationFixture)
 		run()
 		end()
 
 		w.settle()
-		w.judge()
+		w.verifyRound()
 	}
 }
 
@@ -71,12 +73,14 @@ func TestMigrations_PartmanRotationGivesNoticeAndNoResend(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
-	w := newMaintainedWorld(t,
+	w := newMaintenanceFixture(t,
 		"CREATE SCHEMA partman; CREATE EXTENSION pg_partman SCHEMA partman; "+
 			"GRANT ALL ON SCHEMA partman TO PUBLIC; GRANT ALL ON ALL TABLES IN SCHEMA partman TO PUBLIC",
 		"CREATE TABLE events (id int PRIMARY KEY, n int) PARTITION BY RANGE (id)",
-		`SELECT partman.create_parent(p_parent_table := 'public.events', p_control := 'id', p_interval := '10', p_premake := 4,
-			p_type := CASE WHEN extversion < '5' THEN 'native' ELSE 'range' END) FROM pg_extension WHERE extname = 'pg_partman'`,
+		`SELECT partman.create_parent(p_parent_table := 'public.events', p_control := 'id', 
+			p_interval := '10', p_premake := 4,
+			p_type := CASE WHEN extversion < '5' THEN 'native' ELSE 'range' END) 
+			FROM pg_extension WHERE extname = 'pg_partman'`,
 		"UPDATE partman.part_config SET retention = '40', retention_keep_table = false, premake = 1")
 	w.insert(49)
 	w.migrate(w.events, []string{"SELECT partman.run_maintenance()"})
@@ -88,9 +92,11 @@ func TestMigrations_PartmanRotationGivesNoticeAndNoResend(t *testing.T) {
 			w.migrate(w.events, []string{"SELECT partman.run_maintenance()"})
 		}
 
-		rows, err := w.migrator(fmt.Sprintf("SELECT count(*) FROM events WHERE id < %d OR tableoid = 'events_default'::regclass", w.lastID-50))
+		rows, err := w.migrator(fmt.Sprintf("SELECT count(*) FROM events "+
+			"WHERE id < %d OR tableoid = 'events_default'::regclass", w.lastID-50))
 		if err != nil || rows[0][0] != "0" {
-			t.Fatalf("got %v rows that are expired or in the default partition (%v), want pg_partman to leave none", rows, err)
+			t.Fatalf("got %v rows that are expired or in the default partition (%v), want pg_partman to leave none",
+				rows, err)
 		}
 	})
 }
@@ -99,7 +105,7 @@ func TestMigrations_RepackResendsNothing(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
-	w := newMaintainedWorld(t, "CREATE EXTENSION pg_repack", "CREATE TABLE events (id int PRIMARY KEY, n int)")
+	w := newMaintenanceFixture(t, "CREATE EXTENSION pg_repack", "CREATE TABLE events (id int PRIMARY KEY, n int)")
 	w.insert(200)
 
 	bin, err := devstack.PostgresBinDir("")
@@ -119,18 +125,20 @@ func TestMigrations_RepackResendsNothing(t *testing.T) {
 		stopWriting := w.keepWriting()
 
 		repack := exec.CommandContext(t.Context(), filepath.Join(bin, "pg_repack"), "--table", "events",
-			"--host", server.Hostname(), "--port", server.Port(), "--username", server.User.Username(), "--dbname", server.Path[1:])
+			"--host", server.Hostname(), "--port", server.Port(), "--username", server.User.Username(),
+			"--dbname", server.Path[1:])
 		out, err := repack.CombinedOutput()
 		stopWriting()
 
 		if after := file(); err != nil || after == before {
-			t.Fatalf("got the file %s and the error %v, want pg_repack to replace the file %s:\n%s", after, err, before, out)
+			t.Fatalf("got the file %s and the error %v, want pg_repack to replace the file %s:\n%s",
+				after, err, before, out)
 		}
 	})
 }
 
 // keepWriting updates a few of the rows until stop is called.
-func (w *maintainedWorld) keepWriting() (stop func()) {
+func (w *maintenanceFixture) keepWriting() (stop func()) {
 	done := make(chan struct{})
 
 	var writing sync.WaitGroup

@@ -17,34 +17,36 @@ func TestUpgrade_RollbackAndSecondUpgradeResendNothing(t *testing.T) {
 	seed := testSeed(t)
 
 	harmless := kindsNamed(t, "add an index", "comment", "change a default", "change nullability", "lengthen a varchar",
-		"add a column with a default", "rename a column", "drop a column", "add an enum label", "add an empty partition")
+		"add a column with a default", "rename a column", "drop a column", "add an enum label",
+		"add an empty partition")
 	// Both releases resend the table after these.
-	withResends := slices.Concat(harmless, kindsNamed(t, "convert values within a type", "drop a partition by a statement"))
+	withResends := slices.Concat(harmless,
+		kindsNamed(t, "convert values within a type", "drop a partition by a statement"))
 
 	for _, flavour := range migratedFlavours {
 		t.Run(flavour, func(t *testing.T) {
 			t.Parallel()
 
-			w := newMigrationWorld(t, migrationSetup{
-				db: newMigratedDB(t, flavour, false), binary: raced, seed: seed,
+			w := newMigrationFixture(t, migrationSetup{
+				db: newMigratedDB(t, flavour, false), binary: raceBuild, seed: seed,
 				kinds: withResends, rules: []ruleOptions{{}}, mark: markForAnyRelease,
 			})
 
-			current := w.cluster.sites["a"].binary
-			for _, s := range w.cluster.sites {
+			current := w.cluster.sandboxes["a"].binary
+			for _, s := range w.cluster.sandboxes {
 				s.binary = old
 			}
 
 			w.start()
-			w.play(withResends, noOutage)
+			w.runRound(withResends, noOutage)
 
 			for _, restart := range []migrationOutage{
 				rollingRestart("the upgrade", current),
 				rollingRestart("the rollback", old),
 				rollingRestart("the second upgrade", current),
 			} {
-				w.play(harmless, restart)
-				w.play(withResends, noOutage)
+				w.runRound(harmless, restart)
+				w.runRound(withResends, noOutage)
 			}
 		})
 	}
@@ -67,10 +69,10 @@ func markForAnyRelease(m *tableModel) []string {
 
 // rollingRestart replaces two nodes when it begins, and the third when it ends.
 func rollingRestart(name, program string) migrationOutage {
-	return migrationOutage{name, func(w *migrationWorld) func() {
+	return migrationOutage{name, func(w *migrationFixture) func() {
 		replace := func(id string) {
 			w.cluster.terminate(w.t, id)
-			w.cluster.sites[id].binary = program
+			w.cluster.sandboxes[id].binary = program
 			w.cluster.start(w.t, id)
 			w.cluster.awaitHealthy(w.t)
 		}

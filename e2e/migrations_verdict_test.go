@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// judge compares what each table's migrations have caused with what they had to cause. It ends the
+// verifyRound compares what each table's migrations have caused with what they had to cause. It ends the
 // test after a round with a failure, because later rounds would repeat it.
-func (w *migrationWorld) judge() {
+func (w *migrationFixture) verifyRound() {
 	status := w.awaitRepairs()
 
 	var resent, migrations int
@@ -19,7 +19,7 @@ func (w *migrationWorld) judge() {
 			resent++
 		}
 
-		w.report(table, w.judgeResends(table, &status), w.judgeNotices(table, &status))
+		w.report(table, w.resendProblem(table, &status), w.noticeProblem(table, &status))
 	}
 	w.t.Logf("%d migrations have caused resends of %d tables", migrations, resent)
 
@@ -43,7 +43,7 @@ func (w *migrationWorld) judge() {
 	w.beginCounting()
 }
 
-func (w *migrationWorld) report(table *migratedTable, problems ...string) {
+func (w *migrationFixture) report(table *migratedTable, problems ...string) {
 	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 	if len(problems) == 0 {
 		return
@@ -75,7 +75,7 @@ func (m *migratedTable) expected() (all migrationKind) {
 	return all
 }
 
-func (w *migrationWorld) judgeResends(table *migratedTable, status *migrationStatus) (problem string) {
+func (w *migrationFixture) resendProblem(table *migratedTable, status *migrationStatus) (problem string) {
 	got := table.copy.resends() - table.resendsBefore
 
 	want := table.expected().resend
@@ -87,7 +87,8 @@ func (w *migrationWorld) judgeResends(table *migratedTable, status *migrationSta
 	case want == needed && got == 0:
 		return "got no resend, want one"
 	case want == needless && got > 0:
-		return fmt.Sprintf("got %d needless resends, want none; the repairs' causes are %q", got, status.causes(w.qualified(table)))
+		return fmt.Sprintf("got %d needless resends, want none; the repairs' causes are %q",
+			got, status.causes(w.qualified(table)))
 	}
 	return ""
 }
@@ -101,7 +102,7 @@ func (s *migrationStatus) causes(table string) (causes []string) {
 	return causes
 }
 
-func (w *migrationWorld) judgeNotices(table *migratedTable, status *migrationStatus) (problem string) {
+func (w *migrationFixture) noticeProblem(table *migratedTable, status *migrationStatus) (problem string) {
 	want := table.expected().notice
 	if want != needless && table.rule.notices == "" {
 		table.mayHaveNotice = true // the status shows a notice for a week
@@ -117,24 +118,24 @@ func (w *migrationWorld) judgeNotices(table *migratedTable, status *migrationSta
 	case !table.mayHaveNotice:
 		return fmt.Sprintf("got the notice %+v, want none", status.Notices[i])
 	}
-	return contains("the notice's fix", status.Notices[i].Fix, "kafkasync backfill start")
+	return missingText("the notice's fix", status.Notices[i].Fix, "kafkasync backfill start")
 }
 
 // requireAllIsWell shows that no migration leaves work for an operator, even one with a notice.
-func (w *migrationWorld) requireAllIsWell() {
+func (w *migrationFixture) requireAllIsWell() {
 	eventually(w.t, time.Minute, func() string {
-		out, _, _ := w.cluster.any().command(w.t, "status")
-		return contains("the status", out, "All is well")
+		out, _, _ := w.cluster.anyNode().command(w.t, "status")
+		return missingText("the status", out, "All is well")
 	})
 }
 
 // backfillStaleTables does what a notice advises.
-func (w *migrationWorld) backfillStaleTables() {
+func (w *migrationFixture) backfillStaleTables() {
 	resends := map[*migratedTable]int{}
 	for _, table := range w.tables {
 		if table.expected().leavesStale {
 			resends[table] = table.copy.resends()
-			w.cluster.any().mustRun(w.t, "backfill", "start", w.db.name, "--table", w.qualified(table))
+			w.cluster.anyNode().mustRun(w.t, "backfill", "start", w.db.name, "--table", w.qualified(table))
 		}
 	}
 

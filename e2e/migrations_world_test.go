@@ -18,10 +18,10 @@ import (
 // settleLimit exceeds twice the minute for which the sweep of a replaced table waits.
 const settleLimit = 3 * time.Minute
 
-// migrationSetup describes a migrationWorld.
+// migrationSetup describes a migrationFixture.
 type migrationSetup struct {
 	db     *migratedDB
-	binary flavour
+	binary buildVariant
 	seed   uint64
 	kinds  []migrationKind // each gets a table that it fits
 	rules  []ruleOptions
@@ -33,9 +33,9 @@ type migrationSetup struct {
 	mark func(*tableModel) []string
 }
 
-// migrationWorld is a database with many small tables, three nodes, and a consumer of the Go
+// migrationFixture is a database with many small tables, three nodes, and a consumer of the Go
 // library. There are no delay messages, which would hide a missing resend.
-type migrationWorld struct {
+type migrationFixture struct {
 	migrationSetup
 
 	t       *testing.T
@@ -50,9 +50,9 @@ type migrationWorld struct {
 	consumer         *consumer.Consumer
 }
 
-// newMigrationWorld creates the tables and the config files. It starts nothing.
-func newMigrationWorld(t *testing.T, setup migrationSetup) *migrationWorld {
-	w := &migrationWorld{
+// newMigrationFixture creates the tables and the config files. It starts nothing.
+func newMigrationFixture(t *testing.T, setup migrationSetup) *migrationFixture {
+	w := &migrationFixture{
 		migrationSetup: setup,
 		t:              t,
 		random:         rand.New(rand.NewPCG(setup.seed, 0)),
@@ -73,12 +73,12 @@ func newMigrationWorld(t *testing.T, setup migrationSetup) *migrationWorld {
 	brokers := devtest.Kafka(t).Brokers()
 	topic := devtest.Topic(t)
 	w.consumerConfig = consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic}
-	w.cluster = newTestCluster(t, setup.binary, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", brokers), w.pipeline(topic))
+	w.cluster = newTestCluster(t, setup.binary, kafkaSection(brokers, 2), w.pipeline(topic))
 	return w
 }
 
 // createTable draws a table that a kind fits. It returns nil if the kind is for another database.
-func (w *migrationWorld) createTable(name string, kind migrationKind) *migratedTable {
+func (w *migrationFixture) createTable(name string, kind migrationKind) *migratedTable {
 	for range 2000 {
 		model := drawTable(name, w.db.flavour, w.rules, w.random)
 		if !kind.fitsTable(model) {
@@ -93,20 +93,20 @@ func (w *migrationWorld) createTable(name string, kind migrationKind) *migratedT
 }
 
 // migrate runs statements, without writes beside them.
-func (w *migrationWorld) migrate(table *migratedTable, statements []string) {
+func (w *migrationFixture) migrate(table *migratedTable, statements []string) {
 	for _, statement := range statements {
 		w.runSteps([]migrationStep{{table: table, statement: statement}})
 	}
 }
 
-func (w *migrationWorld) allTables() []*migratedTable { return slices.Concat(w.tables, w.markers) }
+func (w *migrationFixture) allTables() []*migratedTable { return slices.Concat(w.tables, w.markers) }
 
-func (w *migrationWorld) qualified(table *migratedTable) string {
+func (w *migrationFixture) qualified(table *migratedTable) string {
 	return w.db.schema + "." + table.name
 }
 
 // pipeline returns the config of the pipeline. The seed decides whether it has a wildcard.
-func (w *migrationWorld) pipeline(topic string) string {
+func (w *migrationFixture) pipeline(topic string) string {
 	wildcard := w.random.IntN(2) == 0
 	w.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, w.db.namelessBinlog)
 
@@ -133,7 +133,7 @@ func (w *migrationWorld) pipeline(topic string) string {
 }
 
 // start starts the nodes and the consumer, and waits for the initial snapshot.
-func (w *migrationWorld) start() {
+func (w *migrationFixture) start() {
 	w.cluster.start(w.t, nodeIDs...)
 	w.cluster.leader(w.t)
 	w.awaitRepairs()
@@ -153,7 +153,7 @@ func (w *migrationWorld) start() {
 	w.beginCounting()
 }
 
-func (w *migrationWorld) beginCounting() {
+func (w *migrationFixture) beginCounting() {
 	for _, table := range w.tables {
 		table.resendsBefore = table.copy.resends()
 	}
@@ -161,10 +161,10 @@ func (w *migrationWorld) beginCounting() {
 
 // settle returns once the consumer has all that the migrations so far will ever cause.
 //
-// No status says that kafkasync has looked at a table and found nothing. So a marker table is
-// migrated last, and its resend is awaited. A second marker shows that a whole look has begun after
-// the round.
-func (w *migrationWorld) settle() {
+// No status says that kafkasync has inspected a table and found nothing. So a marker table is
+// migrated last, and its resend is awaited. A second marker shows that a whole inspection has begun
+// after the round.
+func (w *migrationFixture) settle() {
 	w.cluster.leader(w.t)
 
 	for _, marker := range w.markers[:2] {
@@ -177,9 +177,9 @@ func (w *migrationWorld) settle() {
 	w.awaitConsumer()
 }
 
-// sometimesAwaitLook lets kafkasync see tables in the middle of their migrations, which are over too
-// quickly otherwise. It asks the status, because the consumer cannot load such tables.
-func (w *migrationWorld) sometimesAwaitLook() {
+// sometimesAwaitInspection lets kafkasync see tables in the middle of their migrations, which are
+// over too quickly otherwise. It asks the status, because the consumer cannot load such tables.
+func (w *migrationFixture) sometimesAwaitInspection() {
 	if w.random.IntN(2) == 0 {
 		return
 	}
@@ -201,7 +201,7 @@ func (w *migrationWorld) sometimesAwaitLook() {
 	w.note("kafkasync has caught up")
 }
 
-func (w *migrationWorld) awaitResend(table *migratedTable, before int) {
+func (w *migrationFixture) awaitResend(table *migratedTable, before int) {
 	eventually(w.t, settleLimit, func() string {
 		if table.copy.resends() > before {
 			return ""
@@ -226,8 +226,8 @@ type migrationStatus struct {
 type migrationNotice struct{ Table, Cause, Fix string }
 
 // status fails the test if the pipeline has stopped.
-func (w *migrationWorld) status() (status migrationStatus, _ error) {
-	_, body, err := w.cluster.any().get(w.t.Context(), "/api/status")
+func (w *migrationFixture) status() (status migrationStatus, _ error) {
+	_, body, err := w.cluster.anyNode().get(w.t.Context(), "/api/status")
 	if err != nil {
 		return status, err
 	}
@@ -246,7 +246,7 @@ func (w *migrationWorld) status() (status migrationStatus, _ error) {
 }
 
 // describeNamed describes the tables that a text names.
-func (w *migrationWorld) describeNamed(text string) (described string) {
+func (w *migrationFixture) describeNamed(text string) (described string) {
 	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" .,:;\"`", r) })
 	for _, table := range w.allTables() {
 		if slices.Contains(words, table.name) {
@@ -257,7 +257,7 @@ func (w *migrationWorld) describeNamed(text string) (described string) {
 }
 
 // awaitRepairs waits until every table is captured, and has neither a gap nor a running backfill.
-func (w *migrationWorld) awaitRepairs() (status migrationStatus) {
+func (w *migrationFixture) awaitRepairs() (status migrationStatus) {
 	eventually(w.t, settleLimit, func() string {
 		var err error
 		if status, err = w.status(); err != nil {
@@ -299,7 +299,7 @@ func (s *migrationStatus) pendingWork(table string) string {
 	return ""
 }
 
-func (w *migrationWorld) awaitConsumer() {
+func (w *migrationFixture) awaitConsumer() {
 	ctx, cancel := context.WithTimeout(w.t.Context(), settleLimit)
 	defer cancel()
 

@@ -22,12 +22,12 @@ type misconfiguration struct {
 	name  string
 	apply func(m *misconfigFixture) // makes the mistake
 	// table rules with a {topic} placeholder; "" for all tables of public
-	tables  string
-	kafka   string                    // further keys under kafka:
-	id      string                    // the ID of check's findings
-	checked []string                  // expected in the output of check
-	said    []string                  // expected in the node's error
-	repair  func(m *misconfigFixture) // applies the fix that check prints
+	tables    string
+	kafka     string                    // further keys under kafka:
+	id        string                    // the ID of check's findings
+	checked   []string                  // expected in the output of check
+	nodeError []string                  // expected in the node's error
+	repair    func(m *misconfigFixture) // applies the fix that check prints
 }
 
 // misconfigFixture is the database in which one misconfiguration is made and fixed.
@@ -54,7 +54,10 @@ func (m *misconfigFixture) restart() {
 }
 
 // runPrintedFix runs the statement that check printed.
-func runPrintedFix(m *misconfigFixture) { m.t.Helper(); m.sql(m.fix) }
+func runPrintedFix(m *misconfigFixture) {
+	m.t.Helper()
+	m.sql(m.fix)
+}
 
 func misconfigurations() []misconfiguration {
 	return []misconfiguration{
@@ -64,8 +67,8 @@ func misconfigurations() []misconfiguration {
 				m.sql("ALTER SYSTEM SET wal_level = 'replica'")
 				m.restart()
 			},
-			checked: []string{"wal_level is replica", "ALTER SYSTEM SET wal_level = 'logical'", "restart Postgres"},
-			said:    []string{"wal_level is replica", "ALTER SYSTEM SET wal_level = 'logical'"},
+			checked:   []string{"wal_level is replica", "ALTER SYSTEM SET wal_level = 'logical'", "restart Postgres"},
+			nodeError: []string{"wal_level is replica", "ALTER SYSTEM SET wal_level = 'logical'"},
 			repair: func(m *misconfigFixture) {
 				runPrintedFix(m)
 				m.restart()
@@ -73,51 +76,67 @@ func misconfigurations() []misconfiguration {
 		},
 		{
 			name: "wrong password", id: "P04",
-			apply:   func(m *misconfigFixture) { m.sql("ALTER ROLE cdc PASSWORD 'another'") },
-			checked: []string{"the server rejects the password of role cdc", `ALTER ROLE "cdc" PASSWORD`},
-			said:    []string{"the server rejects the password of role cdc", "source.postgres.password"},
-			repair:  func(m *misconfigFixture) { m.sql("ALTER ROLE cdc PASSWORD '" + rolePassword + "'") },
+			apply:     func(m *misconfigFixture) { m.sql("ALTER ROLE cdc PASSWORD 'another'") },
+			checked:   []string{"the server rejects the password of role cdc", `ALTER ROLE "cdc" PASSWORD`},
+			nodeError: []string{"the server rejects the password of role cdc", "source.postgres.password"},
+			repair:    func(m *misconfigFixture) { m.sql("ALTER ROLE cdc PASSWORD '" + rolePassword + "'") },
 		},
 		{
 			name: "no slot left", id: "P03",
 			apply: func(m *misconfigFixture) {
-				m.sql("SELECT pg_create_physical_replication_slot('taken_' || i) FROM generate_series(1, current_setting('max_replication_slots')::int) i")
+				m.sql("SELECT pg_create_physical_replication_slot('taken_' || i) " +
+					"FROM generate_series(1, current_setting('max_replication_slots')::int) i")
 			},
-			checked: []string{"all 3 replication slots are in use", "max_replication_slots = 13", "drop an unused slot"},
-			said:    []string{"all 3 replication slots are in use", "drop an unused slot"},
+			checked: []string{
+				"all 3 replication slots are in use", "max_replication_slots = 13", "drop an unused slot",
+			},
+			nodeError: []string{"all 3 replication slots are in use", "drop an unused slot"},
 			repair: func(m *misconfigFixture) {
 				m.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
 			},
 		},
 		{
 			name: "the role may not replicate", id: "P04",
-			apply:   func(m *misconfigFixture) { m.sql("ALTER ROLE cdc NOREPLICATION") },
-			checked: []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
-			said:    []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
-			repair:  runPrintedFix,
+			apply:     func(m *misconfigFixture) { m.sql("ALTER ROLE cdc NOREPLICATION") },
+			checked:   []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
+			nodeError: []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
+			repair:    runPrintedFix,
 		},
 		{
 			name: "the table belongs to somebody else", id: "P07",
-			apply:   func(m *misconfigFixture) { m.sql("ALTER TABLE products OWNER TO postgres") },
-			checked: []string{"role cdc is not allowed to create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
-			said:    []string{"role cdc is not allowed to create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
-			repair:  runPrintedFix,
+			apply: func(m *misconfigFixture) { m.sql("ALTER TABLE products OWNER TO postgres") },
+			checked: []string{
+				"role cdc is not allowed to create it: the role does not own public.products",
+				"CREATE PUBLICATION", "as a superuser",
+			},
+			nodeError: []string{
+				"role cdc is not allowed to create it: the role does not own public.products",
+				"CREATE PUBLICATION", "as a superuser",
+			},
+			repair: runPrintedFix,
 		},
 		{
 			name: "unknown table", id: "T01", tables: "- {match: public.product, topic: '{topic}'}",
 			apply:   func(*misconfigFixture) {},
 			checked: []string{"there is no table public.product", "set match: public.products in the table rule"},
-			said:    []string{"there is no table public.product in database", "set match: public.products in the table rule"},
+			nodeError: []string{
+				"there is no table public.product in database",
+				"set match: public.products in the table rule",
+			},
 			repair: func(m *misconfigFixture) {
 				m.sql("CREATE TABLE product (id int PRIMARY KEY)", "ALTER TABLE product OWNER TO cdc")
 			},
 		},
 		{
 			name: "the topic is missing and may not be created", id: "K02", kafka: "topics: {create: false}",
-			apply:   func(*misconfigFixture) {},
-			checked: []string{"does not exist, and kafka.topics.create is false", "kafka-topics.sh", "--create --topic"},
-			said:    []string{"does not exist, and kafka.topics.create is false", "kafka-topics.sh", "--create --topic"},
-			repair:  func(m *misconfigFixture) { createTopic(m.t, devtest.Kafka(m.t).Brokers(), m.topic) },
+			apply: func(*misconfigFixture) {},
+			checked: []string{
+				"does not exist, and kafka.topics.create is false", "kafka-topics.sh", "--create --topic",
+			},
+			nodeError: []string{
+				"does not exist, and kafka.topics.create is false", "kafka-topics.sh", "--create --topic",
+			},
+			repair: func(m *misconfigFixture) { createTopic(m.t, devtest.Kafka(m.t).Brokers(), m.topic) },
 		},
 	}
 }
@@ -129,6 +148,7 @@ const rolePassword = "kept in a safe"
 func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
+
 	kafka := devtest.Kafka(t)
 	devtest.InstallComponents(t, devstack.ComponentPostgres)
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
@@ -142,18 +162,22 @@ func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	execute(t, server.URL("postgres"), "CREATE ROLE cdc LOGIN")
 	for i, wrong := range misconfigurations() {
 		t.Run(wrong.name, func(t *testing.T) {
 			m := &misconfigFixture{t: t, server: server, name: fmt.Sprintf("mistake%d", i), topic: devtest.Topic(t)}
 			m.prepare()
 			wrong.apply(m)
+
 			tables := wrong.tables
 			if tables == "" {
 				tables = "- {match: public.*, topic: '{topic}'}"
 			}
-			s := newSite(t, plain, fmt.Sprintf("brokers: [%s]\n%s", kafka.Brokers(), wrong.kafka),
-				fmt.Sprintf("- name: %s\n  source: {postgres: %s}\n  backfill: off\n  tables:\n%s", m.name, m.file, indent(strings.ReplaceAll(tables, "{topic}", m.topic))))
+			pipeline := fmt.Sprintf("- name: %s\n  source: {postgres: %s}\n  backfill: off\n  tables:\n%s",
+				m.name, m.file, indent(strings.ReplaceAll(tables, "{topic}", m.topic)))
+			s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]\n%s", kafka.Brokers(), wrong.kafka), pipeline)
+
 			wrong.run(m, s)
 		})
 	}
@@ -165,10 +189,12 @@ func (m *misconfigFixture) prepare() {
 	if err := m.server.CreateDatabase(m.t.Context(), m.name); err != nil {
 		m.t.Fatal(err)
 	}
+
 	m.url = m.server.URL(m.name)
 	m.sql("ALTER ROLE cdc REPLICATION PASSWORD '"+rolePassword+"'",
 		"GRANT CREATE ON DATABASE "+m.name+" TO cdc",
 		"CREATE TABLE products (id int PRIMARY KEY)", "ALTER TABLE products OWNER TO cdc")
+
 	u, err := url.Parse(m.url)
 	if err != nil {
 		m.t.Fatal(err)
@@ -177,27 +203,29 @@ func (m *misconfigFixture) prepare() {
 	m.file = fmt.Sprintf("{url: %q, password: %q}", u, rolePassword)
 }
 
-func (wrong *misconfiguration) run(m *misconfigFixture, s *site) {
+func (wrong *misconfiguration) run(m *misconfigFixture, s *sandbox) {
 	t := m.t
 	out, _, code := s.command(t, "check", "--json")
 	m.fix = wrong.findings(t, out, code)
+
 	text, _, code := s.command(t, "check")
 	if code != 1 {
 		t.Errorf("check: got exit status %d, want 1", code)
 	}
-	if problem := contains("check", text, append(wrong.checked, "to fix: ")...); problem != "" {
-		t.Error(problem)
-	}
+	checkContains(t, "check", text, append(wrong.checked, "to fix: ")...)
 
 	n := s.start(t)
 	table := "products"
 	if strings.Contains(wrong.tables, "public.product,") {
 		table = "product"
 	}
-	n.awaitState(t, "waiting", wrong.said...)
-	eventually(t, time.Minute, func() string { return s.restarted(t, 3) })
-	if lines := linesWith(n.Log(), wrong.said[0]); len(lines) != 1 || contains("the log line", lines[0], "level=WARN") != "" {
-		t.Errorf("after three runs that failed alike: got %d lines of log about it, want one warning:\n%s", len(lines), strings.Join(lines, "\n"))
+
+	n.awaitState(t, "waiting", wrong.nodeError...)
+	eventually(t, time.Minute, func() string { return s.restartsProblem(t, 3) })
+	lines := linesWith(n.Log(), wrong.nodeError[0])
+	if len(lines) != 1 || missingText("the log line", lines[0], "level=WARN") != "" {
+		t.Errorf("after three runs that failed alike: got %d log lines with the error, want one warning:\n%s",
+			len(lines), strings.Join(lines, "\n"))
 	}
 
 	wrong.repair(m)
@@ -205,16 +233,19 @@ func (wrong *misconfiguration) run(m *misconfigFixture, s *site) {
 	m.sql("INSERT INTO " + table + " VALUES (1)")
 	awaitDrained(t, m.url, "kafkasync_"+m.name)
 	if got := endOffsets(t, devtest.Kafka(t).Brokers(), m.topic).total(); got != 1 {
-		t.Errorf("got %d messages of the first change after it was mended, want 1", got)
+		t.Errorf("got %d messages for the first change after the fix, want 1", got)
 	}
+
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
+
 	for _, all := range []string{out, text, n.Log()} {
 		if strings.Contains(all, rolePassword) {
-			t.Errorf("the password was printed:\n%s", all)
+			t.Errorf("got the password in the output, want it hidden:\n%s", all)
 		}
 	}
+
 	if err := m.server.DropDatabase(t.Context(), m.name); err != nil {
 		t.Error(err)
 	}
@@ -228,6 +259,7 @@ func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		t.Fatalf("check --json: %v: %s", err, out)
 	}
+
 	bad := slices.DeleteFunc(all, func(f kafkasync.Finding) bool { return f.Severity != kafkasync.SeverityError })
 	for _, f := range bad {
 		if f.ID != wrong.id || f.Fix == "" {
@@ -237,14 +269,13 @@ func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix
 	if len(bad) == 0 || code != 1 {
 		t.Fatalf("check --json: got %d errors and exit status %d, want an error and 1", len(bad), code)
 	}
-	if problem := contains("check's first error", bad[0].What+"\n"+bad[0].Why+"\n"+bad[0].Fix, wrong.checked...); problem != "" {
-		t.Error(problem)
-	}
+
+	checkContains(t, "check's first error", bad[0].What+"\n"+bad[0].Why+"\n"+bad[0].Fix, wrong.checked...)
 	return bad[0].Fix
 }
 
-// restarted returns a problem unless the pipeline has restarted at least want times.
-func (s *site) restarted(t testing.TB, want int) (problem string) {
+// restartsProblem returns a problem unless the pipeline has restarted at least want times.
+func (s *sandbox) restartsProblem(t testing.TB, want int) (problem string) {
 	t.Helper()
 	if got := s.restarts(t); got < want {
 		return fmt.Sprintf("got %d restarts, want %d", got, want)
@@ -252,14 +283,16 @@ func (s *site) restarted(t testing.TB, want int) (problem string) {
 	return ""
 }
 
-func (s *site) restarts(t testing.TB) int {
+func (s *sandbox) restarts(t testing.TB) int {
 	t.Helper()
 	_, body, err := s.get(t.Context(), "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	counter := regexp.MustCompile(`(?m)^kafkasync_pipeline_restarts_total\{.*\} (\d+)$`)
 	total := 0
-	for _, match := range regexp.MustCompile(`(?m)^kafkasync_pipeline_restarts_total\{.*\} (\d+)$`).FindAllSubmatch(body, -1) {
+	for _, match := range counter.FindAllSubmatch(body, -1) {
 		n, err := strconv.Atoi(string(match[1]))
 		if err != nil {
 			t.Fatal(err)
@@ -275,7 +308,9 @@ func linesWith(text, part string) []string {
 
 func TestInvalidConfig_IsRejectedWithAllErrors(t *testing.T) {
 	tier.Set(t, tier.Control)
-	s := newSite(t, plain, "brokers: [127.0.0.1:9092]", pipelineText("shop", "postgres://cdc@127.0.0.1/shop", "- match: public.*"))
+	pipeline := pipelineText("shop", "postgres://cdc@127.0.0.1/shop", "- match: public.*")
+	s := newSandbox(t, plainBuild, "brokers: [127.0.0.1:9092]", pipeline)
+
 	s.write(t, `kafka:
   broker: [127.0.0.1:9092]
   topics: {partitions: many}
@@ -284,20 +319,22 @@ pipelines:
     source: {postgres: {url: "postgres://cdc:very-secret@127.0.0.1/shop"}}
     tables: []
 `)
+
 	for _, command := range []string{"check", "run"} {
 		_, stderr, code := s.command(t, command)
 		if code != 1 {
 			t.Errorf("%s: got exit status %d, want 1", command, code)
 		}
-		if problem := contains(command, stderr, "kafkasync.yaml:2:3: ", `did you mean "brokers"?`, "kafkasync.yaml:3:24: ", "kafkasync.yaml:7:", "to fix: "); problem != "" {
-			t.Error(problem)
-		}
+		checkContains(t, command, stderr, "kafkasync.yaml:2:3: ", `did you mean "brokers"?`,
+			"kafkasync.yaml:3:24: ", "kafkasync.yaml:7:", "to fix: ")
 		if strings.Contains(stderr, "very-secret") {
-			t.Errorf("%s prints the password:\n%s", command, stderr)
+			t.Errorf("%s: got the password in the output, want it hidden:\n%s", command, stderr)
 		}
 	}
+
 	s.write(t, "kafka: [\n")
-	if _, stderr, code := s.command(t, "run"); code != 1 || contains("", stderr, "kafkasync.yaml:", "invalid YAML", "to fix: ") != "" {
-		t.Errorf("got exit status %d and %q, want 1 and where the file is not YAML", code, stderr)
+	_, stderr, code := s.command(t, "run")
+	if code != 1 || missingText("", stderr, "kafkasync.yaml:", "invalid YAML", "to fix: ") != "" {
+		t.Errorf("got exit status %d and %q, want 1 and the position of the invalid YAML", code, stderr)
 	}
 }

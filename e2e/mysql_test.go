@@ -19,6 +19,7 @@ import (
 func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
+
 	for flavour, start := range map[string]func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error){
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,
 	} {
@@ -29,46 +30,64 @@ func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { noError(t, server.Close()) })
+
 			brokers := devtest.Kafka(t).Brokers()
 			executeMySQL(t, server, "", "CREATE DATABASE shop; CREATE TABLE shop.items (id INT PRIMARY KEY)")
 			topic := devtest.Topic(t)
-			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions),
+			sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, partitions),
 				mysqlPipeline(server, fmt.Sprintf("- {match: shop.items, topic: %s, delay: 0}", topic)))
-			site.addToken(t)
-			if out, errs, code := site.command(t, "check"); code != 0 || !strings.Contains(out, "M18") {
-				t.Errorf("check: got exit status %d, want 0 and that the log can be read:\n%s%s", code, out, errs)
+			sandbox.addToken(t)
+
+			if out, errs, code := sandbox.command(t, "check"); code != 0 || !strings.Contains(out, "M18") {
+				t.Errorf("check: got exit status %d, want 0 and the finding M18:\n%s%s", code, out, errs)
 			}
-			n := site.start(t)
+
+			n := sandbox.start(t)
 			n.awaitState(t, "streaming")
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (1)")
-			awaitDrainedMySQL(t, site, server)
-			if out, _, code := site.command(t, "position", "show", "shop"); code != 0 || !strings.Contains(out, server.Flavour()+":") {
+			awaitDrainedMySQL(t, sandbox, server)
+			out, _, code := sandbox.command(t, "position", "show", "shop")
+			if code != 0 || !strings.Contains(out, server.Flavour()+":") {
 				t.Errorf("position show: got exit status %d, want a position of %s:\n%s", code, server.Flavour(), out)
 			}
+
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (2)")
 			purgeBinlog(t, server)
 
-			n = site.start(t)
+			n = sandbox.start(t)
 			n.awaitState(t, "stopped", "purged", "kafkasync recover shop --new-slot")
-			if out, errs, code := site.command(t, "recover", "shop", "--adopt-slot"); code != 1 || !strings.Contains(errs, "has no replication slots") {
-				t.Errorf("adopting a slot: got exit status %d, want to hear that there is none:\n%s%s", code, out, errs)
+
+			if out, errs, code := sandbox.command(t, "recover", "shop", "--adopt-slot"); code != 1 ||
+				!strings.Contains(errs, "has no replication slots") {
+				t.Errorf("adopting a slot: got exit status %d, want 1 and an error that MySQL has no slots:\n%s%s",
+					code, out, errs)
 			}
-			out, errs, code := site.command(t, "recover", "shop", "--new-slot")
-			if code != 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "will start from scratch at the end of the binlog") {
-				t.Fatalf("recovering: got exit status %d:\n%s%s", code, out, errs)
+
+			out, errs, code := sandbox.command(t, "recover", "shop", "--new-slot")
+			if code != 0 ||
+				!strings.Contains(strings.Join(strings.Fields(out), " "),
+					"will start from scratch at the end of the binlog") {
+				t.Fatalf("recovering: got exit status %d, want 0 and a start at the end of the binlog:\n%s%s",
+					code, out, errs)
 			}
 			n.awaitState(t, "streaming")
-			if gaps := site.gaps(t); len(gaps) != 1 || gaps[0].Table != "shop.items" || !strings.Contains(gaps[0].Cause, "purged") {
-				t.Errorf("got the gaps %+v, want what was purged", gaps)
+			gaps := sandbox.gaps(t)
+			if len(gaps) != 1 || gaps[0].Table != "shop.items" || !strings.Contains(gaps[0].Cause, "purged") {
+				t.Errorf("got the gaps %+v, want one for the purged changes of shop.items", gaps)
 			}
+
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (3)")
-			awaitDrainedMySQL(t, site, server)
+			awaitDrainedMySQL(t, sandbox, server)
+
 			var keys []string
-			readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
-			if got := strings.Join(keys, " "); len(keys) != 2 || !strings.Contains(got, "1") || !strings.Contains(got, "3") {
+			readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) {
+				keys = append(keys, string(r.Key))
+			})
+			got := strings.Join(keys, " ")
+			if len(keys) != 2 || !strings.Contains(got, "1") || !strings.Contains(got, "3") {
 				t.Errorf("got %s in Kafka, want 1 and 3", got)
 			}
 		})
@@ -96,7 +115,8 @@ func mysqlPipeline(server *devstack.MySQL, tables string) string {
 }
 
 func mysqlPipelineAt(name, flavour, url, tables string) string {
-	return fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  backfill: off\n  tables:\n%s", name, flavour, url, indent(indent(tables)))
+	return fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  backfill: off\n  tables:\n%s",
+		name, flavour, url, indent(indent(tables)))
 }
 
 func executeMySQL(t testing.TB, server *devstack.MySQL, database, sql string) {
@@ -116,17 +136,18 @@ func queryMySQL(t testing.TB, server *devstack.MySQL, sql string) [][]string {
 }
 
 // awaitDrainedMySQL waits until the pipeline has committed all that the server has executed.
-func awaitDrainedMySQL(t testing.TB, s *site, server *devstack.MySQL) {
+func awaitDrainedMySQL(t testing.TB, s *sandbox, server *devstack.MySQL) {
 	t.Helper()
 	awaitDrainedMySQLWithin(t, time.Minute, s, server)
 }
 
-func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *site, server *devstack.MySQL) {
+func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *sandbox, server *devstack.MySQL) {
 	t.Helper()
 	text, err := server.ExecutedGTIDs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := "mariadb:" + text
 	if server.Flavour() == "mysql" {
 		set, err := gtid.ParseSet(text)
@@ -135,6 +156,7 @@ func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *site, server 
 		}
 		want = "mysql:" + set.String()
 	}
+
 	eventually(t, limit, func() string {
 		p, err := s.pipeline(t.Context())
 		switch {
@@ -166,7 +188,7 @@ func gtidNumber(pos string) (uint64, error) {
 	at := strings.LastIndexAny(pos, ":-")
 	n, err := strconv.ParseUint(pos[at+1:], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no GTID: %w", pos, err)
+		return 0, fmt.Errorf("%q is not a GTID: %w", pos, err)
 	}
 	return n, nil
 }

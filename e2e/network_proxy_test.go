@@ -18,17 +18,31 @@ import (
 // A network that lost or duplicated bytes would inject faults that TCP never shows.
 func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 	l := newFaultyNetwork(t)
-	server, address, unharmed := listen(t, "127.0.0.1:0"), devtest.FreeAddress(t), devtest.FreeAddress(t)
-	l.proxy(t, tcpProxy{address: address, server: server.Addr().String(), to: "b", from: func(*net.TCPConn) string { return "a" }})
-	l.proxy(t, tcpProxy{address: unharmed, server: server.Addr().String(), to: toKafka, from: func(*net.TCPConn) string { return "a" }})
+	server := listen(t, "127.0.0.1:0")
+	address := devtest.FreeAddress(t)
+	unharmed := devtest.FreeAddress(t)
+	l.proxy(t, tcpProxy{
+		address: address,
+		server:  server.Addr().String(),
+		to:      "b",
+		from:    func(*net.TCPConn) string { return "a" },
+	})
+	l.proxy(t, tcpProxy{
+		address: unharmed,
+		server:  server.Addr().String(),
+		to:      toKafka,
+		from:    func(*net.TCPConn) string { return "a" },
+	})
+
 	client, served := connection(t, address, server)
 	stop := make(chan struct{})
 	forth, back := startByteStream(t, client, served, stop), startByteStream(t, served, client, stop)
 
 	for range 5 {
 		for _, flow := range []*byteStream{forth, back} {
-			flow.awaitBytes(t, flow.got.Load()+1<<20)
+			flow.awaitReceived(t, flow.got.Load()+1<<20)
 		}
+
 		l.isolate("a")
 		l.awaitStalled(t, forth, back)
 		before := forth.got.Load() + back.got.Load()
@@ -39,11 +53,13 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 		if _, err := waiting.Write([]byte("late")); err != nil {
 			t.Fatal(err)
 		}
+
 		other, _ := connection(t, unharmed, server) // other destinations stay reachable
 		other.Close()
 		if after := forth.got.Load() + back.got.Load(); after != before {
-			t.Errorf("%d bytes came through while the line was silent", after-before)
+			t.Errorf("got %d bytes through the cut connection, want none", after-before)
 		}
+
 		l.heal()
 		late, err := server.Accept()
 		if err != nil {
@@ -51,12 +67,16 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 		}
 		waiting.Close()
 		if all, err := io.ReadAll(late); string(all) != "late" || err != nil {
-			t.Errorf("got %q (%v), want what was said in the silence", all, err)
+			t.Errorf("got %q (%v), want the bytes that were written during the cut", all, err)
 		}
 		late.Close()
+
 		// Otherwise the next round would stall a direction of that connection too.
-		devtest.Until(t, time.Minute, "the proxy has closed the connection", func() bool { return l.count("a", "b") == 1 })
+		devtest.Until(t, time.Minute, "the proxy has closed the connection", func() bool {
+			return l.count("a", "b") == 1
+		})
 	}
+
 	close(stop)
 	forth.checkComplete(t)
 	back.checkComplete(t)
@@ -67,6 +87,7 @@ func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 	l := newFaultyNetwork(t)
 	behind, address := devtest.FreeAddress(t), devtest.FreeAddress(t)
 	l.proxy(t, tcpProxy{address: address, server: behind, to: "b", from: func(*net.TCPConn) string { return "a" }})
+
 	refused := func() string {
 		conn, err := dial(t, address)
 		if err == nil {
@@ -80,6 +101,7 @@ func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 	if problem := refused(); problem != "" {
 		t.Error(problem)
 	}
+
 	for range 3 {
 		server := listen(t, behind)
 		client, served := connection(t, address, server)
@@ -89,9 +111,11 @@ func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 		if err := client.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
+
 		if got, err := io.ReadAll(served); string(got) != "question" || err != nil {
 			t.Errorf("got %q (%v), want the question and its end", got, err)
 		}
+
 		if _, err := served.Write([]byte("answer")); err != nil {
 			t.Fatal(err)
 		}
@@ -99,11 +123,13 @@ func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 		if got, err := io.ReadAll(client); string(got) != "answer" || err != nil {
 			t.Errorf("got %q (%v), want the answer after the end of the question", got, err)
 		}
+
 		client, served = connection(t, address, server)
 		resetConn(served.(*net.TCPConn))
 		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("got %v, want the connection to be reset", err)
 		}
+
 		server.Close()
 		eventually(t, time.Minute, refused)
 	}
@@ -146,10 +172,12 @@ func connection(t *testing.T, address string, server net.Listener) (client, serv
 		}
 		return ""
 	})
+
 	t.Cleanup(func() { _ = client.Close() }) // the test may have closed it already
 	if _, err := client.Write([]byte(greeting)); err != nil {
 		t.Fatal(err)
 	}
+
 	for {
 		var err error
 		if served, err = server.Accept(); err != nil {
@@ -177,7 +205,9 @@ func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteS
 	t.Helper()
 	f := &byteStream{sent: make(chan int64, 1), seen: make(chan error, 1)}
 	go func() {
-		source, some, sent := rand.NewChaCha8([32]byte{}), make([]byte, 10_007), int64(0)
+		source := rand.NewChaCha8([32]byte{})
+		buf := make([]byte, 10_007)
+		sent := int64(0)
 		for {
 			select {
 			case <-stop:
@@ -186,22 +216,25 @@ func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteS
 				return
 			default:
 			}
-			_, _ = source.Read(some) // never fails
-			n, err := from.Write(some)
-			if sent += int64(n); err != nil {
+			_, _ = source.Read(buf) // never fails
+			n, err := from.Write(buf)
+			sent += int64(n)
+			if err != nil {
 				f.sent <- sent
 				return
 			}
 		}
 	}()
+
 	go func() {
-		source, some := rand.NewChaCha8([32]byte{}), make([]byte, 8192)
+		source := rand.NewChaCha8([32]byte{})
+		buf := make([]byte, 8192)
 		for {
-			n, err := to.Read(some)
+			n, err := to.Read(buf)
 			want := make([]byte, n)
 			_, _ = source.Read(want) // never fails
-			if !bytes.Equal(some[:n], want) {
-				err = errors.New("other bytes arrive than were sent")
+			if !bytes.Equal(buf[:n], want) {
+				err = errors.New("the received bytes differ from the sent ones")
 			}
 			f.got.Add(int64(n))
 			if err != nil {
@@ -213,11 +246,11 @@ func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteS
 	return f
 }
 
-func (f *byteStream) awaitBytes(t *testing.T, to int64) {
+func (f *byteStream) awaitReceived(t *testing.T, to int64) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		if f.got.Load() < to {
-			return "nothing arrives any more"
+			return fmt.Sprintf("got %d bytes, want %d", f.got.Load(), to)
 		}
 		return ""
 	})
@@ -231,12 +264,14 @@ func (l *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.held != 2 {
-			return fmt.Sprintf("%d directions of it are held back, want both", l.held)
+			return fmt.Sprintf("got %d stalled directions, want both", l.held)
 		}
 		for one := range l.open {
-			there, here := one.forth.Load()-int64(len(greeting)), one.back.Load()
+			there := one.forth.Load() - int64(len(greeting))
+			here := one.back.Load()
 			if one.to != toKafka && (there != forth.got.Load() || here != back.got.Load()) {
-				return fmt.Sprintf("%d bytes have arrived there and %d here, want %d and %d", forth.got.Load(), back.got.Load(), there, here)
+				return fmt.Sprintf("%d bytes have arrived there and %d here, want %d and %d",
+					forth.got.Load(), back.got.Load(), there, here)
 			}
 		}
 		return ""

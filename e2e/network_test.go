@@ -48,6 +48,7 @@ func newFaultyNetwork(t testing.TB) *faultyNetwork {
 	t.Helper()
 	l := &faultyNetwork{cut: map[[2]string]bool{}, open: map[*proxiedConn]struct{}{}}
 	l.healed = sync.NewCond(&l.mu)
+
 	t.Cleanup(func() {
 		l.mu.Lock()
 		l.ended = true
@@ -120,8 +121,8 @@ func (l *faultyNetwork) heal() {
 // silent reports whether a route is cut. l.mu must be held.
 func (l *faultyNetwork) silent(from, to string) bool { return l.cut[[2]string{from, to}] && !l.ended }
 
-// passes waits until a route is open. It returns false if the test has ended.
-func (l *faultyNetwork) passes(from, to string) bool {
+// awaitOpen waits until a route is open. It returns false if the test has ended.
+func (l *faultyNetwork) awaitOpen(from, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held++
@@ -139,6 +140,7 @@ func (l *faultyNetwork) add(one *proxiedConn) bool {
 	if l.ended {
 		return false
 	}
+
 	l.open[one] = struct{}{}
 	if l.silent(one.from, one.to) {
 		one.interrupt(time.Unix(1, 0))
@@ -166,6 +168,7 @@ func (c *proxiedConn) carry() {
 		resetConn(c.server)
 		return
 	}
+
 	defer c.network.remove(c)
 	back := make(chan struct{})
 	go func() {
@@ -174,6 +177,7 @@ func (c *proxiedConn) carry() {
 	}()
 	c.pump(c.server, c.client, &c.forth)
 	<-back
+
 	c.client.Close()
 	c.server.Close()
 }
@@ -189,7 +193,7 @@ func (c *proxiedConn) pump(to, from *net.TCPConn, carried *atomic.Int64) {
 		case err == nil:
 			_ = to.CloseWrite() // fails only if the peer is gone
 			return
-		case errors.Is(err, os.ErrDeadlineExceeded) && c.network.passes(c.from, c.to):
+		case errors.Is(err, os.ErrDeadlineExceeded) && c.network.awaitOpen(c.from, c.to):
 			continue
 		}
 		resetConn(to) // also ends the other direction
@@ -238,6 +242,7 @@ func (f *tcpProxy) awaitServer(ctx context.Context) bool {
 			conn.Close()
 			return true
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -254,9 +259,11 @@ func (f *tcpProxy) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, shut := context.WithCancel(ctx)
 	defer shut()
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
+
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
@@ -275,9 +282,10 @@ func (f *tcpProxy) serve(ctx context.Context) error {
 // admit connects a client to the server as soon as the route is open.
 func (f *tcpProxy) admit(ctx context.Context, client *net.TCPConn) error {
 	c := &proxiedConn{network: f.network, from: f.from(client), to: f.to, client: client}
-	if !f.network.passes(c.from, c.to) {
+	if !f.network.awaitOpen(c.from, c.to) {
 		return net.ErrClosed
 	}
+
 	var err error
 	if c.server, err = f.dial(ctx); err != nil {
 		return err

@@ -23,8 +23,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// site is the environment of a test's node: its binary, config file, directory and HTTP address.
-type site struct {
+// sandbox is the environment of a test's node: its binary, config file, directory and HTTP address.
+type sandbox struct {
 	binary string
 	name   string
 	dir    string
@@ -34,28 +34,29 @@ type site struct {
 	pid    atomic.Int64 // of the node that was started last
 }
 
-// newSite writes the config file of a single node. kafka and pipelines are the unindented contents
+// newSandbox writes the config file of a single node. kafka and pipelines are the unindented contents
 // of those sections.
-func newSite(t testing.TB, f flavour, kafka, pipelines string) *site {
+func newSandbox(t testing.TB, f buildVariant, kafka, pipelines string) *sandbox {
 	t.Helper()
-	s := &site{binary: binary(t, f), dir: t.TempDir(), http: devtest.FreeAddress(t)}
+	s := &sandbox{binary: binary(t, f), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
-	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))
+	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), lastID.Add(1))
+
 	s.rewrite(t, kafka, pipelines)
 	return s
 }
 
-var sites atomic.Int64
+var lastID atomic.Int64
 
 // rewrite replaces the node's config file.
-func (s *site) rewrite(t testing.TB, kafka, pipelines string) {
+func (s *sandbox) rewrite(t testing.TB, kafka, pipelines string) {
 	t.Helper()
 	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s\nhttp: {listen: %q}\nkafka:\n%s\npipelines:\n%s\n",
 		s.name, filepath.Join(s.dir, "data"), s.http, indent(kafka), indent(pipelines)))
 }
 
-func (s *site) write(t testing.TB, text string) {
+func (s *sandbox) write(t testing.TB, text string) {
 	t.Helper()
 	if err := os.WriteFile(s.file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -63,13 +64,24 @@ func (s *site) write(t testing.TB, text string) {
 }
 
 // addToken adds the operator token, which admin commands need, to the config file.
-func (s *site) addToken(t testing.TB) {
+func (s *sandbox) addToken(t testing.TB) {
 	t.Helper()
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.write(t, strings.Replace(string(text), "http: {", "http: {token: "+operatorToken+", ", 1))
+}
+
+// kafkaSection returns the contents of the config section "kafka".
+func kafkaSection(brokers string, partitions int) string {
+	return fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions)
+}
+
+// withBackfill makes a pipeline publish the existing rows of its tables.
+func withBackfill(pipeline string) string {
+	return strings.Replace(pipeline, "backfill: off", "backfill: all", 1)
 }
 
 func indent(text string) string {
@@ -77,22 +89,35 @@ func indent(text string) string {
 }
 
 // command runs kafkasync to its end and returns what it printed and its exit status.
-func (s *site) command(t testing.TB, args ...string) (stdout, stderr string, code int) {
+func (s *sandbox) command(t testing.TB, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
 	var out, errs bytes.Buffer
-	cmd := inOwnSession(s.prepare(ctx, args...))
+	cmd := inOwnSession(s.newCmd(ctx, args...))
 	cmd.Stdout, cmd.Stderr = &out, &errs
+
 	err := cmd.Run()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		t.Fatalf("kafkasync %s: %v", strings.Join(args, " "), err)
 	}
+
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
-func (s *site) prepare(ctx context.Context, args ...string) *exec.Cmd {
+// mustRun runs a command that must succeed, and returns what it prints.
+func (s *sandbox) mustRun(t testing.TB, args ...string) string {
+	t.Helper()
+	out, errs, code := s.command(t, args...)
+	if code != 0 {
+		t.Fatalf("kafkasync %s: got exit status %d, want 0:\n%s%s", strings.Join(args, " "), code, out, errs)
+	}
+	return out
+}
+
+func (s *sandbox) newCmd(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, s.binary, append(args, "-c", s.file)...)
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), s.env...)
@@ -103,13 +128,13 @@ func (s *site) prepare(ctx context.Context, args ...string) *exec.Cmd {
 type node struct {
 	process
 
-	site *site
+	sandbox *sandbox
 }
 
 // start runs a node, which ends with the test.
-func (s *site) start(t testing.TB) *node {
+func (s *sandbox) start(t testing.TB) *node {
 	t.Helper()
-	n := &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run")), s}
+	n := &node{launch(t, "kafkasync", s.newCmd(context.WithoutCancel(t.Context()), "run")), s}
 	s.pid.Store(int64(n.PID()))
 	return n
 }
@@ -120,49 +145,55 @@ func (n *node) terminate(t testing.TB) int {
 	// Until it logs its first line, the node has no signal handler, and SIGTERM would kill it.
 	eventually(t, time.Minute, func() string {
 		if n.alive() && n.Log() == "" {
-			return "kafkasync has not said anything yet"
+			return "kafkasync has not logged anything yet"
 		}
 		return ""
 	})
+
 	n.signal(t, syscall.SIGTERM)
 	return n.exit(t)
 }
 
 // get sends a GET request to the node.
-func (s *site) get(ctx context.Context, path string) (code int, body []byte, err error) {
+func (s *sandbox) get(ctx context.Context, path string) (code int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.http+path, nil)
 	if err != nil {
 		return 0, nil, err
 	}
 	req.Header.Set("Authorization", "Bearer "+operatorToken)
 	req.Close = true // an idle connection would outlive the process that is killed
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
+
 	body, err = io.ReadAll(resp.Body)
 	return resp.StatusCode, body, err
 }
 
 // status returns the node's status, without the gaps in which no change is missing: those for rows
 // that existed before the first start, and those for a table rewrite by ALTER TABLE.
-func (s *site) status(ctx context.Context) (api.Status, error) {
+func (s *sandbox) status(ctx context.Context) (api.Status, error) {
 	status, err := s.fullStatus(ctx)
 	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
-		return g.Cause == source.CauseInitialSnapshot || strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
+		return g.Cause == source.CauseInitialSnapshot ||
+			strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
 	})
 	return status, err
 }
 
 // fullStatus returns the node's status with all gaps.
-func (s *site) fullStatus(ctx context.Context) (api.Status, error) {
+func (s *sandbox) fullStatus(ctx context.Context) (api.Status, error) {
 	code, body, err := s.get(ctx, "/api/status")
 	if err != nil {
 		return api.Status{}, err
 	}
+
 	var status api.Status
 	if err := json.Unmarshal(body, &status); err != nil {
 		return api.Status{}, fmt.Errorf("status %d: %w: %s", code, err, body)
@@ -170,11 +201,12 @@ func (s *site) fullStatus(ctx context.Context) (api.Status, error) {
 	if len(status.Pipelines) != 1 {
 		return api.Status{}, fmt.Errorf("got %d pipelines, want 1: %s", len(status.Pipelines), body)
 	}
+
 	return status, nil
 }
 
 // pipeline returns the state of the node's only pipeline.
-func (s *site) pipeline(ctx context.Context) (api.Pipeline, error) {
+func (s *sandbox) pipeline(ctx context.Context) (api.Pipeline, error) {
 	status, err := s.status(ctx)
 	if err != nil {
 		return api.Pipeline{}, err
@@ -183,7 +215,7 @@ func (s *site) pipeline(ctx context.Context) (api.Pipeline, error) {
 }
 
 // gaps returns the gaps that status reports.
-func (s *site) gaps(t testing.TB) []api.Gap {
+func (s *sandbox) gaps(t testing.TB) []api.Gap {
 	t.Helper()
 	status, err := s.status(t.Context())
 	if err != nil {
@@ -199,13 +231,15 @@ func (n *node) awaitState(t testing.TB, state string, parts ...string) {
 		if !n.alive() {
 			t.Fatalf("waiting for the state %s: kafkasync has ended", state)
 		}
-		p, err := n.site.pipeline(t.Context())
+
+		p, err := n.sandbox.pipeline(t.Context())
 		switch {
 		case err != nil:
 			return err.Error()
 		case p.State != state:
 			return fmt.Sprintf("the pipeline is %s (%s), want %s", p.State, p.Error, state)
 		}
-		return contains("the pipeline's error", p.Error, parts...)
+
+		return missingText("the pipeline's error", p.Error, parts...)
 	})
 }

@@ -29,12 +29,15 @@ func launch(t testing.TB, name string, cmd *exec.Cmd) process {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := process{started}
+
 	t.Cleanup(func() {
 		p.kill(t)
 		if t.Failed() {
-			t.Logf("%s, process %d, exit status %d, said:\n%s", name, p.PID(), p.ExitCode(), p.Tail(40))
+			t.Logf("%s, process %d, exit status %d, logged:\n%s", name, p.PID(), p.ExitCode(), p.Tail(40))
 		}
+
 		// These must never appear in a log, even if the test passes.
 		for _, bad := range []string{"DATA RACE", "panic:", "goroutine 1 ["} {
 			if strings.Contains(p.Log(), bad) {

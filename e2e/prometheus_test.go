@@ -45,26 +45,32 @@ type promQuery struct {
 func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
-	database, topic := devtest.Database(t), devtest.Topic(t)
+
+	database := devtest.Database(t)
+	topic := devtest.Topic(t)
 	execute(t, database, "CREATE TABLE products (id int PRIMARY KEY)")
-	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
+	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("scraped", database, fmt.Sprintf("- {match: public.products, topic: %s, delay: 1s}", topic)))
+
 	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	must(t, err)
-	_, target := ownCache(t)
+	_, target := startDedicatedCache(t)
 	s.write(t, string(text)+"stores: [{name: cache, table: public.products, "+target+"}]\n")
+
 	n := s.start(t)
 	n.awaitState(t, "streaming")
 	s.awaitFollowing(t)
+
 	server := startPrometheus(t, s.http, startScrapedConsumer(t, topic))
 	execute(t, database, "INSERT INTO products SELECT generate_series(1, 100)",
 		// The restart counter appears only after a restart.
-		"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = 'kafkasync_scraped'")
+		"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots "+
+			"WHERE slot_name = 'kafkasync_scraped'")
 
 	queries := append(dashboardQueries(t), alertQueries(t)...)
 	if len(queries) < 40 {
-		t.Fatalf("got %d questions, want those of the whole dashboard and of all alerts", len(queries))
+		t.Fatalf("got %d queries, want those of the whole dashboard and of all alerts", len(queries))
 	}
 	eventually(t, 3*time.Minute, func() string {
 		for len(queries) > 0 {
@@ -80,7 +86,11 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 // startScrapedConsumer runs a consumer of the topic, and returns the address of its metrics.
 func startScrapedConsumer(t *testing.T, topic string) string {
 	t.Helper()
-	cfg := consumer.Config{Brokers: []string{devtest.Kafka(t).Brokers()}, Topics: []string{topic}, Name: topic + "-indexer"}
+	cfg := consumer.Config{
+		Brokers: []string{devtest.Kafka(t).Brokers()},
+		Topics:  []string{topic},
+		Name:    topic + "-indexer",
+	}
 	c := startConsumer(t, cfg, func([]kafkasync.Message) {})
 
 	registry := prometheus.NewRegistry()
@@ -104,6 +114,7 @@ func startPrometheus(t *testing.T, node, application string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: "prometheus", Names: []string{"prometheus"}, Ports: 1,
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
@@ -135,11 +146,13 @@ func fetch(ctx context.Context, address, path string, into any) error {
 	if err != nil {
 		return err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("got %s: %s (%w)", resp.Status, body, err)
@@ -161,12 +174,14 @@ func (q promQuery) unanswered(ctx context.Context, server string) string {
 		return fmt.Sprintf("%s: %s: %v", q.usedBy, q.query, err)
 	}
 	if len(answer.Data.Result) == 0 {
-		return fmt.Sprintf("%s: %s finds nothing", q.usedBy, q.query)
+		return fmt.Sprintf("%s: %s: got no series, want at least one", q.usedBy, q.query)
 	}
+
 	got := answer.Data.Result[0].Metric
 	for _, label := range q.labels {
 		if got[label] == "" {
-			return fmt.Sprintf("%s: %s has the labels %q, want also %s", q.usedBy, q.query, slices.Sorted(maps.Keys(got)), label)
+			return fmt.Sprintf("%s: %s has the labels %q, want also %s",
+				q.usedBy, q.query, slices.Sorted(maps.Keys(got)), label)
 		}
 	}
 	return ""
@@ -188,6 +203,7 @@ func unhealthyRule(ctx context.Context, server string) string {
 	if len(answer.Data.Groups) == 0 {
 		return "Prometheus has no rules"
 	}
+
 	for _, group := range answer.Data.Groups {
 		for _, rule := range group.Rules {
 			if rule.Health != "ok" {
@@ -205,6 +221,7 @@ func dashboardQueries(t *testing.T) []promQuery {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var dashboard struct {
 		Templating struct {
 			List []struct{ Name, Definition string }
@@ -217,13 +234,17 @@ func dashboardQueries(t *testing.T) []promQuery {
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
+
 	fill := strings.NewReplacer("$__rate_interval", "1m", "$job", ".*", "$pipeline", ".*")
 	legend := regexp.MustCompile(`{{(\w+)}}`)
 	values := regexp.MustCompile(`^label_values\((.+), (\w+)\)$`)
+
 	var all []promQuery
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
-			all = append(all, promQuery{"the panel " + p.Title, fill.Replace(target.Expr), matched(legend, target.LegendFormat)})
+			all = append(all, promQuery{
+				"the panel " + p.Title, fill.Replace(target.Expr), matched(legend, target.LegendFormat),
+			})
 		}
 	}
 	for _, v := range dashboard.Templating.List {
@@ -242,6 +263,7 @@ func alertQueries(t *testing.T) []promQuery {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var file struct {
 		Groups []struct {
 			Rules []struct {
@@ -253,8 +275,11 @@ func alertQueries(t *testing.T) []promQuery {
 	if err := yaml.Unmarshal(text, &file); err != nil {
 		t.Fatal(err)
 	}
-	metric, by := regexp.MustCompile(`kafkasync_\w+({[^}]*})?`), regexp.MustCompile(`by \(([^)]*)\)`)
-	spoken := regexp.MustCompile(`\$labels\.(\w+)`)
+
+	metric := regexp.MustCompile(`kafkasync_\w+({[^}]*})?`)
+	by := regexp.MustCompile(`by \(([^)]*)\)`)
+	mentioned := regexp.MustCompile(`\$labels\.(\w+)`)
+
 	var all []promQuery
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
@@ -263,7 +288,7 @@ func alertQueries(t *testing.T) []promQuery {
 				labels = append(labels, strings.Split(list, ", ")...)
 			}
 			for _, annotation := range rule.Annotations {
-				labels = append(labels, matched(spoken, annotation)...)
+				labels = append(labels, matched(mentioned, annotation)...)
 			}
 			for _, name := range metric.FindAllString(rule.Expr, -1) {
 				all = append(all, promQuery{"the alert " + rule.Alert, name, labels})

@@ -21,15 +21,15 @@ const operatorToken = "token-of-the-operator"
 // scenario is a pipeline that a test subjects to an incident. Every row written to its two tables
 // is recorded as a mark, which says whether the row must reach Kafka.
 type scenario struct {
-	t      *testing.T
-	server *devstack.Postgres
-	name   string // of the pipeline
-	url    string
-	topic  string
-	site   *site
-	node   *node
-	marks  []mark
-	stops  int // number of pipeline stops that the node must have logged
+	t       *testing.T
+	server  *devstack.Postgres
+	name    string // of the pipeline
+	url     string
+	topic   string
+	sandbox *sandbox
+	node    *node
+	marks   []mark
+	stops   int // number of pipeline stops that the node must have logged
 }
 
 // mark is a row with the same ID in both tables. It committed between the LSNs after and by.
@@ -65,12 +65,12 @@ func newScenarioAt(t *testing.T, server *devstack.Postgres, name, url string) *s
 // configure rewrites the config file, and keeps the data directory and HTTP address.
 func (s *scenario) configure(url, rules string) {
 	s.t.Helper()
-	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(s.t).Brokers())
-	if s.site == nil {
-		s.site = newSite(s.t, raced, kafka, pipelineText(s.name, url, rules))
+	kafka := kafkaSection(devtest.Kafka(s.t).Brokers(), 1)
+	if s.sandbox == nil {
+		s.sandbox = newSandbox(s.t, raceBuild, kafka, pipelineText(s.name, url, rules))
 	}
-	s.site.write(s.t, fmt.Sprintf("data_dir: %s/data\nhttp: {listen: %q, token: %s}\nkafka:\n%s\npipelines:\n%s\n",
-		s.site.dir, s.site.http, operatorToken, indent(kafka), indent(pipelineText(s.name, url, rules))))
+	s.sandbox.write(s.t, fmt.Sprintf("data_dir: %s/data\nhttp: {listen: %q, token: %s}\nkafka:\n%s\npipelines:\n%s\n",
+		s.sandbox.dir, s.sandbox.http, operatorToken, indent(kafka), indent(pipelineText(s.name, url, rules))))
 }
 
 // database returns the name of the database.
@@ -78,7 +78,10 @@ func (s *scenario) database() string { return s.url[strings.LastIndexByte(s.url,
 
 func (s *scenario) slot() string { return "kafkasync_" + s.name }
 
-func (s *scenario) sql(statements ...string) { s.t.Helper(); execute(s.t, s.url, statements...) }
+func (s *scenario) sql(statements ...string) {
+	s.t.Helper()
+	execute(s.t, s.url, statements...)
+}
 
 // position evaluates an SQL expression that returns an LSN.
 func (s *scenario) position(sql string) uint64 {
@@ -100,7 +103,10 @@ func (s *scenario) write(lost bool) {
 }
 
 // writeLost writes a row that the pipeline will never see.
-func (s *scenario) writeLost() { s.t.Helper(); s.write(true) }
+func (s *scenario) writeLost() {
+	s.t.Helper()
+	s.write(true)
+}
 
 // writePublished writes a row that must be published, and waits until the checkpoint has passed it.
 func (s *scenario) writePublished() {
@@ -108,12 +114,13 @@ func (s *scenario) writePublished() {
 	s.write(false)
 	by := s.marks[len(s.marks)-1].by
 	eventually(s.t, time.Minute, func() string {
-		p, err := s.site.pipeline(s.t.Context())
+		p, err := s.sandbox.pipeline(s.t.Context())
 		if err != nil {
 			return err.Error()
 		}
 		if at, err := lsnOf(p.Position); err != nil || at < by {
-			return fmt.Sprintf("the pipeline is %s at %s (%v), want beyond %s: %s", p.State, p.Position, err, formatLSN(by), p.Error)
+			return fmt.Sprintf("the pipeline is %s at %s (%v), want beyond %s: %s",
+				p.State, p.Position, err, formatLSN(by), p.Error)
 		}
 		return ""
 	})
@@ -121,7 +128,8 @@ func (s *scenario) writePublished() {
 
 func (s *scenario) start() {
 	s.t.Helper()
-	s.node, s.stops = s.site.start(s.t), 0
+	s.node = s.sandbox.start(s.t)
+	s.stops = 0
 }
 
 // begin starts the node and waits until the pipeline streams.
@@ -139,14 +147,21 @@ func (s *scenario) end() {
 }
 
 // freeze suspends the node, so that it sees the following steps only once all are done.
-func (s *scenario) freeze() { s.t.Helper(); s.node.signal(s.t, syscall.SIGSTOP) }
-
-func (s *scenario) thaw() { s.t.Helper(); s.node.signal(s.t, syscall.SIGCONT) }
-
-// endReader terminates the slot's reader and waits until it has exited.
-func (s *scenario) endReader() {
+func (s *scenario) freeze() {
 	s.t.Helper()
-	s.sql("SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE active AND slot_name = '" + s.slot() + "'")
+	s.node.signal(s.t, syscall.SIGSTOP)
+}
+
+func (s *scenario) thaw() {
+	s.t.Helper()
+	s.node.signal(s.t, syscall.SIGCONT)
+}
+
+// terminateReader terminates the slot's reader and waits until it has exited.
+func (s *scenario) terminateReader() {
+	s.t.Helper()
+	s.sql("SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE active AND slot_name = '" +
+		s.slot() + "'")
 }
 
 // awaitHalted waits until the pipeline is in the given state with an error that contains parts, and
@@ -155,24 +170,28 @@ func (s *scenario) endReader() {
 func (s *scenario) awaitHalted(state string, parts ...string) (message string) {
 	s.t.Helper()
 	s.node.awaitState(s.t, state, parts...)
-	p, err := s.site.pipeline(s.t.Context())
+	p, err := s.sandbox.pipeline(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	what, risk, fix := partsOf(p.Error)
 	s.t.Logf("the pipeline is %s\n\twhat: %s\n\trisk: %s\n\tfix:  %s", state, what, risk, fix)
+
 	var out string
 	// A waiting pipeline is briefly "starting" at each retry.
 	eventually(s.t, time.Minute, func() string {
 		var code int
-		out, _, code = s.site.command(s.t, "status")
-		if problem := contains("status", oneLine(out), append(strings.Split(oneLine(what), ": "), s.name, state, oneLine(fix))...); problem != "" || code != 0 {
+		out, _, code = s.sandbox.command(s.t, "status")
+		problem := missingText("status", oneLine(out),
+			append(strings.Split(oneLine(what), ": "), s.name, state, oneLine(fix))...)
+		if problem != "" || code != 0 {
 			return fmt.Sprintf("got exit status %d, want 0; %s", code, problem)
 		}
 		return ""
 	})
+
 	if risk != "" {
-		if problem := contains("status", out, "at risk: "+risk); problem != "" {
+		if problem := missingText("status", out, "at risk: "+risk); problem != "" {
 			s.t.Error(problem)
 		}
 	}
@@ -189,21 +208,24 @@ func (s *scenario) checkLoggedOnce(state, message string) {
 	} else {
 		s.stops++
 	}
-	var said []string
+
+	var output []string
 	for _, line := range linesWith(s.node.Log(), msg) {
 		_, quoted, _ := strings.Cut(line, " err=")
 		text, err := strconv.Unquote(quoted)
 		if err != nil || !strings.Contains(line, level) {
 			s.t.Errorf("got the line %s (%v), want %s and a quoted error", line, err, level)
 		}
-		said = append(said, text)
+		output = append(output, text)
 	}
+
 	// the log also names the step that has failed
-	if len(said) == 0 || !strings.HasSuffix(said[len(said)-1], message) {
-		s.t.Errorf("got %q in the log, want the last to end with what the API says: %q", said, message)
+	if len(output) == 0 || !strings.HasSuffix(output[len(output)-1], message) {
+		s.t.Errorf("got %q in the log, want the last to end with what the API says: %q", output, message)
 	}
-	if state == "stopped" && len(said) != s.stops {
-		s.t.Errorf("got %d lines of log about %d stops:\n%s", len(said), s.stops, strings.Join(said, "\n"))
+	if state == "stopped" && len(output) != s.stops {
+		s.t.Errorf("got %d log lines, want one for each of %d stops:\n%s",
+			len(output), s.stops, strings.Join(output, "\n"))
 	}
 }
 
@@ -220,8 +242,9 @@ func (s *scenario) commandIn(message string) []string {
 	_, fix, _ := strings.Cut(message, "; to fix: ")
 	_, rest, ok := strings.Cut(fix, "kafkasync recover ")
 	if !ok {
-		s.t.Fatalf("the message tells no command: %s", message)
+		s.t.Fatalf("got the message %q, want a recover command in it", message)
 	}
+
 	command, _, _ := strings.Cut(rest, " #") // a shell ignores the comment
 	command, _, _ = strings.Cut(command, " (")
 	return append([]string{"recover"}, strings.Fields(command)...)
@@ -230,7 +253,7 @@ func (s *scenario) commandIn(message string) []string {
 // runFix runs a command, after which the pipeline must stream without further action.
 func (s *scenario) runFix(args ...string) (out string) {
 	s.t.Helper()
-	out, stderr, code := s.site.command(s.t, args...)
+	out, stderr, code := s.sandbox.command(s.t, args...)
 	s.t.Logf("kafkasync %s\n%s%s", strings.Join(args, " "), out, stderr)
 	if code != 0 {
 		s.t.Fatalf("kafkasync %s: got exit status %d, want 0: %s", strings.Join(args, " "), code, stderr)
@@ -241,7 +264,7 @@ func (s *scenario) runFix(args ...string) (out string) {
 
 func (s *scenario) status() api.Status {
 	s.t.Helper()
-	status, err := s.site.status(s.t.Context())
+	status, err := s.sandbox.status(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -266,18 +289,23 @@ func (s *scenario) gapsBetween(minGaps, maxGaps int) []api.Gap {
 		}
 		return ""
 	})
-	out, _, _ := s.site.command(s.t, "status")
+
+	out, _, _ := s.sandbox.command(s.t, "status")
 	for _, g := range gaps {
-		if problem := contains("status", oneLine(out), g.Table, g.From, g.To, g.Cause, g.Fix); problem != "" {
+		if problem := missingText("status", oneLine(out), g.Table, g.From, g.To, g.Cause, g.Fix); problem != "" {
 			s.t.Error(problem)
 		}
 	}
-	_, metrics, err := s.site.get(s.t.Context(), "/metrics")
+
+	_, metrics, err := s.sandbox.get(s.t.Context(), "/metrics")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if problem := contains("/metrics", string(metrics), fmt.Sprintf("kafkasync_pipeline_gaps_open{pipeline=%q} %d\n", s.name, len(gaps))); problem != "" {
-		s.t.Errorf("got %s in the metrics, want %d", strings.Join(linesWith(string(metrics), "gaps_open{"), " "), len(gaps))
+	problem := missingText("/metrics", string(metrics),
+		fmt.Sprintf("kafkasync_pipeline_gaps_open{pipeline=%q} %d\n", s.name, len(gaps)))
+	if problem != "" {
+		s.t.Errorf("got %s in the metrics, want %d",
+			strings.Join(linesWith(string(metrics), "gaps_open{"), " "), len(gaps))
 	}
 	return gaps
 }
@@ -288,9 +316,10 @@ func oneLine(text string) string { return strings.Join(strings.Fields(text), " "
 // published returns how often Kafka has each id of a table.
 func (s *scenario) published(table string) map[int]int {
 	s.t.Helper()
-	brokers, found := devtest.Kafka(s.t).Brokers(), map[int]int{}
+	brokers := devtest.Kafka(s.t).Brokers()
+	found := map[int]int{}
 	readTo(s.t, brokers, endOffsets(s.t, brokers, s.topic+"-"+table), func(r *kgo.Record) {
-		m := parse(s.t, r)
+		m := parseRecord(s.t, r)
 		id, err := strconv.Atoi(string(m.Key))
 		if err != nil || m.Table != "public."+table {
 			s.t.Errorf("got a message with the key %s of %s, want an id of %s", m.Key, m.Table, table)
@@ -322,7 +351,9 @@ func (s *scenario) checkGaps(gaps []api.Gap, wide bool) {
 		for _, m := range s.marks {
 			in, partly := s.within(gaps, "public."+table, m)
 			if m.lost && !in || !m.lost && partly && !wide {
-				s.t.Errorf("%s %d, lost %v, committed between %s and %s: the gaps do not fit: %+v", table, m.id, m.lost, formatLSN(m.after), formatLSN(m.by), gaps)
+				s.t.Errorf("%s %d (lost: %v), committed between %s and %s: got the gaps %+v, "+
+					"want it in one only if lost",
+					table, m.id, m.lost, formatLSN(m.after), formatLSN(m.by), gaps)
 			}
 		}
 	}
@@ -343,6 +374,7 @@ func (s *scenario) within(gaps []api.Gap, table string, m mark) (in, partly bool
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
 		// A gap may begin after m.after: if other sessions write WAL too, the pipeline advances
 		// until the row is written.
 		in = in || from < m.by && m.by <= to

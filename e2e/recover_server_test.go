@@ -22,26 +22,31 @@ import (
 func TestRecover_CommandInErrorMessageWorksAfterSlotLossOrDatabaseRestore(t *testing.T) {
 	tier.Set(t, tier.Repair)
 	t.Parallel()
-	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")
+
+	server, newest := startDedicatedPostgres(t, ""), startDedicatedPostgres(t, "18")
+
 	t.Run("a position is set back", func(t *testing.T) { testPositionSetBack(newScenario(t, server, "set_back")) })
 	for _, a := range serverLossCases() {
 		t.Run(a.name, func(t *testing.T) {
-			on := server
-			if a.on != "" {
-				on = newest
+			chosen := server
+			if a.version != "" {
+				chosen = newest
 			}
-			a.run(newScenario(t, on, strings.ReplaceAll(a.name, " ", "_")))
+			a.run(newScenario(t, chosen, strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
 
-// ownPostgres starts a dedicated server that the test may stop or replace.
-func ownPostgres(t *testing.T, version string) *devstack.Postgres {
+// startDedicatedPostgres starts a dedicated server that the test may stop or replace.
+func startDedicatedPostgres(t *testing.T, version string) *devstack.Postgres {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.PostgresComponent(version))
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{
-		"fsync": "off", "max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB",
-	}})
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		Version: version,
+		Settings: map[string]string{
+			"fsync": "off", "max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB",
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,16 +59,28 @@ func serverLossCases() []lossCase {
 	backup := func(s *scenario) string { return filepath.Join(s.server.Dir(), "copy-of-"+s.name) }
 	return []lossCase{
 		{
-			name: "slot invalidated", happen: (*scenario).overflowSlot, awake: true, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: the server removed WAL that the slot still needed"},
+			name: "slot invalidated", cause: (*scenario).overflowSlot, keepsRunning: true, command: "--new-slot",
+			wantText: []string{
+				"the replication slot kafkasync_slot_invalidated was invalidated: " +
+					"the server removed WAL that the slot still needed",
+			},
 		},
 		{
-			name: "slot invalidated on 18", on: "18", happen: (*scenario).overflowSlot, awake: true, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_invalidated_on_18 was invalidated: wal_removed"},
+			name:         "slot invalidated on 18",
+			version:      "18",
+			cause:        (*scenario).overflowSlot,
+			keepsRunning: true,
+			command:      "--new-slot",
+			wantText: []string{
+				"the replication slot kafkasync_slot_invalidated_on_18 was invalidated: wal_removed",
+			},
 		},
 		{
-			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
-			says: []string{"the server's WAL ends before the pipeline's checkpoint at ", ": the server was restored to an earlier point"},
+			name: "server restored", command: "--new-slot", keepsRunning: true, rewound: true, recordsGap: true,
+			wantText: []string{
+				"the server's WAL ends before the pipeline's checkpoint at ",
+				": the server was restored to an earlier point",
+			},
 			before: func(s *scenario) {
 				s.writePublished()
 				noError(s.t, s.server.Stop())
@@ -74,7 +91,7 @@ func serverLossCases() []lossCase {
 				// before the checkpoint.
 				s.sql("SELECT pg_switch_wal()")
 			},
-			happen: func(s *scenario) {
+			cause: func(s *scenario) {
 				noError(s.t, s.server.Stop())
 				s.run("rm", "-r", data(s))
 				s.run("mv", backup(s), data(s))
@@ -83,10 +100,12 @@ func serverLossCases() []lossCase {
 			},
 		},
 		{
-			name: "another server", command: "--new-slot", awake: true, rewound: true, renewed: true, wide: true,
-			says: []string{"the pipeline's checkpoint is from a different server: this server has system identifier "},
-			happen: func(s *scenario) {
-				other := ownPostgres(s.t, "")
+			name: "another server", command: "--new-slot", keepsRunning: true, rewound: true, renewed: true, wide: true,
+			wantText: []string{
+				"the pipeline's checkpoint is from a different server: this server has system identifier ",
+			},
+			cause: func(s *scenario) {
+				other := startDedicatedPostgres(s.t, "")
 				name := s.database()
 				if err := other.CreateDatabase(s.t.Context(), name); err != nil {
 					s.t.Fatal(err)
@@ -108,7 +127,9 @@ func serverLossCases() []lossCase {
 func testPositionSetBack(s *scenario) {
 	s.t.Helper()
 	s.begin()
-	back, last := uint64(0), mark{}
+
+	back := uint64(0)
+	last := mark{}
 	// retry if a Postgres checkpoint saved the slot after the last row, so that the crash rewound
 	// nothing
 	for back >= last.by {
@@ -125,29 +146,35 @@ func testPositionSetBack(s *scenario) {
 		}
 		back = s.position("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '" + s.slot() + "'")
 	}
+
 	foreign := s.startForeignReader("0")
 	s.start()
 	s.awaitHalted("waiting", "is being read by process ")
-	p, err := s.site.pipeline(s.t.Context())
+
+	p, err := s.sandbox.pipeline(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	to := p.Position[:strings.LastIndexByte(p.Position, ':')+1] + formatLSN(back)
-	out, stderr, code := s.site.command(s.t, "position", "set", s.name, to, "--yes")
-	if problem := contains("position set", oneLine(out), "resumes at "+to, "and "+p.Position+" are published again"); problem != "" || code != 0 {
+	out, stderr, code := s.sandbox.command(s.t, "position", "set", s.name, to, "--yes")
+	problem := missingText("position set", oneLine(out), "resumes at "+to, "and "+p.Position+" are published again")
+	if problem != "" || code != 0 {
 		s.t.Errorf("got exit status %d and %s, want 0; %s", code, stderr, problem)
 	}
+
 	foreign.kill(s.t)
 	s.node.awaitState(s.t, "streaming")
 	s.writePublished()
 	s.gaps(0)
+
 	again := 0
 	for _, table := range scenarioTables {
 		found := s.published(table)
 		for _, m := range s.marks {
 			want := 1
 			if m.after >= back && m.by <= last.by {
-				want, again = 2, again+1
+				want = 2
+				again++
 			}
 			if found[m.id] != want {
 				s.t.Errorf("%s %d: got it %d times in Kafka, want %d", table, m.id, found[m.id], want)
@@ -155,8 +182,10 @@ func testPositionSetBack(s *scenario) {
 		}
 	}
 	if again == 0 {
-		s.t.Errorf("nothing was published again: the slot stood at %s, the pipeline at %s", formatLSN(back), p.Position)
+		s.t.Errorf("got no row between the slot at %s and the pipeline at %s, want some to be published again",
+			formatLSN(back), p.Position)
 	}
+
 	s.end()
 }
 
@@ -169,8 +198,10 @@ func (s *scenario) overflowSlot() {
 		s.exec(conn, "BEGIN", fmt.Sprintf(insertMark, m.id))
 		eventually(s.t, time.Minute, func() string {
 			s.sql("SELECT pg_logical_emit_message(false, 'fills', 'the log')", "SELECT pg_switch_wal()", "CHECKPOINT")
-			return contains("wal_status", query[string](s.t, s.url, "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '"+s.slot()+"'"), "lost")
+			sql := "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '" + s.slot() + "'"
+			return missingText("wal_status", query[string](s.t, s.url, sql), "lost")
 		})
+
 		m.after = s.position("pg_current_wal_insert_lsn()")
 		s.exec(conn, "COMMIT")
 		m.by = s.position("pg_current_wal_lsn()")
@@ -207,14 +238,16 @@ func (s *scenario) run(program string, args ...string) {
 func (s *scenario) renewedGaps() (all int) {
 	s.t.Helper()
 	eventually(s.t, time.Minute, func() string {
-		p, err := s.site.pipeline(s.t.Context())
+		p, err := s.sandbox.pipeline(s.t.Context())
 		if err != nil {
 			return err.Error()
 		}
+
 		system, _, _ := strings.Cut(p.Position, ":")
 		gaps := s.status().Gaps
 		for _, table := range scenarioTables {
-			if !slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.Table == "public."+table && strings.HasPrefix(g.To, system) }) {
+			isRenewed := func(g api.Gap) bool { return g.Table == "public."+table && strings.HasPrefix(g.To, system) }
+			if !slices.ContainsFunc(gaps, isRenewed) {
 				return fmt.Sprintf("got the gaps %+v, want one of %s that ends in system %s", gaps, table, system)
 			}
 		}
@@ -236,10 +269,12 @@ func (s *scenario) checkGapsAfterRewind(gaps []api.Gap, wide bool) {
 			kept = m
 		}
 	}
+
 	for _, g := range gaps[len(gaps)-len(scenarioTables):] {
 		to, err := lsnOf(g.To)
 		if err != nil || lost.by > to || kept.after < to && !wide {
-			s.t.Errorf("got the gap %+v (%v), want its end behind %s, where a row was lost, and, wide %v, not behind %s", g, err, formatLSN(lost.by), wide, formatLSN(kept.after))
+			s.t.Errorf("got the gap %+v (%v), want it to end after the lost row at %s "+
+				"and, unless it is wide (%v), not after %s", g, err, formatLSN(lost.by), wide, formatLSN(kept.after))
 		}
 	}
 	s.checkMarks()

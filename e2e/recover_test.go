@@ -11,28 +11,29 @@ import (
 
 // lossCase is an incident that destroys the WAL that a pipeline would read next.
 type lossCase struct {
-	name    string
-	on      string            // Postgres version; "" for Debian's
-	before  func(s *scenario) // runs while the pipeline streams; may be nil
-	happen  func(s *scenario)
-	awake   bool // a running node is not frozen during happen
-	says    []string
-	command string // the flag of the recover command that the error suggests
-	wide    bool   // the gaps may cover more than was lost
-	noted   bool   // detecting the loss records a gap, in addition to the command's
-	rewound bool   // the WAL restarts at an earlier position, so positions are not comparable
-	renewed bool   // the tables may be new, with gaps that replace the earlier ones
+	name         string
+	version      string            // Postgres version; "" for Debian's
+	before       func(s *scenario) // runs while the pipeline streams; may be nil
+	cause        func(s *scenario)
+	keepsRunning bool // a running node is not frozen during happen
+	wantText     []string
+	command      string // the flag of the recover command that the error suggests
+	wide         bool   // the gaps may cover more than was lost
+	recordsGap   bool   // detecting the loss records a gap, in addition to the command's
+	rewound      bool   // the WAL restarts at an earlier position, so positions are not comparable
+	renewed      bool   // the tables may be new, with gaps that replace the earlier ones
 }
 
 func lossCases() []lossCase {
 	dropped := func(s *scenario) {
 		// First, or the WAL sender would deliver the next row to the frozen node, which would
 		// publish it later.
-		s.endReader()
+		s.terminateReader()
 		s.writeLost()
 		dropSlot(s.t, s.url, s.slot())
 		s.writeLost()
 	}
+
 	recreateSlot := func(plugin string) func(s *scenario) {
 		return func(s *scenario) {
 			dropped(s)
@@ -48,30 +49,35 @@ func lossCases() []lossCase {
 		s.sql("CREATE PUBLICATION " + s.slot() + " FOR TABLE products, orders WITH (publish_via_partition_root = true)")
 		s.writeLost()
 	}
+
 	return []lossCase{
 		{
-			name: "slot dropped", happen: dropped, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_dropped no longer exists"},
+			name: "slot dropped", cause: dropped, command: "--new-slot",
+			wantText: []string{"the replication slot kafkasync_slot_dropped no longer exists"},
 		},
 		{
-			name: "slot recreated", happen: recreateSlot("pgoutput"), command: "--adopt-slot",
-			says: []string{"the replication slot kafkasync_slot_recreated has moved to ", "beyond the pipeline's checkpoint at ", "the slot was recreated"},
+			name: "slot recreated", cause: recreateSlot("pgoutput"), command: "--adopt-slot",
+			wantText: []string{
+				"the replication slot kafkasync_slot_recreated has moved to ",
+				"beyond the pipeline's checkpoint at ",
+				"the slot was recreated",
+			},
 		},
 		{
-			name: "publication dropped", happen: unpublished, command: "--new-slot",
-			says: []string{"the publication", "exist"},
+			name: "publication dropped", cause: unpublished, command: "--new-slot",
+			wantText: []string{"the publication", "exist"},
 		},
 		{
-			name: "publication recreated", happen: republished, command: "--new-slot", wide: true,
-			says: []string{"the publication did not exist when the change was written"},
+			name: "publication recreated", cause: republished, command: "--new-slot", wide: true,
+			wantText: []string{"the publication did not exist when the change was written"},
 		},
 		{
-			name: "publication dropped on 18", on: "18", happen: unpublished, command: "--new-slot",
-			says: []string{"the publication", "exist"},
+			name: "publication dropped on 18", version: "18", cause: unpublished, command: "--new-slot",
+			wantText: []string{"the publication", "exist"},
 		},
 		{
-			name: "publication recreated on 18", on: "18", happen: republished, command: "--new-slot", wide: true,
-			says: []string{"the publication did not exist when the change was written"},
+			name: "publication recreated on 18", version: "18", cause: republished, command: "--new-slot", wide: true,
+			wantText: []string{"the publication did not exist when the change was written"},
 		},
 	}
 }
@@ -81,7 +87,7 @@ func TestRecover_SuggestedCommandWorksAfterSlotOrPublicationLoss(t *testing.T) {
 	t.Parallel()
 	for _, a := range lossCases() {
 		t.Run(a.name, func(t *testing.T) {
-			a.run(newScenario(t, devtest.SharedPostgresOfVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
+			a.run(newScenario(t, devtest.SharedPostgresOfVersion(t, a.version), strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
@@ -94,26 +100,30 @@ func (a *lossCase) run(s *scenario) {
 		if a.before != nil {
 			a.before(s)
 		}
+
 		s.writePublished()
 		switch {
 		case down:
 			s.end()
-			a.happen(s)
+			a.cause(s)
 			s.start()
-		case a.awake:
-			a.happen(s)
+		case a.keepsRunning:
+			a.cause(s)
 		default:
 			s.freeze()
-			a.happen(s)
+			a.cause(s)
 			s.thaw()
 		}
-		message := s.awaitHalted("stopped", a.says...)
+
+		message := s.awaitHalted("stopped", a.wantText...)
 		command := s.commandIn(message)
 		if want := []string{"recover", s.name, a.command}; !slices.Equal(command, want) {
 			s.t.Errorf("got the command %q, want %q", command, want)
 		}
+
 		s.runFix(command...)
 		s.writePublished()
+
 		want := (1 + i) * len(scenarioTables)
 		if a.renewed {
 			want = s.renewedGaps()
@@ -121,9 +131,11 @@ func (a *lossCase) run(s *scenario) {
 		minGaps, maxGaps := want, want
 		// A table may have been captured again before the stop. Its gap then adds to the others, or
 		// replaces them.
-		if a.wide || a.noted {
-			minGaps, maxGaps = len(scenarioTables), want+len(scenarioTables)
+		if a.wide || a.recordsGap {
+			minGaps = len(scenarioTables)
+			maxGaps = want + len(scenarioTables)
 		}
+
 		gaps := s.gapsBetween(minGaps, maxGaps)
 		if a.rewound {
 			s.checkGapsAfterRewind(gaps, a.wide)

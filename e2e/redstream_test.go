@@ -19,32 +19,40 @@ import (
 func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	const stream, offset = "shop:redstream:stream:products", "shop:redstream:offset:products:indexer"
-	database, server := devtest.DatabaseOnPostgres(t, devtest.Postgres(t)), devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+	database := devtest.DatabaseOnPostgres(t, devtest.Postgres(t))
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := goredis.NewClient(&goredis.Options{Addr: server.Addr()})
 	t.Cleanup(func() { noError(t, client.Close()) })
+
 	execute(t, database, "CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1), (2), (3)")
 	rules := fmt.Sprintf("- match: public.products\n  topic: %s\n  delay: 1s", devtest.Topic(t))
-	s := &searchFixture{t: t, site: newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), database, rules), "backfill: off", "backfill: all", 1))}
+	kafka := kafkaSection(devtest.Kafka(t).Brokers(), 2)
+	pipeline := withBackfill(pipelineText("shop"+fmt.Sprint(lastID.Add(1)), database, rules))
+	s := &searchFixture{t: t, sandbox: newSandbox(t, raceBuild, kafka, pipeline)}
 	s.addToken(t)
+
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, entry, _ := strings.Cut(s.mustRun(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end of the file:\n")
+
+	printed := s.mustRun(t, "init", "--store", "redstream="+server.URL(), "--table", "products")
+	_, entry, _ := strings.Cut(printed, "# Add at the end of the file:\n")
 	entry, _, _ = strings.Cut(entry, "\n\n")
 	s.write(t, string(text)+entry+"\n      namespace: shop\n")
 	s.start(t)
 
-	// reads waits until an entry has come for each of the rows, and the store has trimmed all
-	// entries.
-	reads := func(ids ...int) {
+	// awaitEntries waits until an entry has come for each of the rows, and the store has trimmed
+	// all entries.
+	awaitEntries := func(ids ...int) {
 		t.Helper()
 		missing := map[any]bool{}
 		for _, id := range ids {
 			missing[fmt.Sprintf(`{"id":%d}`, id)] = true
 		}
+
 		eventually(t, 3*time.Minute, func() string {
 			sleep(t, 50*time.Millisecond)
 			entries, err := client.XRange(t.Context(), stream, "-", "+").Result()
@@ -61,20 +69,23 @@ func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 			return ""
 		})
 	}
-	reads(1, 2, 3)
+
+	awaitEntries(1, 2, 3)
 	s.awaitFollowing(t)
-	if out := s.mustRun(t, "check"); !strings.Contains(out, "store products: the redstream target responds") || strings.Contains(out, "the query") {
+	out := s.mustRun(t, "check")
+	if !strings.Contains(out, "store products: the redstream target responds") || strings.Contains(out, "the query") {
 		t.Errorf("got %s, want the target to be checked, and no query", out)
 	}
+
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")
-	reads(4, 1)
+	awaitEntries(4, 1)
 
 	// After a flush all IDs are resent, even that of a row whose delay message came long ago.
 	noError(t, client.FlushAll(t.Context()).Err())
-	reads(2, 3, 4)
+	awaitEntries(2, 3, 4)
 	s.awaitStatusText("following", "rows that were deleted")
 
 	execute(t, database, "TRUNCATE products; INSERT INTO products VALUES (5)")
-	reads(5)
+	awaitEntries(5)
 	s.awaitStatusText("following", "the store's table was truncated")
 }

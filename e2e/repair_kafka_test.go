@@ -67,22 +67,30 @@ func (m *memoryIndex) stale(_ context.Context, version int64) (ids []int64, err 
 // lossyKafka is a broker whose data can be restored from an earlier snapshot, with a table and a
 // consumer's copy of it.
 type lossyKafka struct {
-	kafka  *devstack.Kafka
-	dir    string // of the server
-	copies string
-	topic  string
-	url    string
-	site   *site
-	store  memoryIndex
+	kafka   *devstack.Kafka
+	dir     string // of the server
+	copies  string
+	topic   string
+	url     string
+	sandbox *sandbox
+	store   memoryIndex
 }
 
 // Every repair must happen without a command.
 func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
+
 	url := devtest.Database(t)
 	devtest.InstallComponents(t, devstack.ComponentKafka)
-	f := &lossyKafka{dir: t.TempDir(), copies: t.TempDir(), topic: devtest.Topic(t), url: url, store: memoryIndex{rows: map[int64]memoryRow{}}}
+	f := &lossyKafka{
+		dir:    t.TempDir(),
+		copies: t.TempDir(),
+		topic:  devtest.Topic(t),
+		url:    url,
+		store:  memoryIndex{rows: map[int64]memoryRow{}},
+	}
+
 	var err error
 	if f.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{Dir: f.dir}); err != nil {
 		t.Fatal(err)
@@ -90,11 +98,14 @@ func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	t.Cleanup(func() { noError(t, f.kafka.Close()) })
 	f.restart(t, func() { f.snapshot(t, "empty") })
 
-	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)", "INSERT INTO products SELECT i, 'product ' || i FROM generate_series(1, 300) i")
+	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)",
+		"INSERT INTO products SELECT i, 'product ' || i FROM generate_series(1, 300) i")
+
 	// No delay messages: they would repair part of the loss too.
-	f.site = newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", f.kafka.Brokers()),
-		fmt.Sprintf("- name: lost\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s, delay: 0}", url, f.topic))
-	n := f.site.start(t)
+	f.sandbox = newSandbox(t, hurriedBuild, kafkaSection(f.kafka.Brokers(), 3),
+		fmt.Sprintf("- name: lost\n  source: {postgres: {url: %q}}\n  tables:\n"+
+			"    - {match: public.products, topic: %s, delay: 0}", url, f.topic))
+	n := f.sandbox.start(t)
 	n.awaitState(t, "streaming")
 	f.follow(t)
 
@@ -133,6 +144,7 @@ func (f *lossyKafka) follow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, end := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -154,24 +166,27 @@ func (f *lossyKafka) follow(t *testing.T) {
 			Stale: f.store.stale,
 		})
 	}()
+
 	eventually(t, 3*time.Minute, func() string {
 		select {
 		case err := <-ended:
 			t.Fatalf("the consumer has ended: %v", err)
 		default:
 		}
+
 		want, err := f.load(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := f.store.names(); !maps.Equal(got, want) {
-			return fmt.Sprintf("the store has %d rows, the table has %d, and they are not equal", len(got), len(want))
+			return fmt.Sprintf("got %d rows in the store, want them equal to the %d of the table", len(got), len(want))
 		}
-		if status, err := f.site.status(t.Context()); err != nil || len(status.Gaps) > 0 {
-			return fmt.Sprintf("the store is equal, and the status has the gaps %+v, %v", status.Gaps, err)
+		if status, err := f.sandbox.status(t.Context()); err != nil || len(status.Gaps) > 0 {
+			return fmt.Sprintf("got the gaps %+v (%v), want none once the store is equal", status.Gaps, err)
 		}
 		return ""
 	})
+
 	end()
 	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
 		t.Errorf("ending the consumer: %v", err)
@@ -185,10 +200,12 @@ func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, e
 		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+
 	rows, err := conn.Query(ctx, "SELECT id, name FROM products WHERE $1::bigint[] IS NULL OR id = ANY($1)", ids)
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[int64]string{}
 	var id int64
 	var name string
@@ -238,6 +255,7 @@ func deleteTopic(t testing.TB, brokers, name string) {
 	if deleted == [16]byte{} {
 		t.Fatalf("there is no topic %s to delete", name)
 	}
+
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{name}
 	topic := kmsg.NewDeleteTopicsRequestTopic()
@@ -246,8 +264,11 @@ func deleteTopic(t testing.TB, brokers, name string) {
 	if _, err := req.RequestWith(t.Context(), client); err != nil {
 		t.Fatalf("deleting topic %s: %v", name, err)
 	}
+
 	// Compare topic IDs: a node may recreate the topic before the test sees that it is gone.
-	devtest.Until(t, time.Minute, "the topic "+name+" is gone", func() bool { return topicID(t, client, name) != deleted })
+	devtest.Until(t, time.Minute, "the topic "+name+" is gone", func() bool {
+		return topicID(t, client, name) != deleted
+	})
 }
 
 // topicID returns zero if there is no such topic.
@@ -258,6 +279,7 @@ func topicID(t testing.TB, client *kgo.Client, name string) [16]byte {
 	topic := kmsg.NewMetadataRequestTopic()
 	topic.Topic = new(name)
 	req.Topics = append(req.Topics, topic)
+
 	resp, err := req.RequestWith(t.Context(), client)
 	if err != nil {
 		t.Fatalf("asking for topic %s: %v", name, err)

@@ -17,29 +17,56 @@ import (
 // migrations returns routine DDL and maintenance statements, none of which loses a change.
 func migrations(flavour string) []string {
 	common := []string{
-		"ALTER TABLE items ADD extra int DEFAULT 7", "ALTER TABLE items RENAME COLUMN extra TO more", "ALTER TABLE items DROP more",
+		"ALTER TABLE items ADD extra int DEFAULT 7",
+		"ALTER TABLE items RENAME COLUMN extra TO more",
+		"ALTER TABLE items DROP more",
 		"TRUNCATE logs", "INSERT INTO logs VALUES (2)", "DROP TABLE old",
 	}
+
 	if flavour == "postgres" {
 		return append(common,
-			"ALTER TABLE items ALTER name TYPE varchar(40)", "ALTER TABLE items ALTER name TYPE text", "CREATE INDEX CONCURRENTLY by_name ON items (name)",
-			"REINDEX TABLE CONCURRENTLY items", "DROP INDEX by_name", "VACUUM FULL items", "CLUSTER items USING items_pkey")
+			"ALTER TABLE items ALTER name TYPE varchar(40)",
+			"ALTER TABLE items ALTER name TYPE text",
+			"CREATE INDEX CONCURRENTLY by_name ON items (name)",
+			"REINDEX TABLE CONCURRENTLY items",
+			"DROP INDEX by_name",
+			"VACUUM FULL items",
+			"CLUSTER items USING items_pkey")
 	}
-	common = append(common, "ALTER TABLE items MODIFY name varchar(300), MODIFY id bigint", "CREATE INDEX by_name ON items (name)", "DROP INDEX by_name ON items", "OPTIMIZE TABLE items")
+	common = append(common, "ALTER TABLE items MODIFY name varchar(300), MODIFY id bigint",
+		"CREATE INDEX by_name ON items (name)", "DROP INDEX by_name ON items", "OPTIMIZE TABLE items")
+
 	ghost := []string{ // the statements of gh-ost
-		"CREATE TABLE _items_ghc (id bigint AUTO_INCREMENT, hint varchar(64) NOT NULL, PRIMARY KEY (id), UNIQUE KEY (hint))",
-		"create /* gh-ost */ table _items_gho like items", "alter /* gh-ost */ table _items_gho MODIFY name varchar(400)", "INSERT INTO _items_ghc (hint) VALUES ('heartbeat')",
-		"INSERT IGNORE INTO _items_gho (id, name) SELECT id, name FROM items", "CREATE TABLE _items_del (id int AUTO_INCREMENT PRIMARY KEY)", "DROP TABLE IF EXISTS _items_del",
-		"rename /* gh-ost */ table items to _items_del, _items_gho to items", "DROP TABLE IF EXISTS _items_ghc", "DROP TABLE IF EXISTS _items_del",
+		"CREATE TABLE _items_ghc (id bigint AUTO_INCREMENT, hint varchar(64) NOT NULL, " +
+			"PRIMARY KEY (id), UNIQUE KEY (hint))",
+		"create /* gh-ost */ table _items_gho like items",
+		"alter /* gh-ost */ table _items_gho MODIFY name varchar(400)",
+		"INSERT INTO _items_ghc (hint) VALUES ('heartbeat')",
+		"INSERT IGNORE INTO _items_gho (id, name) SELECT id, name FROM items",
+		"CREATE TABLE _items_del (id int AUTO_INCREMENT PRIMARY KEY)",
+		"DROP TABLE IF EXISTS _items_del",
+		"rename /* gh-ost */ table items to _items_del, _items_gho to items",
+		"DROP TABLE IF EXISTS _items_ghc",
+		"DROP TABLE IF EXISTS _items_del",
 	}
+
 	percona := []string{ // those of pt-online-schema-change
-		"CREATE TABLE _items_new (id bigint NOT NULL, name varchar(400), PRIMARY KEY (id))", "ALTER TABLE _items_new MODIFY name varchar(500)",
-		"CREATE TRIGGER pt_osc_shop_items_del AFTER DELETE ON items FOR EACH ROW DELETE IGNORE FROM _items_new WHERE _items_new.id <=> OLD.id",
-		"CREATE TRIGGER pt_osc_shop_items_ins AFTER INSERT ON items FOR EACH ROW REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
-		"CREATE TRIGGER pt_osc_shop_items_upd AFTER UPDATE ON items FOR EACH ROW REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
-		"UPDATE items SET name = 'while it is copied' WHERE id = 500", "INSERT LOW_PRIORITY IGNORE INTO _items_new (id, name) SELECT id, name FROM items LOCK IN SHARE MODE",
-		"ANALYZE TABLE _items_new", "RENAME TABLE items TO _items_old, _items_new TO items", "DROP TABLE IF EXISTS _items_old", "DROP TRIGGER IF EXISTS pt_osc_shop_items_upd",
+		"CREATE TABLE _items_new (id bigint NOT NULL, name varchar(400), PRIMARY KEY (id))",
+		"ALTER TABLE _items_new MODIFY name varchar(500)",
+		"CREATE TRIGGER pt_osc_shop_items_del AFTER DELETE ON items FOR EACH ROW " +
+			"DELETE IGNORE FROM _items_new WHERE _items_new.id <=> OLD.id",
+		"CREATE TRIGGER pt_osc_shop_items_ins AFTER INSERT ON items FOR EACH ROW " +
+			"REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
+		"CREATE TRIGGER pt_osc_shop_items_upd AFTER UPDATE ON items FOR EACH ROW " +
+			"REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
+		"UPDATE items SET name = 'while it is copied' WHERE id = 500",
+		"INSERT LOW_PRIORITY IGNORE INTO _items_new (id, name) SELECT id, name FROM items LOCK IN SHARE MODE",
+		"ANALYZE TABLE _items_new",
+		"RENAME TABLE items TO _items_old, _items_new TO items",
+		"DROP TABLE IF EXISTS _items_old",
+		"DROP TRIGGER IF EXISTS pt_osc_shop_items_upd",
 	}
+
 	// the second run reuses the table names of the first
 	return slices.Concat(common, ghost, percona, ghost, percona)
 }
@@ -50,32 +77,39 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, "18", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id int PRIMARY KEY, name varchar(20)); " + insertSQL("items", 1, 500))
-		l.exec("CREATE TABLE logs (id int PRIMARY KEY); INSERT INTO logs VALUES (1); CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
+		l.exec("CREATE TABLE logs (id int PRIMARY KEY); INSERT INTO logs VALUES (1); " +
+			"CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
+
 		topic := devtest.Topic(t)
-		s := l.site(t, raced, topic, "")
+		s := l.sandbox(t, raceBuild, topic, "")
 		n := s.start(t)
 		n.awaitState(t, "streaming")
 		items := startMirrorOfView(t, l.sourceDB, "items", 500, "items", topic)
 		s.awaitMirrors(t, items)
-		brokers, topics := devtest.Kafka(t).Brokers(), []string{topic + "-items", topic + "-logs", topic + "-old"}
+
+		brokers := devtest.Kafka(t).Brokers()
+		topics := []string{topic + "-items", topic + "-logs", topic + "-old"}
 		filled := endOffsets(t, brokers, topics...)
 
 		changes := 0
-		flows := func() { // also proves that all earlier changes were read
+		awaitChange := func() { // also proves that all earlier changes were read
 			t.Helper()
 			changes++
 			l.exec(fmt.Sprintf("UPDATE items SET name = 'change %d' WHERE id = 1", changes))
 			eventually(t, 5*time.Minute, func() string { return items.diff(t.Context()) })
 		}
-		quiet := func(after string) {
+
+		requireNoRepair := func(after string) {
 			t.Helper()
 			s.createCoveredTable(t, l.sourceDB, "after_"+after)
-			flows()
+			awaitChange()
 			status, err := s.fullStatus(t.Context())
 			if err != nil || len(status.Gaps)+len(status.Repairs)+len(status.Backfills) > 0 {
-				t.Fatalf("after the %s: got the gaps %+v, the repairs %+v, the backfills %+v and %v, want none:\n%s", after, status.Gaps, status.Repairs, status.Backfills, err, n.Tail(30))
+				t.Fatalf("after the %s: got the gaps %+v, the repairs %+v, the backfills %+v and %v, want none:\n%s",
+					after, status.Gaps, status.Repairs, status.Backfills, err, n.Tail(30))
 			}
 		}
+
 		for _, statement := range migrations(flavour) {
 			l.exec(statement)
 			// A node that sees a rewritten table with an altered column reads a row to compare. If
@@ -84,7 +118,8 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 				s.createCoveredTable(t, l.sourceDB, "after_vacuum")
 			}
 		}
-		quiet("migrations")
+		requireNoRepair("migrations")
+
 		for round := range envInt(t, "E2E_RESTARTS", 4) {
 			// Stop cleanly first. After a kill, the checkpoint could lie within the last migration,
 			// whose table would then be resent.
@@ -94,20 +129,22 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 				t.Errorf("got exit status %d after SIGTERM, want 0", code)
 			}
 			n = s.start(t)
-			flows()
+			awaitChange()
 		}
-		quiet("restarts")
+		requireNoRepair("restarts")
+
 		for range envInt(t, "E2E_FAILOVERS", 2) {
 			standby := l.standby()
 			standby.catchUp()
 			standby.takeOver()
 			standby.promote()
-			flows()
+			awaitChange()
 		}
-		quiet("failovers")
+		requireNoRepair("failovers")
+
 		readBetween(t, brokers, filled, endOffsets(t, brokers, topics...), func(r *kgo.Record) {
-			if m := parse(t, r); m.Op == kafkasync.Refreshed {
-				t.Fatalf("%s: got a row again, want only changes after the first fill", where(&m))
+			if m := parseRecord(t, r); m.Op == kafkasync.Refreshed {
+				t.Fatalf("%s: got a row again, want only changes after the initial snapshot", locationOf(&m))
 			}
 		})
 	})
@@ -115,7 +152,7 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 
 // createCoveredTable creates a table and waits until it is captured, which shows that the node has
 // noticed all earlier DDL. It then inserts a row.
-func (s *site) createCoveredTable(t *testing.T, p *sourceDB, table string) {
+func (s *sandbox) createCoveredTable(t *testing.T, p *sourceDB, table string) {
 	t.Helper()
 	p.exec("CREATE TABLE " + table + " (id int PRIMARY KEY)")
 	eventually(t, time.Minute, func() string {

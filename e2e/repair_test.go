@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"fmt"
 	"maps"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,25 +14,28 @@ import (
 func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
 	tier.Set(t, tier.Repair)
 	t.Parallel()
+
 	p := newPostgresDB(t)
 	slot := "kafkasync_" + p.name
 	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("items", 1, 2000))
 	topic := devtest.Topic(t)
-	site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-		strings.Replace(p.pipeline(fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 2s}", topic)), "backfill: off", "backfill: all", 1))
-	site.addToken(t)
-	n := site.start(t)
+	rules := fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 2s}", topic)
+	sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), withBackfill(p.pipeline(rules)))
+
+	sandbox.addToken(t)
+	n := sandbox.start(t)
 	items := startMirror(t, p, "items", topic)
 	n.awaitState(t, "streaming")
-	site.awaitMirrors(t, items)
+	sandbox.awaitMirrors(t, items)
 
 	// As with pg_dump --clean, the primary key is added last.
-	p.exec("BEGIN; DROP TABLE items; CREATE TABLE items (id BIGINT NOT NULL, name VARCHAR(20)); " + insertSQL("items", 1, 1900) + "; ALTER TABLE items ADD PRIMARY KEY (id); COMMIT")
-	site.awaitMirrors(t, items)
+	p.exec("BEGIN; DROP TABLE items; CREATE TABLE items (id BIGINT NOT NULL, name VARCHAR(20)); " +
+		insertSQL("items", 1, 1900) + "; ALTER TABLE items ADD PRIMARY KEY (id); COMMIT")
+	sandbox.awaitMirrors(t, items)
 
 	p.exec("DROP PUBLICATION " + slot + "; DELETE FROM items WHERE id > 1850")
 	n.awaitAutoRecovery(t)
-	site.awaitMirrors(t, items)
+	sandbox.awaitMirrors(t, items)
 
 	// As a failover manager does on a server that lacks the slot.
 	if code := n.terminate(t); code != 0 {
@@ -42,9 +44,9 @@ func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
 	p.loseUnread()
 	p.exec("DELETE FROM items WHERE id > 1800")
 	p.exec("SELECT pg_create_logical_replication_slot('" + slot + "', 'pgoutput')")
-	n = site.start(t)
+	n = sandbox.start(t)
 	n.awaitAutoRecovery(t)
-	site.awaitMirrors(t, items)
+	sandbox.awaitMirrors(t, items)
 }
 
 // In each case rows change or disappear without a message, and no command is given. A purged binlog
@@ -58,32 +60,39 @@ func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p := start(t)
 			const create = "CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))"
 			p.exec(create + "; " + insertSQL("items", 1, 1000))
 			topic := devtest.Topic(t)
-			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
-			site.addToken(t)
-			n := site.start(t)
+			rules := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)
+			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
+				withBackfill(p.pipeline(rules)))
+
+			sandbox.addToken(t)
+			n := sandbox.start(t)
 			n.awaitState(t, "streaming")
 			items := startMirrorOfView(t, p, "items", 0, "items", topic)
-			site.awaitMirrors(t, items)
+			sandbox.awaitMirrors(t, items)
 
-			p.exec("SET binlog_format = STATEMENT; UPDATE items SET name = 'unlogged' WHERE id % 10 = 0; DELETE FROM items WHERE id % 10 = 1")
-			site.awaitMirrors(t, items)
+			p.exec("SET binlog_format = STATEMENT; UPDATE items SET name = 'unlogged' WHERE id % 10 = 0; " +
+				"DELETE FROM items WHERE id % 10 = 1")
+			sandbox.awaitMirrors(t, items)
+
 			// as a dump does
 			p.exec("DROP TABLE IF EXISTS items; " + create + "; " + insertSQL("items", 300, 1100))
-			site.awaitMirrors(t, items)
+			sandbox.awaitMirrors(t, items)
 
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
+
 			reset := map[string]string{"mysql": "RESET BINARY LOGS AND GTIDS", "mariadb": "RESET MASTER"}[name]
-			p.exec("DELETE FROM items WHERE id % 10 = 2; " + reset + "; UPDATE items SET name = 'later' WHERE id % 10 = 3")
-			n = site.start(t)
+			p.exec("DELETE FROM items WHERE id % 10 = 2; " + reset +
+				"; UPDATE items SET name = 'later' WHERE id % 10 = 3")
+			n = sandbox.start(t)
 			n.awaitAutoRecovery(t)
-			site.awaitMirrors(t, items)
+			sandbox.awaitMirrors(t, items)
 		})
 	}
 }
@@ -93,47 +102,53 @@ func TestAutoRepair_ResyncsConsumerAfterSeriesOfFaults(t *testing.T) {
 	tier.Set(t, tier.Repair)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
-		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertSQL("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
+		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertSQL("items", 1, 1000) +
+			"; UPDATE items SET name = concat('item ', id)")
+
 		// the binlog then lacks the message key
 		unreadable := "SET binlog_row_image = MINIMAL; DELETE FROM items WHERE id % 10 = 1"
 		if flavour == "postgres" {
 			l.exec("ALTER TABLE items REPLICA IDENTITY FULL")
-			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
+			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; " +
+				"DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
 		}
-		topic := devtest.Topic(t)
-		site := l.site(t, hurried, topic, ", key: [name]")
-		n := site.start(t)
-		n.awaitState(t, "streaming")
-		site.awaitMirrors(t)
 
-		t.Log("Kafka loses the first fill before a consumer has read it")
+		topic := devtest.Topic(t)
+		sandbox := l.sandbox(t, hurriedBuild, topic, ", key: [name]")
+		n := sandbox.start(t)
+		n.awaitState(t, "streaming")
+		sandbox.awaitMirrors(t)
+
+		t.Log("Kafka loses the initial snapshot before a consumer has read it")
 		deleteTopic(t, devtest.Kafka(t).Brokers(), topic+"-items")
 		l.exec("INSERT INTO items VALUES (1001, 'item 1001')")
 		items := startMirrorOfView(t, l.sourceDB, "items", 0, "items", topic)
-		site.awaitMirrors(t, items)
+		sandbox.awaitMirrors(t, items)
 
 		t.Log("rows cannot be read")
 		l.exec(unreadable)
-		site.awaitMirrors(t, items)
+		sandbox.awaitMirrors(t, items)
 
 		t.Log("a failover to a server that lacks the last transactions, and the slot")
 		standby := l.standby()
 		standby.catchUp()
 		standby.promote()
 		l.exec("DELETE FROM items WHERE id % 10 = 2; INSERT INTO items VALUES (1002, 'item 1002')")
-		site.awaitMirrors(t, items)
+		sandbox.awaitMirrors(t, items)
 		standby.takeOver()
 		l.exec("DELETE FROM items WHERE id % 10 = 3")
-		site.awaitMirrors(t, items)
+		sandbox.awaitMirrors(t, items)
 
 		if flavour == "mysql" {
 			return
 		}
+
 		t.Log("the slot is invalidated, or a domain of GTIDs deleted")
 		if flavour == "mariadb" {
 			l.exec("SET gtid_domain_id = 9; DELETE FROM items WHERE id % 10 = 4")
-			site.awaitMirrors(t, items)
+			sandbox.awaitMirrors(t, items)
 		}
+
 		if code := n.terminate(t); code != 0 {
 			t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 		}
@@ -144,8 +159,9 @@ func TestAutoRepair_ResyncsConsumerAfterSeriesOfFaults(t *testing.T) {
 		} else {
 			invalidateSlot(t, l.sourceDB)
 		}
-		site.start(t).awaitAutoRecovery(t)
-		site.awaitMirrors(t, items)
+
+		sandbox.start(t).awaitAutoRecovery(t)
+		sandbox.awaitMirrors(t, items)
 	})
 }
 
@@ -157,11 +173,13 @@ func invalidateSlot(t *testing.T, p *sourceDB) {
 	eventually(t, time.Minute, func() string {
 		p.exec("SELECT pg_logical_emit_message(false, 'log', 'that goes on'), pg_switch_wal()")
 		p.exec("CHECKPOINT")
-		if slots, err := p.rows(t.Context(), "SELECT 1, wal_status FROM pg_replication_slots WHERE slot_type = 'logical'"); err != nil || slots[1] != "lost" {
+		slots, err := p.rows(t.Context(), "SELECT 1, wal_status FROM pg_replication_slots WHERE slot_type = 'logical'")
+		if err != nil || slots[1] != "lost" {
 			return fmt.Sprintf("got %v and %v, want a slot that is lost", slots, err)
 		}
 		return ""
 	})
+
 	p.exec("ALTER SYSTEM RESET max_slot_wal_keep_size")
 	p.exec("SELECT pg_reload_conf()")
 }
@@ -173,33 +191,42 @@ func TestFailover_RejectsStalePromotedStandby(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("items", 1, 900))
+
 		forgotten := l.standby()
 		forgotten.catchUp()
 		forgotten.promote()
 		l.exec(insertSQL("items", 901, 1000))
+
 		topic := devtest.Topic(t)
-		site := l.site(t, hurried, topic, "")
-		n := site.start(t)
+		sandbox := l.sandbox(t, hurriedBuild, topic, "")
+		n := sandbox.start(t)
 		n.awaitState(t, "streaming")
 		items := startMirror(t, l.sourceDB, "items", topic)
-		site.awaitMirrors(t, items)
+		sandbox.awaitMirrors(t, items)
 		before := items.all()
 
 		forgotten.takeOver()
 		l.exec("UPDATE items SET name = 'of a test'")
 		eventually(t, 5*time.Minute, func() string {
-			if p, err := site.pipeline(t.Context()); err != nil || p.State != "stopped" {
+			if p, err := sandbox.pipeline(t.Context()); err != nil || p.State != "stopped" {
 				return fmt.Sprintf("got %+v and %v, want a pipeline that has stopped", p, err)
 			}
 			return ""
 		})
-		n.awaitState(t, "stopped", map[string]string{"postgres": "never received the WAL", "mysql": "lacks transactions", "mariadb": "lacks transactions"}[flavour])
-		if gaps := site.gaps(t); len(gaps) > 0 || !maps.Equal(items.all(), before) {
-			t.Errorf("got the gaps %+v and %d rows in the store, want no gap, and the store as it was", gaps, len(items.all()))
+		reason := "lacks transactions"
+		if flavour == "postgres" {
+			reason = "never received the WAL"
+		}
+		n.awaitState(t, "stopped", reason)
+
+		if gaps := sandbox.gaps(t); len(gaps) > 0 || !maps.Equal(items.all(), before) {
+			t.Errorf("got the gaps %+v and %d rows in the store, want no gap, and the store as it was",
+				gaps, len(items.all()))
 		}
 		if flavour == "postgres" {
-			if slots, err := l.rows(t.Context(), "SELECT 1, slot_name::text FROM pg_replication_slots"); err != nil || len(slots) > 0 {
-				t.Errorf("got the slots %v and %v, want that none was made", slots, err)
+			slots, err := l.rows(t.Context(), "SELECT 1, slot_name::text FROM pg_replication_slots")
+			if err != nil || len(slots) > 0 {
+				t.Errorf("got the slots %v and %v, want none", slots, err)
 			}
 		}
 	})

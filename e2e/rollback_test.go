@@ -15,9 +15,11 @@ import (
 func TestRollback_RollingRestartNeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	old := release(t, lastRelease)
 	w := newStoreCluster(t, newPostgresDB(t))
 	w.startAll()
+
 	before := w.fills()
 	w.upgrade(old)
 	if after := w.fills(); !slices.Equal(after, before) {
@@ -32,7 +34,8 @@ func TestRollback_KeepsPauseAndDeferredRows(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newBusySite(t, start(t), "")
+			s := newBusyFixture(t, start(t), "")
+
 			awaitPausedWithDeferredRows := func() (generation string) {
 				s.awaitStores(t, "a paused store", func(all []api.Store) bool {
 					generation = all[0].Generation
@@ -46,6 +49,7 @@ func TestRollback_KeepsPauseAndDeferredRows(t *testing.T) {
 				})
 				return generation
 			}
+
 			s.mustRun(t, "store", "pause", "cache")
 			s.db.exec("UPDATE categories SET name = 'deferred' WHERE pk = 1")
 			before := awaitPausedWithDeferredRows()

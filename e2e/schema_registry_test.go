@@ -32,14 +32,21 @@ const schemaRules = `- name: %[1]s
 // registryFixture is a node whose rules have formats, with a schema registry that can be taken
 // down.
 type registryFixture struct {
-	*site
+	*sandbox
 	t                             *testing.T
 	url, brokers, topic, registry string
 	away                          atomic.Bool
 }
 
 func newRegistryFixture(t *testing.T) *registryFixture {
-	s := &registryFixture{t: t, url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t), registry: devtest.Registry(t).URL()}
+	s := &registryFixture{
+		t:        t,
+		url:      devtest.Database(t),
+		brokers:  devtest.Kafka(t).Brokers(),
+		topic:    devtest.Topic(t),
+		registry: devtest.Registry(t).URL(),
+	}
+
 	behind, err := url.Parse(s.registry)
 	if err != nil {
 		t.Fatal(err)
@@ -52,16 +59,21 @@ func newRegistryFixture(t *testing.T) *registryFixture {
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(front.Close)
+
 	execute(t, s.url, "CREATE TABLE products (id int PRIMARY KEY, code int)", "INSERT INTO products VALUES (1, 10)",
-		"CREATE TABLE labels (id bigint PRIMARY KEY)", "CREATE TABLE variants (id int PRIMARY KEY, label_id int)", "ALTER TABLE variants REPLICA IDENTITY FULL")
-	s.site = newSite(t, plain, "", "")
-	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\nkafka: {brokers: [%s], topics: {partitions: 1}}\nregistry: {url: %s}\npipelines:\n%s\n",
-		s.name, s.dir, s.http, s.brokers, front.URL, indent(fmt.Sprintf(schemaRules, strings.ReplaceAll(s.name, "-", "_"), s.url, s.topic))))
+		"CREATE TABLE labels (id bigint PRIMARY KEY)", "CREATE TABLE variants (id int PRIMARY KEY, label_id int)",
+		"ALTER TABLE variants REPLICA IDENTITY FULL")
+
+	s.sandbox = newSandbox(t, plainBuild, "", "")
+	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\n"+
+		"kafka: {brokers: [%s], topics: {partitions: 1}}\nregistry: {url: %s}\npipelines:\n%s\n",
+		s.name, s.dir, s.http, s.brokers, front.URL,
+		indent(fmt.Sprintf(schemaRules, strings.ReplaceAll(s.name, "-", "_"), s.url, s.topic))))
 	return s
 }
 
-// shows waits until consume prints each of the parts for a topic.
-func (s *registryFixture) shows(topic string, parts ...string) {
+// awaitOutput waits until consume prints each of the parts for a topic.
+func (s *registryFixture) awaitOutput(topic string, parts ...string) {
 	s.t.Helper()
 	eventually(s.t, 2*time.Minute, func() string {
 		n := endOffsets(s.t, s.brokers, topic).total()
@@ -69,20 +81,22 @@ func (s *registryFixture) shows(topic string, parts ...string) {
 			return topic + " is empty"
 		}
 		out, problem, _ := s.command(s.t, "consume", topic, "--from-beginning", "--limit", fmt.Sprint(n))
-		return contains("consume", out+problem, parts...)
+		return missingText("consume", out+problem, parts...)
 	})
 }
 
 func (s *registryFixture) setLevel(level string) {
 	s.t.Helper()
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut, s.registry+"/config/"+s.topic+"-value", strings.NewReader(`{"compatibility":"`+level+`"}`))
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut,
+		s.registry+"/config/"+s.topic+"-value", strings.NewReader(`{"compatibility":"`+level+`"}`))
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
-		s.t.Fatalf("setting the level: got %v, %v", response, err)
+		s.t.Fatalf("setting the level: got %v, %v, want status 200", response, err)
 	}
 }
 
@@ -96,15 +110,22 @@ func (s *registryFixture) valuesOf(topic, key string) (values []string) {
 	return values
 }
 
-// failsRow runs a consumer of the library, without a registry, until it has given up on the row
+// deadLetterRow runs a consumer of the library, without a registry, until it has given up on the row
 // with this id. It returns the dead letter's value.
-func (s *registryFixture) failsRow(id int) (value string) {
+func (s *registryFixture) deadLetterRow(id int) (value string) {
 	dead := s.topic + "-dead"
 	createTopic(s.t, s.brokers, dead)
-	c, err := consumer.New(consumer.Config{Brokers: []string{s.brokers}, Topics: []string{s.topic}, Name: s.topic, DeadLetters: dead, Retries: 1})
+	c, err := consumer.New(consumer.Config{
+		Brokers:     []string{s.brokers},
+		Topics:      []string{s.topic},
+		Name:        s.topic,
+		DeadLetters: dead,
+		Retries:     1,
+	})
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -121,12 +142,17 @@ func (s *registryFixture) failsRow(id int) (value string) {
 			s.t.Errorf("the consumer has ended: %v", err)
 		}
 	}()
-	defer func() { cancel(); <-ended }()
+	defer func() {
+		cancel()
+		<-ended
+	}()
+
 	eventually(s.t, 2*time.Minute, func() string {
-		for _, value = range s.valuesOf(dead, fmt.Sprint(id)) {
+		if values := s.valuesOf(dead, fmt.Sprint(id)); len(values) > 0 {
+			value = values[0]
 			return ""
 		}
-		return fmt.Sprintf("there is no dead letter; the consumer says %+v", c.Status())
+		return fmt.Sprintf("got no dead letter, want one; the consumer's status is %+v", c.Status())
 	})
 	return value
 }
@@ -134,34 +160,42 @@ func (s *registryFixture) failsRow(id int) (value string) {
 func TestSchemaRegistry_EveryMessageKindUsesFormatConfiguredForTable(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	t.Parallel()
+
 	s := newRegistryFixture(t)
 	s.away.Store(true)
 	n := s.start(t)
 	n.awaitState(t, "streaming")
+
 	execute(t, s.url, "INSERT INTO products VALUES (2, 20)")
 	n.awaitState(t, "waiting", "the schema registry at", "does not respond")
 	s.away.Store(false)
 
 	execute(t, s.url, "INSERT INTO variants VALUES (5, 7)", "DELETE FROM variants")
-	s.shows(s.topic, `refreshed  public.products  1  {"id":1,"code":10}`, "ends a backfill", `created    public.products  2  {"id":2,"code":20}`, "delayed by 1s")
-	s.shows(s.topic+"-variants", `deleted    public.variants  5  {"id":5}`, "5  tombstone")
-	s.shows(s.topic+"-labels", `updated    public.labels  7  {"id":7}`)
+	s.awaitOutput(s.topic, `refreshed  public.products  1  {"id":1,"code":10}`, "ends a backfill",
+		`created    public.products  2  {"id":2,"code":20}`, "delayed by 1s")
+	s.awaitOutput(s.topic+"-variants", `deleted    public.variants  5  {"id":5}`, "5  tombstone")
+	s.awaitOutput(s.topic+"-labels", `updated    public.labels  7  {"id":7}`)
+
 	values := s.valuesOf(s.topic, "2")
-	for _, got := range append(values, s.failsRow(2)) {
+	for _, got := range append(values, s.deadLetterRow(2)) {
 		if want := values[0][:5] + "\x02\x04\x02\x28"; got != want || got[0] != 0 {
 			t.Errorf("got the value %q, want %q in messages, delay messages and dead letters", got, want)
 		}
 	}
 
 	s.setLevel("BACKWARD")
-	execute(t, s.url, "DELETE FROM products WHERE id = 1", "TRUNCATE products", "ALTER TABLE products ALTER code TYPE text", "INSERT INTO products VALUES (3, '30')")
-	s.shows(s.topic, `deleted    public.products  1  {"id":1,"code":null}`, `truncated  public.products  -  {"id":null,"code":null}`, `{"id":3,"code":30}`)
+	execute(t, s.url, "DELETE FROM products WHERE id = 1", "TRUNCATE products",
+		"ALTER TABLE products ALTER code TYPE text", "INSERT INTO products VALUES (3, '30')")
+	s.awaitOutput(s.topic, `deleted    public.products  1  {"id":1,"code":null}`,
+		`truncated  public.products  -  {"id":null,"code":null}`, `{"id":3,"code":30}`)
+
 	out, _, _ := s.command(t, "check")
-	if problem := contains("check", out, "F01", "code changed from an integer to text", "the schema of public.labels is registered"); problem != "" {
-		t.Error(problem)
-	}
+	checkContains(t, "check", out, "F01", "code changed from an integer to text",
+		"the schema of public.labels is registered")
+
 	execute(t, s.url, "INSERT INTO products VALUES (4, 'forty')")
 	n.awaitState(t, "waiting", "a value of the field code does not fit")
+
 	s.setLevel("NONE")
-	s.shows(s.topic, `created    public.products  4  {"id":4,"code":"forty"}`)
+	s.awaitOutput(s.topic, `created    public.products  4  {"id":4,"code":"forty"}`)
 }

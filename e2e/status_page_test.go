@@ -37,25 +37,28 @@ func TestDocs_StatusExampleIsCurrent(t *testing.T) {
 		got = node.mustRun(t, "status")
 
 		if !*update && withoutVaryingText(got) != withoutVaryingText(example) {
-			return fmt.Sprintf("got\n%s\nwant the example in %s; run this test with -update, and revise the page's text", got, statusPage)
+			return fmt.Sprintf("got\n%s\nwant the example in %s; "+
+				"run this test with -update, and revise the page's text", got, statusPage)
 		}
-		return contains("the status", withoutVaryingText(got), "N s (paused)", "is caught up", "products Nm N in N")
+		return missingText("the status", withoutVaryingText(got), "N s (paused)", "is caught up", "products Nm N in N")
 	})
 
 	if *update {
 		must(t, os.WriteFile(statusPage, []byte(before+"```text\n"+got+"```\n"+after), 0o600))
 	}
-	for _, column := range regexp.MustCompile(`(?:^|\n|  )([A-Z]{3,}(?:,? [A-Z()]+)*)`).FindAllStringSubmatch(got, -1) {
+
+	heading := regexp.MustCompile(`(?:^|\n|  )([A-Z]{3,}(?:,? [A-Z()]+)*)`)
+	for _, column := range heading.FindAllStringSubmatch(got, -1) {
 		if !strings.Contains(after, "`"+column[1]+"`") {
-			t.Errorf("%s does not explain the column %s", statusPage, column[1])
+			t.Errorf("%s: got no mention of the column %s, want it explained", statusPage, column[1])
 		}
 	}
 }
 
 // startTroubledShop starts three nodes, a consumer and a store with two conditions. It has its own
 // servers, so that the names in the status need not be unique.
-func startTroubledShop(t *testing.T) *site {
-	database := devtest.DatabaseOnPostgres(t, ownPostgres(t, devtest.DefaultPostgresVersion()))
+func startTroubledShop(t *testing.T) *sandbox {
+	database := devtest.DatabaseOnPostgres(t, startDedicatedPostgres(t, devtest.DefaultPostgresVersion()))
 	execute(t, database,
 		"CREATE TABLE products (id bigint PRIMARY KEY, price int, pieces int)",
 		"INSERT INTO products SELECT n, 12, 6 FROM generate_series(1, 5000) n")
@@ -64,19 +67,22 @@ func startTroubledShop(t *testing.T) *site {
 	must(t, err)
 	t.Cleanup(func() { noError(t, kafka.Close()) })
 
-	_, target := ownCache(t)
-	c := newTestCluster(t, plain, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", kafka.Brokers()), "")
-	c.text += "stores: [{name: prices, table: public.products, query: 'SELECT id, price / pieces AS each FROM products', " + target + "}]\n"
+	_, target := startDedicatedCache(t)
+	c := newTestCluster(t, plainBuild, kafkaSection(kafka.Brokers(), 1), "")
+	c.text += "stores: [{name: prices, table: public.products, " +
+		"query: 'SELECT id, price / pieces AS each FROM products', " + target + "}]\n"
 	for _, id := range nodeIDs {
-		c.rewrite(t, id, fmt.Sprintf("- {name: shop, source: {postgres: {url: %q}}, tables: [{match: public.products}]}", database))
+		c.rewrite(t, id, fmt.Sprintf("- {name: shop, source: {postgres: {url: %q}}, "+
+			"tables: [{match: public.products}]}", database))
 	}
 
 	c.start(t, nodeIDs...)
 	c.awaitHealthy(t)
-	node := c.any()
-	launch(t, "kafkasync stores", node.prepare(context.WithoutCancel(t.Context()), "stores"))
+	node := c.anyNode()
+	launch(t, "kafkasync stores", node.newCmd(context.WithoutCancel(t.Context()), "stores"))
 	node.awaitFollowing(t)
-	startConsumer(t, consumer.Config{Brokers: []string{kafka.Brokers()}, Topics: []string{"products"}, Name: "indexer"}, func([]kafkasync.Message) {})
+	startConsumer(t, consumer.Config{Brokers: []string{kafka.Brokers()}, Topics: []string{"products"}, Name: "indexer"},
+		func([]kafkasync.Message) {})
 
 	execute(t, database, "UPDATE products SET pieces = 0 WHERE id = 42")
 	node.awaitStores(t, "a rejected document", func(all []api.Store) bool { return len(all[0].Refused) == 1 })

@@ -16,7 +16,10 @@ import (
 // randomBusyChange changes a column that storeQuery does not read, or gives a category one of a few
 // names, so that names change back. The long ones are in TOAST.
 func randomBusyChange(r *rand.Rand) string {
-	set := []string{"visits = visits + 1", "visits = visits + 1", "name = 'a'", "name = 'b'", "name = REPEAT('a ', 1500)", "name = REPEAT('b ', 1500)"}
+	set := []string{
+		"visits = visits + 1", "visits = visits + 1", "name = 'a'", "name = 'b'", "name = REPEAT('a ', 1500)",
+		"name = REPEAT('b ', 1500)",
+	}
 	return fmt.Sprintf("BEGIN; UPDATE categories SET %s WHERE id = %d; COMMIT", set[r.IntN(len(set))], r.IntN(12))
 }
 
@@ -26,14 +29,19 @@ func TestStores_MatchQueryWithBusyRowsUnderFaults(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreCluster(t, start(t))
-			for _, s := range w.sites {
-				s.binary = binary(t, hurried.with("testdata/frequent_passes.patch").with("testdata/no_burst.patch"))
+			for _, s := range w.sandboxes {
+				s.binary = binary(t,
+					hurriedBuild.with("testdata/frequent_passes.patch").with("testdata/no_burst.patch"))
 			}
-			widen, rewrite := "MODIFY name VARCHAR(4000)", "DROP name, ADD name VARCHAR(4000) DEFAULT 'rewritten'"
+
+			widen := "MODIFY name VARCHAR(4000)"
+			rewrite := "DROP name, ADD name VARCHAR(4000) DEFAULT 'rewritten'"
 			if name == "postgres" {
-				widen, rewrite = "ALTER name TYPE text, ALTER name SET STORAGE EXTERNAL, REPLICA IDENTITY DEFAULT", "ALTER name TYPE text USING 'rewritten', ALTER name SET STORAGE EXTERNAL"
+				widen = "ALTER name TYPE text, ALTER name SET STORAGE EXTERNAL, REPLICA IDENTITY DEFAULT"
+				rewrite = "ALTER name TYPE text USING 'rewritten', ALTER name SET STORAGE EXTERNAL"
 			}
 			w.db.exec("ALTER TABLE categories ADD visits INT DEFAULT 0, " + widen)
+
 			faults := append(w.faults(), storeFault{"DDL that an update takes back", func() func() {
 				return func() {
 					w.db.exec("UPDATE categories SET name = 'a'")
@@ -42,12 +50,14 @@ func TestStores_MatchQueryWithBusyRowsUnderFaults(t *testing.T) {
 					w.db.exec("UPDATE categories SET name = 'a'")
 				}
 			}})
+
 			for _, share := range []string{"off", "100%"} {
-				w.busy, w.keys = true, "\n  repeat_share: 1%\n  background_share: "+share
+				w.busy = true
+				w.keys = "\n  repeat_share: 1%\n  background_share: " + share
 				w.startAll()
 				for _, i := range w.r.Perm(len(faults)) {
 					w.runFault(faults[i], 150)
-					w.showsNoDrift(faults[i].name)
+					w.checkNoDrift(faults[i].name)
 				}
 				for _, p := range w.storeProcs {
 					p.kill(t)
@@ -57,10 +67,10 @@ func TestStores_MatchQueryWithBusyRowsUnderFaults(t *testing.T) {
 	}
 }
 
-// busySite is a node with a cache of 1,000 products in two categories, which nothing but the
+// busyFixture is a node with a cache of 1,000 products in two categories, which nothing but the
 // pipeline keeps current.
-type busySite struct {
-	*storeSite
+type busyFixture struct {
+	*storeFixture
 	db   *sourceDB
 	read func() map[int64]string
 }
@@ -70,32 +80,39 @@ type busySite struct {
 const busyQuery = "SELECT p.id, c.name AS text FROM products p LEFT JOIN categories c ON c.code = p.category" +
 	" WHERE CHAR_LENGTH(REVERSE(REPEAT(CONCAT(p.id), 4000))) > 0"
 
-func newBusySite(t *testing.T, db *sourceDB, partitions string) *busySite {
-	db.exec(`CREATE TABLE categories (pk BIGINT PRIMARY KEY, code INT, name TEXT, visits INT) ` + partitions + `; CREATE INDEX by_code ON categories (code);
+func newBusyFixture(t *testing.T, db *sourceDB, partitions string) *busyFixture {
+	db.exec(`CREATE TABLE categories (pk BIGINT PRIMARY KEY, code INT, name TEXT, visits INT) ` + partitions + `;
+		CREATE INDEX by_code ON categories (code);
 		CREATE TABLE products (id BIGINT PRIMARY KEY, category INT); CREATE INDEX of_category ON products (category);
 		INSERT INTO categories VALUES (0, 0, 'old', 0), (1, 1, 'old', 0);
 		INSERT INTO products VALUES ` + thousandRows(func(id int) string { return strconv.Itoa(id % 2) }))
-	cache, target := ownCache(t)
-	s := &busySite{newStoreSiteOn(t, "embedded", db, productsRule), db, func() map[int64]string { return cachedTexts(t, cache, "p:", 1000) }}
-	s.plain = withPipelineKey(withoutBackgroundPasses(s.plain), "repeat_share: 0.1%")
+
+	cache, target := startDedicatedCache(t)
+	s := &busyFixture{newStoreFixtureOn(t, "embedded", db, productsRule), db, func() map[int64]string {
+		return cachedTexts(t, cache, "p:", 1000)
+	}}
+
+	s.baseConfig = withPipelineKey(withoutBackgroundPasses(s.baseConfig), "repeat_share: 0.1%")
 	s.run(busyQuery, map[string]string{"cache": target})
 	s.requireEqualAfterWait()
 	return s
 }
 
-func (s *busySite) requireEqualAfterWait() {
+func (s *busyFixture) requireEqualAfterWait() {
 	s.t.Helper()
 	s.mustRun(s.t, "store", "wait", "cache", "--strict", "--timeout", "110s")
 	want, err := s.db.rows(s.t.Context(), "SELECT id, COALESCE(text, '') FROM ("+busyQuery+") q")
 	must(s.t, err)
-	if problem := firstDifference(s.read(), want); problem != "" {
+	if problem := diffTexts(s.read(), want); problem != "" {
 		s.t.Fatal(problem)
 	}
 }
 
-func (s *busySite) categories() (table api.StoreTable) {
+func (s *busyFixture) categories() (table api.StoreTable) {
 	s.awaitStores(s.t, "the store's tables", func(all []api.Store) bool {
-		at := slices.IndexFunc(all[0].Tables, func(t api.StoreTable) bool { return strings.HasSuffix(t.Name, ".categories") })
+		at := slices.IndexFunc(all[0].Tables, func(t api.StoreTable) bool {
+			return strings.HasSuffix(t.Name, ".categories")
+		})
 		if at >= 0 {
 			table = all[0].Tables[at]
 		}
@@ -110,7 +127,9 @@ func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, n := newBusySite(t, start(t), ""), 0
+			s := newBusyFixture(t, start(t), "")
+
+			n := 0
 			deferRows := func() {
 				eventually(t, 3*time.Minute, func() string {
 					n++
@@ -121,8 +140,10 @@ func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
 					return ""
 				})
 			}
+
 			deferRows()
 			s.requireEqualAfterWait()
+
 			deferRows()
 			eventually(t, time.Minute, func() string { // the checkpoint passes the last change meanwhile
 				d := s.categories().Deferred
@@ -134,6 +155,7 @@ func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
 				}
 				return ""
 			})
+
 			s.node.terminate(t)
 			s.node = s.start(t)
 			s.requireEqualAfterWait()
@@ -148,12 +170,14 @@ func TestStore_SkipsUnreadColumnWithDefaultIdentity(t *testing.T) {
 	// shared server, by overflowing the queue of cache invalidations.
 	for name, partitions := range map[string]string{
 		"a table": "WITH (autovacuum_enabled = off)",
-		"partitions": `PARTITION BY LIST (pk); CREATE TABLE zero PARTITION OF categories FOR VALUES IN (0) WITH (autovacuum_enabled = off);
+		"partitions": `PARTITION BY LIST (pk);
+			CREATE TABLE zero PARTITION OF categories FOR VALUES IN (0) WITH (autovacuum_enabled = off);
 			CREATE TABLE rest PARTITION OF categories DEFAULT WITH (autovacuum_enabled = off)`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newBusySite(t, newPostgresDBOn(t, ownPostgres(t, "")), partitions)
+			s := newBusyFixture(t, newPostgresDBOn(t, startDedicatedPostgres(t, "")), partitions)
+
 			const visit = "UPDATE categories SET visits = visits + 1"
 			for _, step := range []struct {
 				sql     string
@@ -161,7 +185,11 @@ func TestStore_SkipsUnreadColumnWithDefaultIdentity(t *testing.T) {
 			}{
 				{visit + "; " + visit, -1},
 				{visit, 0},
-				{"UPDATE categories SET name = (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 200) n) WHERE pk = 1", 500},
+				{
+					"UPDATE categories SET name = (SELECT string_agg(md5(n::text), '') " +
+						"FROM generate_series(1, 200) n) WHERE pk = 1",
+					500,
+				},
 				{visit, 0},
 				{"UPDATE categories SET name = 'old' WHERE pk = 1", 500},
 				{"UPDATE categories SET code = 7 WHERE pk = 1", 500},
@@ -175,7 +203,9 @@ func TestStore_SkipsUnreadColumnWithDefaultIdentity(t *testing.T) {
 					t.Errorf("%s: got %d updates, want %d", step.sql, got, step.updates)
 				}
 			}
-			s.awaitMetrics(t, fmt.Sprintf(`kafkasync_store_updates_total{store="cache",table="public.categories"} %d`, s.categories().Updates))
+
+			s.awaitMetrics(t, fmt.Sprintf(`kafkasync_store_updates_total{store="cache",table="public.categories"} %d`,
+				s.categories().Updates))
 		})
 	}
 }

@@ -28,7 +28,7 @@ func conditionOf(stores []api.Store, name string, kind condition.Kind) *conditio
 }
 
 // followFix waits for a condition, gives its fix to do, and waits for its end.
-func (s *site) followFix(t *testing.T, store string, kind condition.Kind, do func(fix string)) {
+func (s *sandbox) followFix(t *testing.T, store string, kind condition.Kind, do func(fix string)) {
 	t.Helper()
 
 	var found *condition.Condition
@@ -38,11 +38,13 @@ func (s *site) followFix(t *testing.T, store string, kind condition.Kind, do fun
 	})
 
 	do(found.Fix)
-	s.awaitStores(t, "its end after: "+found.Fix, func(all []api.Store) bool { return conditionOf(all, store, kind) == nil })
+	s.awaitStores(t, "its end after: "+found.Fix, func(all []api.Store) bool {
+		return conditionOf(all, store, kind) == nil
+	})
 }
 
-// byCommand runs the store command of a fix.
-func (s *site) byCommand(t *testing.T) func(fix string) {
+// fixByCommand runs the store command of a fix.
+func (s *sandbox) fixByCommand(t *testing.T) func(fix string) {
 	return func(fix string) {
 		t.Helper()
 
@@ -54,13 +56,13 @@ func (s *site) byCommand(t *testing.T) func(fix string) {
 	}
 }
 
-// byHand does what a fix says in these words.
-func byHand(t *testing.T, says string, do func()) func(fix string) {
+// fixByHand does what a fix says in these words.
+func fixByHand(t *testing.T, wantText string, do func()) func(fix string) {
 	return func(fix string) {
 		t.Helper()
 
-		if !strings.Contains(fix, says) {
-			t.Fatalf("got the fix %q, want %q in it", fix, says)
+		if !strings.Contains(fix, wantText) {
+			t.Fatalf("got the fix %q, want %q in it", fix, wantText)
 		}
 		do()
 	}
@@ -74,21 +76,24 @@ func TestConditions_OfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
 	s.run(shopQuery)
 	s.awaitFollowing(t)
 
-	s.search.must(t, http.MethodPut, "_other", "")
-	searchIndex{s.search.url, "_aliases"}.must(t, http.MethodPost, "", fmt.Sprintf(
-		`{"actions": [{"remove": {"index": "%[1]s-*", "alias": "%[1]s"}}, {"add": {"index": "%[1]s_other", "alias": "%[1]s"}}]}`, s.search.alias))
-	s.followFix(t, "search", condition.AliasTaken, s.byCommand(t))
+	s.search.mustRequest(t, http.MethodPut, "_other", "")
+	searchIndex{s.search.url, "_aliases"}.mustRequest(t, http.MethodPost, "", fmt.Sprintf(
+		`{"actions": [{"remove": {"index": "%[1]s-*", "alias": "%[1]s"}}, `+
+			`{"add": {"index": "%[1]s_other", "alias": "%[1]s"}}]}`, s.search.alias))
+	s.followFix(t, "search", condition.AliasTaken, s.fixByCommand(t))
 	s.awaitEqual(shopQuery)
 
-	execute(t, s.database, "ALTER TABLE categories RENAME name TO title", "UPDATE products SET name = 'teapot' WHERE id = 1")
-	s.followFix(t, "search", condition.QueryFails, byHand(t, "query", func() {
+	execute(t, s.database, "ALTER TABLE categories RENAME name TO title",
+		"UPDATE products SET name = 'teapot' WHERE id = 1")
+	s.followFix(t, "search", condition.QueryFails, fixByHand(t, "query", func() {
 		s.run(strings.Replace(shopQuery, "c.name", "c.title", 1))
 	}))
 
 	valid := s.text(t)
-	s.write(t, valid+fmt.Sprintf("- {name: twin, table: public.products, opensearch: {url: %q, index: %s}}\n", s.search.url+"/", s.search.alias))
+	s.write(t, valid+fmt.Sprintf("- {name: twin, table: public.products, opensearch: {url: %q, index: %s}}\n",
+		s.search.url+"/", s.search.alias))
 	s.mustRun(t, "reload")
-	s.followFix(t, "search", condition.Overlap, byHand(t, "give each store its own index", func() {
+	s.followFix(t, "search", condition.Overlap, fixByHand(t, "give each store its own index", func() {
 		s.write(t, strings.TrimSuffix(s.text(t), "}}\n")+"_twin}}\n")
 		s.mustRun(t, "reload")
 	}))
@@ -96,7 +101,7 @@ func TestConditions_OfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
 	s.node.terminate(t)
 	s.write(t, valid+"  no_such_key: 1\n")
 	s.node = s.start(t)
-	s.followFix(t, "search", condition.InvalidConfig, byHand(t, "kafkasync check", func() {
+	s.followFix(t, "search", condition.InvalidConfig, fixByHand(t, "kafkasync check", func() {
 		if out, errs, _ := s.command(t, "check"); !strings.Contains(out+errs, "no_such_key") {
 			t.Errorf("got %q from check, want the error", out+errs)
 		}
@@ -120,15 +125,15 @@ func (s *searchFixture) reloadWith(file, old, replacement string) {
 	s.mustRun(s.t, "reload")
 }
 
-// settlesWithout waits for the store search, and checks that a condition has not come back.
-func (s *site) settlesWithout(t *testing.T, kind condition.Kind) {
+// requireConditionGone waits for the store search, and checks that a condition has not come back.
+func (s *sandbox) requireConditionGone(t *testing.T, kind condition.Kind) {
 	t.Helper()
 
 	s.mustRun(t, "store", "wait", "search", "--strict", "--timeout", "110s")
 	status, err := s.fullStatus(t.Context())
 	must(t, err)
 	if c := conditionOf(status.Stores, "search", kind); c != nil {
-		t.Fatalf("got %+v, want that it has ended", c)
+		t.Fatalf("got %+v, want the condition to have ended", c)
 	}
 }
 
@@ -140,25 +145,27 @@ func TestConditions_WarningsOfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
 	s.run(shopQuery)
 	settings := filepath.Join(s.dir, "index.json")
 
-	s.followFix(t, "search", condition.TargetWarning, byHand(t, `map the field as {"type": "double"} in the settings file`, func() {
-		s.reloadWith(settings, "integer", "double")
-	}))
-	s.settlesWithout(t, condition.TargetWarning)
+	s.followFix(t, "search", condition.TargetWarning,
+		fixByHand(t, `map the field as {"type": "double"} in the settings file`, func() {
+			s.reloadWith(settings, "integer", "double")
+		}))
+	s.requireConditionGone(t, condition.TargetWarning)
 
 	// The application's own index has an alias that the settings file lists too.
 	shared := s.search.alias + "_shared"
 	listed := fmt.Sprintf(`"aliases": {%q: {}}, `, shared)
-	s.search.must(t, http.MethodPut, "_other", fmt.Sprintf(`{"aliases": {%q: {}}}`, shared))
+	s.search.mustRequest(t, http.MethodPut, "_other", fmt.Sprintf(`{"aliases": {%q: {}}}`, shared))
 
 	s.reloadWith(settings, `"mappings"`, listed+`"mappings"`)
-	s.followFix(t, "search", condition.FurtherAliasTaken, byHand(t, "remove the alias from the settings file", func() {
-		s.reloadWith(settings, listed, "")
-	}))
-	s.settlesWithout(t, condition.FurtherAliasTaken)
+	s.followFix(t, "search", condition.FurtherAliasTaken,
+		fixByHand(t, "remove the alias from the settings file", func() {
+			s.reloadWith(settings, listed, "")
+		}))
+	s.requireConditionGone(t, condition.FurtherAliasTaken)
 
 	s.reloadWith(settings, `"mappings"`, listed+`"mappings"`)
-	s.followFix(t, "search", condition.FurtherAliasTaken, s.byCommand(t))
-	s.settlesWithout(t, condition.FurtherAliasTaken)
+	s.followFix(t, "search", condition.FurtherAliasTaken, s.fixByCommand(t))
+	s.requireConditionGone(t, condition.FurtherAliasTaken)
 	if docs, err := (searchIndex{s.search.url, shared}).all(t.Context()); err != nil || len(docs) != 600 {
 		t.Errorf("got %d documents behind the alias and %v, want the store's 600", len(docs), err)
 	}
@@ -173,7 +180,7 @@ func TestConditions_WarningsOfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
 		}
 		s.reloadWith(s.file, "FROM archive.products p", "FROM "+m[1]+" p")
 	})
-	s.settlesWithout(t, condition.QueryWarning)
+	s.requireConditionGone(t, condition.QueryWarning)
 	s.awaitEqual(shopQuery)
 }
 
@@ -189,21 +196,22 @@ func TestConditions_OfEmbeddingsEndAfterTheirPrintedFix(t *testing.T) {
 
 	e.edit(embedKey, "sk-revoked")
 	e.node = e.start(t)
-	e.followFix(t, "search", condition.EmbeddingFails, byHand(t, "correct api_key under embed", func() {
+	e.followFix(t, "search", condition.EmbeddingFails, fixByHand(t, "correct api_key under embed", func() {
 		reloadWith("sk-revoked", embedKey)
 	}))
-	e.wantTextsEmbedded("the corrected key", 600)
-	e.settlesWithout(t, condition.EmbeddingFails)
+	e.checkTextsEmbedded("the corrected key", 600)
+	e.requireConditionGone(t, condition.EmbeddingFails)
 
 	e.provider.SetFault(devembed.Broken) // the reindex cannot end, and embeds nothing
 	reloadWith("model: small", "model: large")
-	e.followFix(t, "search", condition.EmbeddingCost, byHand(t, "restore the previous query and embed settings", func() {
-		reloadWith("model: large", "model: small")
-	}))
+	e.followFix(t, "search", condition.EmbeddingCost,
+		fixByHand(t, "restore the previous query and embed settings", func() {
+			reloadWith("model: large", "model: small")
+		}))
 
 	e.provider.SetFault(devembed.None)
-	e.wantTextsEmbedded("the restored model", 0)
-	e.settlesWithout(t, condition.EmbeddingCost)
+	e.checkTextsEmbedded("the restored model", 0)
+	e.requireConditionGone(t, condition.EmbeddingCost)
 }
 
 func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
@@ -215,9 +223,9 @@ func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
 		db.create(tenant, tenant)
 	}
 
-	s := newTenantSite(t, db, newTenantCache(t, db))
+	s := newTenantFixture(t, db, newTenantCache(t, db))
 	s.run("{match: 't_*'}", tenantQuery)
-	s.equals("the initial load", "t_a", "t_b", "t_c")
+	s.requireEqual("the initial load", "t_a", "t_b", "t_c")
 
 	runSQL := func(fix string) {
 		statements := regexp.MustCompile(`(ALTER|GRANT) [^;\n]+`).FindAllString(fix, -1)
@@ -231,11 +239,11 @@ func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
 	db.exec("t_b", "UPDATE $.products SET name = 'unreadable'")
 	s.followFix(t, "products", condition.FailingTenants, func(fix string) {
 		if out, errs, code := s.command(t, "store", "verify", "products"); code != 1 || !strings.Contains(out, "t_b") {
-			t.Errorf("store verify: got the status %d and %q, want that it fails and names t_b", code, out+errs)
+			t.Errorf("store verify: got exit status %d and %q, want 1 and the name t_b", code, out+errs)
 		}
 		runSQL(fix)
 	})
-	s.equals("the grant", "t_a", "t_b", "t_c")
+	s.requireEqual("the grant", "t_a", "t_b", "t_c")
 	s.mustRun(t, "store", "verify", "products")
 
 	db.exec("t_c", "ALTER TABLE $.products REPLICA IDENTITY NOTHING")
@@ -246,11 +254,11 @@ func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
 type mixedCluster struct {
 	*testCluster
 
-	t       *testing.T
-	db      *sourceDB
-	plain   string // the shared config without stores
-	prefix  string
-	process *process
+	t          *testing.T
+	db         *sourceDB
+	baseConfig string // the shared config without stores
+	prefix     string
+	process    *process
 }
 
 const allProducts = "SELECT id, name FROM products"
@@ -259,7 +267,7 @@ const allProducts = "SELECT id, name FROM products"
 func (c *mixedCluster) configure(query string) {
 	const store = "stores: [{name: cache, table: public.products, query: %q, redis: {url: %q, prefix: '%s:'}}]\n"
 
-	c.text = c.plain + fmt.Sprintf(store, query, devtest.Redis(c.t).URL(), c.prefix)
+	c.text = c.baseConfig + fmt.Sprintf(store, query, devtest.Redis(c.t).URL(), c.prefix)
 	for _, id := range nodeIDs {
 		c.rewrite(c.t, id, c.db.pipeline("- match: public.products"))
 	}
@@ -272,21 +280,28 @@ func (c *mixedCluster) runProcess(like, query string) {
 	}
 
 	c.configure(query)
-	c.process = new(launch(c.t, "kafkasync stores", c.sites[like].prepare(context.WithoutCancel(c.t.Context()), "stores")))
+	cmd := c.sandboxes[like].newCmd(context.WithoutCancel(c.t.Context()), "stores")
+	c.process = new(launch(c.t, "kafkasync stores", cmd))
 }
 
-// shows waits until both CLIs print all parts, whichever node they ask.
-func (c *mixedCluster) shows(parts ...string) {
+// awaitOutput waits until both CLIs print all parts, whichever node they ask.
+func (c *mixedCluster) awaitOutput(parts ...string) {
 	c.t.Helper()
 
 	eventually(c.t, 2*time.Minute, func() string {
 		for _, cli := range []string{"a", "b"} {
 			for _, node := range []string{"a", "b"} {
-				asking := &site{binary: c.sites[cli].binary, dir: c.sites[node].dir, file: c.sites[node].file, env: c.sites[node].env}
+				asking := &sandbox{
+					binary: c.sandboxes[cli].binary,
+					dir:    c.sandboxes[node].dir,
+					file:   c.sandboxes[node].file,
+					env:    c.sandboxes[node].env,
+				}
 
 				for _, command := range []string{"status", "store list"} {
 					out, errs, _ := asking.command(c.t, strings.Fields(command)...)
-					if problem := contains(command+" of "+cli+" on "+node, oneLine(out+errs), parts...); problem != "" {
+					if problem := missingText(command+" of "+cli+" on "+node,
+						oneLine(out+errs), parts...); problem != "" {
 						return problem
 					}
 				}
@@ -296,28 +311,29 @@ func (c *mixedCluster) shows(parts ...string) {
 	})
 }
 
-// survivesTrouble brings about an error and a request for approval, and ends them.
-func (c *mixedCluster) survivesTrouble(leader, process string) {
+// checkErrorAndApproval brings about an error and a request for approval, and ends them.
+func (c *mixedCluster) checkErrorAndApproval(leader, process string) {
 	c.runProcess(process, allProducts)
-	c.sites[leader].mustRun(c.t, "store", "wait", "cache", "--timeout", "100s")
+	c.sandboxes[leader].mustRun(c.t, "store", "wait", "cache", "--timeout", "100s")
 
 	c.db.exec("ALTER TABLE products RENAME name TO title; UPDATE products SET title = title || '!' WHERE id = 1")
-	c.shows("Store cache is waiting", `"name" does not exist`)
+	c.awaitOutput("Store cache is waiting", `"name" does not exist`)
 	c.db.exec("ALTER TABLE products RENAME title TO name")
 
 	c.runProcess(process, allProducts+" WHERE id < 10")
-	c.shows("Store cache is waiting", "more than half of the store", "kafkasync store adopt cache")
-	if _, errs, code := c.sites[process].command(c.t, "store", "wait", "cache"); code != 1 || !strings.Contains(errs, "store adopt cache") {
-		c.t.Errorf("store wait: got the status %d and %q, want that it asks for the approval", code, errs)
+	c.awaitOutput("Store cache is waiting", "more than half of the store", "kafkasync store adopt cache")
+	_, errs, code := c.sandboxes[process].command(c.t, "store", "wait", "cache")
+	if code != 1 || !strings.Contains(errs, "store adopt cache") {
+		c.t.Errorf("store wait: got exit status %d and %q, want 1 and a request for approval", code, errs)
 	}
 
-	c.sites[process].mustRun(c.t, "store", "adopt", "cache", "--yes")
-	c.sites[leader].awaitStores(c.t, "9 documents", func(all []api.Store) bool {
+	c.sandboxes[process].mustRun(c.t, "store", "adopt", "cache", "--yes")
+	c.sandboxes[leader].awaitStores(c.t, "9 documents", func(all []api.Store) bool {
 		return all[0].State == api.StoreFollowing && all[0].Documents == 9
 	})
 
 	c.runProcess(process, allProducts)
-	c.sites[leader].awaitStores(c.t, "all documents", func(all []api.Store) bool {
+	c.sandboxes[leader].awaitStores(c.t, "all documents", func(all []api.Store) bool {
 		return all[0].State == api.StoreFollowing && all[0].Documents == 300 && len(all[0].Warnings) == 0
 	})
 }
@@ -327,11 +343,12 @@ func TestUpgrade_ConditionsPassBetweenReleases(t *testing.T) {
 	t.Parallel()
 
 	c := &mixedCluster{t: t, db: newPostgresDB(t), prefix: devtest.Topic(t)}
-	c.db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products SELECT i, 'p' FROM generate_series(1, 300) i")
+	c.db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); " +
+		"INSERT INTO products SELECT i, 'p' FROM generate_series(1, 300) i")
 
-	c.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), "")
-	c.plain = c.text
-	c.sites["a"].binary = release(t, conditionlessRelease)
+	c.testCluster = newTestCluster(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), "")
+	c.baseConfig = c.text
+	c.sandboxes["a"].binary = release(t, conditionlessRelease)
 
 	c.configure(allProducts)
 	c.start(t, nodeIDs...)
@@ -339,18 +356,20 @@ func TestUpgrade_ConditionsPassBetweenReleases(t *testing.T) {
 	for _, pair := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		leader, process := pair[0], pair[1]
 		if c.awaitHealthy(t) != leader {
-			c.sites[leader].mustRun(t, "member", "transfer", leader, "--yes")
+			c.sandboxes[leader].mustRun(t, "member", "transfer", leader, "--yes")
 		}
 
-		c.survivesTrouble(leader, process)
+		c.checkErrorAndApproval(leader, process)
 		if got := c.leader(t); got != leader {
 			t.Fatalf("got the leader %s, want still %s", got, leader)
 		}
 	}
 
 	c.runProcess("b", allProducts)
-	c.sites["b"].mustRun(t, "store", "wait", "cache", "--timeout", "100s")
+	c.sandboxes["b"].mustRun(t, "store", "wait", "cache", "--timeout", "100s")
 
 	c.configure(allProducts + " WHERE id > 1")
-	c.sites["b"].followFix(t, "cache", condition.PendingConfig, byHand(t, "SIGHUP", func() { c.process.signal(t, syscall.SIGHUP) }))
+	c.sandboxes["b"].followFix(t, "cache", condition.PendingConfig, fixByHand(t, "SIGHUP", func() {
+		c.process.signal(t, syscall.SIGHUP)
+	}))
 }

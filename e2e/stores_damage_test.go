@@ -27,11 +27,13 @@ func newSharedIndex(t *testing.T) sharedTarget {
 	return sharedTarget{
 		entry: fmt.Sprintf("opensearch: {url: %q, index: %s}", index.url, index.alias),
 		remove: func(ids []string) {
-			index.must(t, http.MethodPost, "/_bulk", `{"delete":{"_id":"`+strings.Join(ids, `"}}`+"\n"+`{"delete":{"_id":"`)+`"}}`+"\n")
+			index.mustRequest(t, http.MethodPost, "/_bulk",
+				`{"delete":{"_id":"`+strings.Join(ids, `"}}`+"\n"+`{"delete":{"_id":"`)+`"}}`+"\n")
 		},
 		count: func(ids []string) int {
-			index.must(t, http.MethodPost, "/_refresh", "")
-			answer := index.must(t, http.MethodPost, "/_count?filter_path=count", `{"query":{"ids":{"values":["`+strings.Join(ids, `","`)+`"]}}}`)
+			index.mustRequest(t, http.MethodPost, "/_refresh", "")
+			answer := index.mustRequest(t, http.MethodPost, "/_count?filter_path=count",
+				`{"query":{"ids":{"values":["`+strings.Join(ids, `","`)+`"]}}}`)
 
 			var n int
 			_, err := fmt.Sscanf(answer, `{"count":%d}`, &n)
@@ -54,7 +56,7 @@ func newSharedTable(t *testing.T) sharedTarget {
 }
 
 func newSharedCache(t *testing.T) sharedTarget {
-	cache, entry := ownCache(t)
+	cache, entry := startDedicatedCache(t)
 	keys := func(ids []string) []string { return strings.Fields("p:" + strings.Join(ids, " p:")) }
 
 	return sharedTarget{
@@ -68,32 +70,39 @@ func newSharedCache(t *testing.T) sharedTarget {
 	}
 }
 
-// damageSite is a node with one store, whose target loses documents.
-type damageSite struct {
-	*storeSite
+// damageFixture is a node with one store, whose target loses documents.
+type damageFixture struct {
+	*storeFixture
 
 	target sharedTarget
 	rows   int
 	random *rand.Rand
 }
 
-func newDamageSite(t *testing.T, db *sourceDB, target sharedTarget) *damageSite {
-	s := &damageSite{target: target, rows: envInt(t, "E2E_DAMAGE_ROWS", 2000), random: rand.New(rand.NewPCG(testSeed(t), 0))}
+func newDamageFixture(t *testing.T, db *sourceDB, target sharedTarget) *damageFixture {
+	s := &damageFixture{
+		target: target,
+		rows:   envInt(t, "E2E_DAMAGE_ROWS", 2000),
+		random: rand.New(rand.NewPCG(testSeed(t), 0)),
+	}
 
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, price BIGINT); INSERT INTO products VALUES (1, 1)")
 	for n := 1; n < s.rows; n *= 2 {
-		db.exec(fmt.Sprintf("INSERT INTO products SELECT id + %d, price FROM products WHERE id + %[1]d <= %d", n, s.rows))
+		db.exec(fmt.Sprintf("INSERT INTO products SELECT id + %d, price FROM products WHERE id + %[1]d <= %d",
+			n, s.rows))
 	}
 
-	s.storeSite = newStoreSite(t, db)
-	s.plain = withPipelineKey(withoutBackgroundPasses(s.plain), "backfill_rate: max")
+	s.storeFixture = newStoreFixture(t, db)
+	s.baseConfig = withPipelineKey(withoutBackgroundPasses(s.baseConfig), "backfill_rate: max")
 	s.run("SELECT id, price FROM products", map[string]string{"copy": target.entry})
-	s.awaitStore("the initial load", func(one *api.Store) bool { return one.State == api.StoreFollowing && one.SpotChecks != nil })
+	s.awaitStore("the initial load", func(one *api.Store) bool {
+		return one.State == api.StoreFollowing && one.SpotChecks != nil
+	})
 	return s
 }
 
 // store returns the store's status, or nil while the node has none.
-func (s *damageSite) store() *api.Store {
+func (s *damageFixture) store() *api.Store {
 	status, err := s.fullStatus(s.t.Context())
 	if err != nil || len(status.Stores) == 0 {
 		return nil
@@ -102,7 +111,7 @@ func (s *damageSite) store() *api.Store {
 }
 
 // awaitStore is patient enough for the load, or the passes, of a million documents.
-func (s *damageSite) awaitStore(what string, met func(*api.Store) bool) {
+func (s *damageFixture) awaitStore(what string, met func(*api.Store) bool) {
 	s.t.Helper()
 	eventually(s.t, 20*time.Minute, func() string {
 		sleep(s.t, 250*time.Millisecond)
@@ -113,7 +122,7 @@ func (s *damageSite) awaitStore(what string, met func(*api.Store) bool) {
 	})
 }
 
-func (s *damageSite) randomFifth() []string {
+func (s *damageFixture) randomFifth() []string {
 	ids := make([]string, s.rows/5)
 	for i, n := range s.random.Perm(s.rows)[:len(ids)] {
 		ids[i] = strconv.Itoa(n + 1)
@@ -121,22 +130,24 @@ func (s *damageSite) randomFifth() []string {
 	return ids
 }
 
-func (s *damageSite) remove(ids []string) {
-	for some := range slices.Chunk(ids, 5000) {
-		s.target.remove(some)
+func (s *damageFixture) remove(ids []string) {
+	for chunk := range slices.Chunk(ids, 5000) {
+		s.target.remove(chunk)
 	}
 }
 
-// reportsAndRepairs checks what follows the deletion of a random fifth of the documents. damage
-// deletes them, and returns the time from which the store could notice that. It calls look whenever
+// checkReportedAndRepaired checks what follows the deletion of a random fifth of the documents. damage
+// deletes them, and returns the time from which the store could notice that. It calls poll whenever
 // it has time to.
-func (s *damageSite) reportsAndRepairs(how string, damage func(ids []string, look func()) time.Time) {
+func (s *damageFixture) checkReportedAndRepaired(how string, damage func(ids []string, poll func()) time.Time) {
 	s.t.Helper()
-	before, ids := s.store(), s.randomFifth()
+	before := s.store()
+	ids := s.randomFifth()
 
 	var reported time.Time
 	isReported := func(one *api.Store) bool {
-		if reported.IsZero() && one != nil && one.SpotChecks != nil && one.SpotChecks.DamageFound > before.SpotChecks.DamageFound {
+		if reported.IsZero() && one != nil && one.SpotChecks != nil &&
+			one.SpotChecks.DamageFound > before.SpotChecks.DamageFound {
 			reported = time.Now()
 		}
 		return !reported.IsZero()
@@ -144,7 +155,8 @@ func (s *damageSite) reportsAndRepairs(how string, damage func(ids []string, loo
 
 	began := damage(ids, func() { isReported(s.store()) })
 	s.awaitStore("damage", isReported)
-	s.t.Logf("%d of %d documents deleted %s: reported after %s", len(ids), s.rows, how, reported.Sub(began).Round(100*time.Millisecond))
+	s.t.Logf("%d of %d documents deleted %s: reported after %s",
+		len(ids), s.rows, how, reported.Sub(began).Round(100*time.Millisecond))
 
 	s.awaitStore("the end of the damage", func(one *api.Store) bool {
 		return one.SpotChecks != nil && one.Damage == nil && !one.MayBeDamaged() && s.hasAll(ids)
@@ -152,13 +164,14 @@ func (s *damageSite) reportsAndRepairs(how string, damage func(ids []string, loo
 	s.t.Logf("%s: repaired after %s", how, time.Since(began).Round(time.Second))
 
 	if after := s.store(); after.Generation != before.Generation || after.Drift != nil {
-		s.t.Errorf("%s: got fill %s and the drift %+v, want fill %s and no drift", how, after.Generation, after.Drift, before.Generation)
+		s.t.Errorf("%s: got fill %s and the drift %+v, want fill %s and no drift",
+			how, after.Generation, after.Drift, before.Generation)
 	}
 }
 
-func (s *damageSite) hasAll(ids []string) bool {
-	for some := range slices.Chunk(ids, 5000) {
-		if s.target.count(some) < len(some) {
+func (s *damageFixture) hasAll(ids []string) bool {
+	for chunk := range slices.Chunk(ids, 5000) {
+		if s.target.count(chunk) < len(chunk) {
 			return false
 		}
 	}
@@ -180,29 +193,30 @@ func TestDamage_IsReportedAndRepaired(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newDamageSite(t, sourceDBs()[pair.database](t), pair.target(t))
+			s := newDamageFixture(t, sourceDBs()[pair.database](t), pair.target(t))
 
-			s.reportsAndRepairs("while the store is down", func(ids []string, _ func()) time.Time {
+			s.checkReportedAndRepaired("while the store is down", func(ids []string, _ func()) time.Time {
 				s.node.kill(t)
 				s.remove(ids)
 				s.node = s.start(t)
 				return time.Now()
 			})
 
-			s.reportsAndRepairs("at once", func(ids []string, look func()) time.Time {
+			s.checkReportedAndRepaired("at once", func(ids []string, poll func()) time.Time {
 				began := time.Now()
-				for some := range slices.Chunk(ids, 5000) {
-					s.remove(some)
-					look() // OpenSearch can take over a minute for all of them
+				for chunk := range slices.Chunk(ids, 5000) {
+					s.remove(chunk)
+					poll() // OpenSearch can take over a minute for all of them
 				}
 				return began
 			})
 
-			s.reportsAndRepairs("slowly", func(ids []string, look func()) time.Time {
-				began, seconds := time.Now(), envInt(t, "E2E_DAMAGE_SECONDS", 10)
+			s.checkReportedAndRepaired("slowly", func(ids []string, poll func()) time.Time {
+				began := time.Now()
+				seconds := envInt(t, "E2E_DAMAGE_SECONDS", 10)
 				for n := range seconds {
 					s.remove(ids[n*len(ids)/seconds : (n+1)*len(ids)/seconds])
-					look()
+					poll()
 					sleep(t, time.Until(began.Add(time.Duration(n+1)*time.Second)))
 				}
 				return began
@@ -217,24 +231,34 @@ func TestDamage_IsNotReportedForChangesRejectionsOrReindex(t *testing.T) {
 	t.Parallel()
 
 	// The query rejects a row whose stock is 0, and the target table one whose stock is 1.
-	const insert = `INSERT INTO products SELECT n, CASE WHEN n %% 97 = 0 THEN 0 WHEN n %% 89 = 0 THEN 1 ELSE 2 END FROM generate_series(%d, %d) n`
+	const insert = `INSERT INTO products SELECT n, CASE WHEN n %% 97 = 0 THEN 0 WHEN n %% 89 = 0 THEN 1 ELSE 2 END ` +
+		`FROM generate_series(%d, %d) n`
 	const rows, batch = 2000, 300
 	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, stock BIGINT);" + fmt.Sprintf(insert, 1, rows))
 
-	s := newStoreSite(t, db)
-	targets := map[string]string{"index": newSharedIndex(t).entry, "copy": newSharedTable(t).entry, "cache": newSharedCache(t).entry}
+	s := newStoreFixture(t, db)
+	targets := map[string]string{
+		"index": newSharedIndex(t).entry,
+		"copy":  newSharedTable(t).entry,
+		"cache": newSharedCache(t).entry,
+	}
 	s.run("SELECT id, 1000 / stock AS price FROM products", targets)
 
 	var first []api.Store
 	areChecked := func(all []api.Store) bool {
 		return len(all) == len(targets) && !slices.ContainsFunc(all, func(one api.Store) bool {
-			return one.State != api.StoreFollowing || len(one.Refused) == 0 || one.SpotChecks == nil || one.SpotChecks.Sampled < 32
+			return one.State != api.StoreFollowing || len(one.Refused) == 0 || one.SpotChecks == nil ||
+				one.SpotChecks.Sampled < 32
 		})
 	}
-	s.awaitStores(t, "rejections and spot checks", func(all []api.Store) bool { first = all; return areChecked(all) })
+	s.awaitStores(t, "rejections and spot checks", func(all []api.Store) bool {
+		first = all
+		return areChecked(all)
+	})
 
-	random, seconds := rand.New(rand.NewPCG(testSeed(t), 0)), envInt(t, "E2E_NO_DAMAGE_SECONDS", 30)
+	random := rand.New(rand.NewPCG(testSeed(t), 0))
+	seconds := envInt(t, "E2E_NO_DAMAGE_SECONDS", 30)
 	for second := range seconds {
 		if second == seconds/3 {
 			for name := range targets {

@@ -80,7 +80,8 @@ func newDDLFixture(t *testing.T, flavour string, queries ...ddlQuery) *ddlFixtur
 		f.db.createTable(schema, "kinds (kind int PRIMARY KEY, label int, c varchar(20))")
 
 		for id := 1; id <= ddlItems; id++ {
-			f.db.exec(schema, fmt.Sprintf("INSERT INTO $.kinds VALUES (%d, 0, 'c '); INSERT INTO $.items VALUES (%[1]d, %[1]d, 0, 'a ', 'b ')", id))
+			f.db.exec(schema, fmt.Sprintf("INSERT INTO $.kinds VALUES (%d, 0, 'c '); "+
+				"INSERT INTO $.items VALUES (%[1]d, %[1]d, 0, 'a ', 'b ')", id))
 		}
 	}
 
@@ -91,7 +92,8 @@ func newDDLFixture(t *testing.T, flavour string, queries ...ddlQuery) *ddlFixtur
 }
 
 func (f *ddlFixture) pipeline() string {
-	rules := fmt.Sprintf("{match: shop.items, topic: %s, delay: 0}, {match: 't_*.items', topic: %[1]s_t, delay: 0}", f.db.role)
+	rules := fmt.Sprintf("{match: shop.items, topic: %s, delay: 0}, {match: 't_*.items', topic: %[1]s_t, delay: 0}",
+		f.db.role)
 	return strings.TrimSuffix(f.db.pipeline(), "}") + ", background_share: off, tables: [" + rules + "]}"
 }
 
@@ -104,7 +106,8 @@ func (f *ddlFixture) storesSection() string {
 		if s.schema == tenantSchema {
 			from = fmt.Sprintf("tenants: {match: 't_*'}, table: items, query: %q", strings.ReplaceAll(s.sql, "$.", ""))
 		}
-		fmt.Fprintf(&text, "- {name: %s, %s, redis: {url: %q, prefix: '%s:%[1]s:'}}\n", &s, from, devtest.Redis(f.t).URL(), f.db.role)
+		fmt.Fprintf(&text, "- {name: %s, %s, redis: {url: %q, prefix: '%s:%[1]s:'}}\n",
+			&s, from, devtest.Redis(f.t).URL(), f.db.role)
 	}
 	return text.String()
 }
@@ -128,14 +131,15 @@ func (f *ddlFixture) exec(sql string) {
 
 // catchUp returns once each store has noticed all DDL, and has run the passes that it finds
 // necessary.
-func (f *ddlFixture) catchUp(at *site) {
+func (f *ddlFixture) catchUp(at *sandbox) {
 	f.t.Helper()
 
 	var waits sync.WaitGroup
 	for _, s := range f.stores {
 		waits.Go(func() {
-			if _, stderr, code := at.command(f.t, "store", "wait", s.String(), "--strict", "--timeout", "100s"); code != 0 {
-				f.t.Errorf("waiting for %s: %s", &s, stderr)
+			_, stderr, code := at.command(f.t, "store", "wait", s.String(), "--strict", "--timeout", "100s")
+			if code != 0 {
+				f.t.Errorf("store wait %s: got exit status %d, want 0: %s", &s, code, stderr)
 			}
 		})
 	}
@@ -177,7 +181,8 @@ func (f *ddlFixture) expected(s *ddlStore) map[int64]string {
 		object = "JSON_OBJECT"
 	}
 
-	sql := fmt.Sprintf("SELECT id, CONCAT(%s(%s)) FROM (%s) q LIMIT %d", object, strings.Join(pairs, ", "), s.sql, ddlItems)
+	sql := fmt.Sprintf("SELECT id, CONCAT(%s(%s)) FROM (%s) q LIMIT %d",
+		object, strings.Join(pairs, ", "), s.sql, ddlItems)
 	rows, err := f.db.rows(f.t.Context(), f.db.in(s.schema, sql))
 	must(f.t, err)
 	return rows
@@ -218,14 +223,15 @@ func (f *ddlFixture) requireCanaries(after string) {
 
 	for _, s := range f.stores {
 		if got := f.cache.Get(f.t.Context(), f.key(&s, ddlItems)).Val(); got != canary {
-			f.t.Fatalf("after %s, %s has rewritten an unchanged document to %s, want no pass and no reindex", after, &s, got)
+			f.t.Fatalf("after %s, %s: got an unchanged document rewritten to %s, want no pass and no reindex",
+				after, &s, got)
 		}
 	}
 }
 
 // startNode starts a node with the embedded broker, and waits for the initial loads.
-func (f *ddlFixture) startNode() *site {
-	s := newSite(f.t, raced, "embedded", f.pipeline())
+func (f *ddlFixture) startNode() *sandbox {
+	s := newSandbox(f.t, raceBuild, "embedded", f.pipeline())
 	s.addToken(f.t)
 	s.write(f.t, s.text(f.t)+f.storesSection())
 

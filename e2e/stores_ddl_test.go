@@ -33,7 +33,7 @@ func TestStores_RunNoPassForUnreadNewColumns(t *testing.T) {
 }
 
 // requirePassOnlyForReadColumns needs canaries, and also shows that a pass removes them.
-func (f *ddlFixture) requirePassOnlyForReadColumns(at *site) {
+func (f *ddlFixture) requirePassOnlyForReadColumns(at *sandbox) {
 	for i, sql := range []string{
 		"ALTER TABLE $.items ADD note varchar(20)",
 		"ALTER TABLE $.kinds ADD note varchar(20) NOT NULL DEFAULT 'none', ADD weight int",
@@ -60,11 +60,12 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 		f.createDefinitions()
 		f.exec("ALTER TABLE $.items DROP b") // Postgres keeps it in the catalog
 
-		c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()), "")
+		c := newTestCluster(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 1), "")
 		c.text += f.storesSection()
 
-		old, current := release(t, lastRelease), c.sites["a"].binary
-		for id, s := range c.sites {
+		old := release(t, lastRelease)
+		current := c.sandboxes["a"].binary
+		for id, s := range c.sandboxes {
 			s.binary = old
 			c.rewrite(t, id, f.pipeline())
 		}
@@ -72,17 +73,17 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 		c.awaitHealthy(t)
 
 		startStores := func(program string) process {
-			s := c.sites["a"]
+			s := c.sandboxes["a"]
 			s.binary = program
-			return launch(t, "kafkasync stores", s.prepare(context.WithoutCancel(t.Context()), "stores"))
+			return launch(t, "kafkasync stores", s.newCmd(context.WithoutCancel(t.Context()), "stores"))
 		}
 		stores := startStores(old)
-		c.any().awaitFollowing(t)
-		f.catchUp(c.any())
+		c.anyNode().awaitFollowing(t)
+		f.catchUp(c.anyNode())
 		f.plantCanaries()
 
 		check := func(after string) {
-			f.catchUp(c.any())
+			f.catchUp(c.anyNode())
 			f.requireCanaries(after)
 		}
 		replaceStores := func(program, step string) {
@@ -94,7 +95,7 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 		replaceStores(current, "a new store process under an old leader")
 		for _, id := range nodeIDs {
 			c.terminate(t, id)
-			c.sites[id].binary = current
+			c.sandboxes[id].binary = current
 			c.start(t, id)
 			c.awaitHealthy(t)
 			check("the upgrade of node " + id)
@@ -102,7 +103,7 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 		replaceStores(old, "an old store process under a new leader")
 		replaceStores(current, "the whole upgrade")
 
-		f.requirePassOnlyForReadColumns(c.any())
+		f.requirePassOnlyForReadColumns(c.anyNode())
 	})
 }
 

@@ -29,7 +29,8 @@ func (f *ddlFixture) createDefinitions() {
 }
 
 func (f *ddlFixture) defineView(name string, factor int) {
-	f.db.exec("", fmt.Sprintf("CREATE OR REPLACE VIEW shared.%s AS SELECT id, %d AS factor FROM shared.currencies", name, factor))
+	f.db.exec("", fmt.Sprintf("CREATE OR REPLACE VIEW shared.%s AS SELECT id, %d AS factor FROM shared.currencies",
+		name, factor))
 	f.db.exec("", "GRANT SELECT"+f.db.either("", ", SHOW VIEW")+" ON shared."+name+" TO "+f.db.role)
 }
 

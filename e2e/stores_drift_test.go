@@ -43,6 +43,7 @@ func cachedTexts(t *testing.T, cache *goredis.Client, prefix string, last int) m
 	}
 	values, err := cache.MGet(t.Context(), keys...).Result()
 	must(t, err)
+
 	texts := map[int64]string{}
 	for i, value := range values {
 		var doc struct{ Text string }
@@ -66,11 +67,11 @@ func indexedTexts(t *testing.T, index searchIndex) map[int64]string {
 	return texts
 }
 
-// firstDifference returns "" for equal maps.
-func firstDifference(got, want map[int64]string) string {
+// diffTexts returns "" for equal maps.
+func diffTexts(got, want map[int64]string) string {
 	for id, text := range want {
 		if got[id] != text {
-			return fmt.Sprintf("document %d is %q, want %q", id, got[id], text)
+			return fmt.Sprintf("document %d: got %q, want %q", id, got[id], text)
 		}
 	}
 	if len(got) != len(want) {
@@ -84,38 +85,50 @@ func firstDifference(got, want map[int64]string) string {
 func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	const query = "SELECT p.id, c.name AS text FROM products p JOIN categories c ON c.id = p.category_id"
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := start(t)
 			db.exec(`CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20));
-				CREATE TABLE products (id BIGINT PRIMARY KEY, category_id BIGINT); CREATE INDEX of_category ON products (category_id);
+				CREATE TABLE products (id BIGINT PRIMARY KEY, category_id BIGINT);
+				CREATE INDEX of_category ON products (category_id);
 				INSERT INTO categories VALUES (0, 'old'), (1, 'old'), (2, 'old'), (3, 'old');
 				INSERT INTO products VALUES ` + thousandRows(func(id int) string { return strconv.Itoa(id % 4) }))
-			cache, inCache := ownCache(t)
+
+			cache, inCache := startDedicatedCache(t)
 			index := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
-			s := newStoreSiteOn(t, "embedded", db, productsRule)
-			s.binary = binary(t, plain.with("../internal/datapath/dependency/testdata/drop_lookups.patch"))
+			s := newStoreFixtureOn(t, "embedded", db, productsRule)
+			s.binary = binary(t, plainBuild.with("../internal/datapath/dependency/testdata/drop_lookups.patch"))
+
 			targets := map[string]string{"cache": inCache}
 			read := func() map[int64]string { return cachedTexts(t, cache, "p:", 1000) }
 			if name != "mysql" {
-				targets = map[string]string{"cache": fmt.Sprintf("opensearch: {url: %q, index: %s}", index.url, index.alias)}
+				targets = map[string]string{
+					"cache": fmt.Sprintf("opensearch: {url: %q, index: %s}", index.url, index.alias),
+				}
 				read = func() map[int64]string { return indexedTexts(t, index) }
 			}
 			s.run(query, targets)
 			s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
+
 			db.exec("UPDATE categories SET name = 'new'") // the planted bug misses 1 and 3
 			written := time.Now()
 			want, err := db.rows(t.Context(), query)
 			must(t, err)
+
 			s.awaitStores(t, "drift", func(all []api.Store) bool { return all[0].Drift != nil })
-			if problem := firstDifference(read(), want); problem != "" {
+			if problem := diffTexts(read(), want); problem != "" {
 				t.Error(problem)
 			}
 			t.Logf("equal %s after the last write", time.Since(written))
-			s.awaitMetrics(t, `kafkasync_store_drift_total{store="cache"} 500`, `kafkasync_store_drifting{store="cache"} 1`)
-			if out, _, _ := s.command(t, "status"); !strings.Contains(oneLine(out), "500 stale documents") || !strings.Contains(oneLine(out), "fields: text") {
+
+			s.awaitMetrics(t, `kafkasync_store_drift_total{store="cache"} 500`,
+				`kafkasync_store_drifting{store="cache"} 1`)
+			out, _, _ := s.command(t, "status")
+			if !strings.Contains(oneLine(out), "500 stale documents") ||
+				!strings.Contains(oneLine(out), "fields: text") {
 				t.Errorf("got this status, want the drift and its field:\n%s", out)
 			}
 		})

@@ -33,8 +33,10 @@ import (
 // Postgres and the newest MySQL log.
 const storeSchema = `CREATE TABLE brands (id BIGINT PRIMARY KEY);
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20));
-	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT, brand_id BIGINT, FOREIGN KEY (brand_id) REFERENCES brands (id) ON DELETE SET NULL);
-	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT, price INT, FOREIGN KEY (product_id) REFERENCES products (id) ON DELETE CASCADE);
+	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT, brand_id BIGINT,
+		FOREIGN KEY (brand_id) REFERENCES brands (id) ON DELETE SET NULL);
+	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT, price INT,
+		FOREIGN KEY (product_id) REFERENCES products (id) ON DELETE CASCADE);
 	CREATE INDEX of_category ON products (category_id);
 	CREATE INDEX of_product ON variants (product_id);
 	INSERT INTO brands VALUES (1)`
@@ -56,8 +58,10 @@ func randomShopChange(r *rand.Rand, n int) string {
 	absent := func(table string, id int) string {
 		return fmt.Sprintf("NOT EXISTS (SELECT 1 FROM %s x WHERE x.id = %d)", table, id)
 	}
+
 	all := []string{
-		fmt.Sprintf("INSERT INTO categories (id, name) SELECT %d, 'new %d' FROM brands WHERE %s", category, n, absent("categories", category)),
+		fmt.Sprintf("INSERT INTO categories (id, name) SELECT %d, 'new %d' FROM brands WHERE %s",
+			category, n, absent("categories", category)),
 		fmt.Sprintf("UPDATE categories SET name = 'category %d' WHERE id = %d", n, category),
 		fmt.Sprintf("DELETE FROM categories WHERE id = %d AND id %% 3 = 0", category),
 		fmt.Sprintf("UPDATE products SET name = 'product %d' WHERE id = %d", n, product),
@@ -65,15 +69,22 @@ func randomShopChange(r *rand.Rand, n int) string {
 		fmt.Sprintf("UPDATE products SET category_id = %d WHERE id = %d", category, product),
 		fmt.Sprintf("UPDATE products SET category_id = NULL WHERE id = %d", product),
 		fmt.Sprintf("DELETE FROM products WHERE id = %d", product),
-		fmt.Sprintf("UPDATE variants SET product_id = (SELECT id FROM products WHERE id = %d) WHERE id = %d", product, variant),
+		fmt.Sprintf("UPDATE variants SET product_id = (SELECT id FROM products WHERE id = %d) WHERE id = %d",
+			product, variant),
 		fmt.Sprintf("UPDATE variants SET price = price + 1 WHERE id %% 100 = %d", variant%100),
 		fmt.Sprintf("DELETE FROM variants WHERE id = %d", variant),
-		fmt.Sprintf("BEGIN; UPDATE products SET name = 'never' WHERE id = %d; DELETE FROM variants WHERE product_id = %[1]d; ROLLBACK", product),
+		fmt.Sprintf("BEGIN; UPDATE products SET name = 'never' WHERE id = %d; "+
+			"DELETE FROM variants WHERE product_id = %[1]d; ROLLBACK", product),
 	}
+
 	for range 3 {
-		all = append(all, fmt.Sprintf("INSERT INTO products SELECT %d, 'product %d', %d, id FROM brands WHERE %s", product, n, category, absent("products", product)),
-			fmt.Sprintf("INSERT INTO variants SELECT %d, id, %d FROM products WHERE id = %d AND %s", variant, n%97, product, absent("variants", variant)))
+		all = append(all,
+			fmt.Sprintf("INSERT INTO products SELECT %d, 'product %d', %d, id FROM brands WHERE %s",
+				product, n, category, absent("products", product)),
+			fmt.Sprintf("INSERT INTO variants SELECT %d, id, %d FROM products WHERE id = %d AND %s",
+				variant, n%97, product, absent("variants", variant)))
 	}
+
 	if change := all[r.IntN(len(all))]; !strings.HasPrefix(change, "BEGIN") {
 		return "BEGIN; " + change + "; COMMIT"
 	}
@@ -101,6 +112,7 @@ func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, one := range request.Write {
@@ -108,7 +120,9 @@ func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			a.versions[one.ID], a.docs[one.ID] = one.Version, one.Document
 		}
 	}
-	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool { return doc == nil || a.versions[id] < request.DeleteOlder })
+	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool {
+		return doc == nil || a.versions[id] < request.DeleteOlder
+	})
 }
 
 // storeCluster is three nodes, two processes for the stores, and a store of one query in each kind
@@ -141,27 +155,37 @@ type storeCluster struct {
 func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	topic := devtest.Topic(t)
 	w := &storeCluster{
-		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)),
-		topic: topic, rules: fmt.Sprintf(storeRules, db.schema, topic), query: storeQuery,
-		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.StartDedicatedRedis(t, devstack.RedisConfig{}),
-		app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		t:      t,
+		db:     db,
+		r:      rand.New(rand.NewPCG(testSeed(t), 7)),
+		topic:  topic,
+		rules:  fmt.Sprintf(storeRules, db.schema, topic),
+		query:  storeQuery,
+		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
+		redis:  devtest.StartDedicatedRedis(t, devstack.RedisConfig{}),
+		app:    &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 	}
+
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
 	t.Cleanup(func() { noError(t, w.cache.Close()) })
 	engine, err := url.Parse(w.search.url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.testCluster = newTestCluster(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
+
+	w.testCluster = newTestCluster(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 4), "")
 	w.text += "stores:\n"
 	for name, target := range map[string]string{
-		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
-		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}",
+			w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
+		"cache": fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
 		// Otherwise a long pause follows a pass that hit an outage.
 		"app": fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.proxy(w.app)),
 	} {
-		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
+		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n",
+			name, db.schema, indent(indent(storeQuery)), target)
 	}
+
 	db.exec(storeSchema)
 	if db.schema == "public" {
 		db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
@@ -199,17 +223,18 @@ func (w *storeCluster) writeConfig(id string) {
 	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all"+w.keys, 1))
 }
 
-// startAll starts the nodes and the store processes, and waits for the first fill.
+// startAll starts the nodes and the store processes, and waits for the initial load.
 func (w *storeCluster) startAll() {
 	w.startNodes()
 	w.startStoreProc(0)
 	w.startStoreProc(1)
-	w.any().awaitFollowing(w.t)
-	w.awaitEqual("the first fill")
+	w.anyNode().awaitFollowing(w.t)
+	w.awaitEqual("the initial load")
 }
 
 func (w *storeCluster) startStoreProc(i int) {
-	w.storeProcs[i] = launch(w.t, "kafkasync stores", w.sites["a"].prepare(context.WithoutCancel(w.t.Context()), "stores"))
+	cmd := w.sandboxes["a"].newCmd(context.WithoutCancel(w.t.Context()), "stores")
+	w.storeProcs[i] = launch(w.t, "kafkasync stores", cmd)
 }
 
 // change makes count random changes.
@@ -246,23 +271,32 @@ func (w *storeCluster) difference() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	want := map[string]map[string]any{}
 	for id, text := range rows {
 		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
 	}
-	for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){"search": w.search.all, "cache": w.cached, "app": w.received} {
+
+	for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){
+		"search": w.search.all,
+		"cache":  w.cached,
+		"app":    w.received,
+	} {
 		got, err := all(w.t.Context())
 		if err != nil {
 			return err.Error()
 		}
+
 		var problem string
 		if w.inspect != nil {
 			problem = w.inspect(name, got)
 		}
-		if problem = cmp.Or(differenceOf(got, want), problem); problem != "" {
+		problem = cmp.Or(diffDocuments(got, want), problem)
+		if problem != "" {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
 	}
+
 	return w.tableDifference(rows)
 }
 
@@ -272,6 +306,7 @@ func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, e
 	if err != nil || len(keys) == 0 {
 		return all, err
 	}
+
 	values, err := w.cache.MGet(ctx, keys...).Result()
 	for i, value := range values {
 		var doc map[string]any
@@ -314,6 +349,7 @@ func (w *storeCluster) faults() []storeFault {
 			p.signal(t, syscall.SIGCONT)
 		}
 	}
+
 	return []storeFault{
 		{"a killed leader", func() func() {
 			id := w.leader(t)
@@ -324,7 +360,10 @@ func (w *storeCluster) faults() []storeFault {
 			id := w.awaitHealthy(t)
 			frozen := w.nodes[id]
 			delete(w.nodes, id)
-			return freeze(frozen.process, func() { w.awaitEqual("a leader that is still frozen"); w.nodes[id] = frozen })
+			return freeze(frozen.process, func() {
+				w.awaitEqual("a leader that is still frozen")
+				w.nodes[id] = frozen
+			})
 		}},
 		{"a killed process", func() func() {
 			w.storeProcs[0].kill(t)
@@ -337,7 +376,9 @@ func (w *storeCluster) faults() []storeFault {
 		{"targets that are overloaded", func() func() {
 			w.refusing.Store(http.StatusTooManyRequests)
 			return func() {
-				w.any().awaitStores(t, "that search waits", func(all []api.Store) bool { return strings.Contains(all[2].Error, "429") })
+				w.anyNode().awaitStores(t, "status 429 in the error of search", func(all []api.Store) bool {
+					return strings.Contains(all[2].Error, "429")
+				})
 				w.refusing.Store(0)
 			}
 		}},
@@ -352,11 +393,11 @@ func (w *storeCluster) faults() []storeFault {
 		{"a rebuild", func() func() {
 			w.awaitHealthy(t)
 			for _, name := range slices.AppendSeq([]string{"search", "cache", "app"}, maps.Keys(w.tables)) {
-				if out, said, code := w.any().command(w.t, "store", "rebuild", name); code != 0 {
-					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, said)
+				if out, stderr, code := w.anyNode().command(w.t, "store", "rebuild", name); code != 0 {
+					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, stderr)
 				}
 			}
-			return func() { w.any().awaitFollowing(t) }
+			return func() { w.anyNode().awaitFollowing(t) }
 		}},
 		{"a truncate of the variants", func() func() { return func() { w.db.exec("TRUNCATE TABLE variants") } }},
 		{"a truncate of the products", func() func() {
@@ -378,35 +419,40 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreCluster(t, start(t))
 			if os.Getenv("E2E_SOAK") != "" {
-				for _, s := range w.sites {
-					s.binary = binary(t, hurried.with("testdata/frequent_passes.patch"))
+				for _, s := range w.sandboxes {
+					s.binary = binary(t, hurriedBuild.with("testdata/frequent_passes.patch"))
 				}
 			}
+
 			crash := w.addTableStores()
 			w.keys = "\n  background_share: off"
 			w.startAll()
-			w.findsPlantedDifferences()
+			w.checkVerifyFindsPlantedDifferences()
+
 			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
 				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 1s", 1)
 			}
 			if w.tables["twin"] != "" {
 				w.rules += "\n- {match: '*.*', topic: '" + w.topic + ".{schema}.{table}', delay: 0}"
 			}
+
 			w.keys = "\n  background_share: 100%"
 			w.startNodes()
 			for i := range w.storeProcs {
 				w.storeProcs[i].kill(t)
 				w.startStoreProc(i)
 			}
-			w.any().awaitFollowing(t)
+			w.anyNode().awaitFollowing(t)
+
 			faults := append(w.faults(), crash)
 			for _, i := range w.r.Perm(len(faults)) {
 				w.runFault(faults[i], envInt(t, "E2E_STORES", 2700)/len(faults))
-				w.showsNoDrift(faults[i].name)
+				w.checkNoDrift(faults[i].name)
 			}
+
 			w.awaitHealthy(t)
-			w.any().awaitFollowing(t)
-			w.verifiesUnderLoad()
+			w.anyNode().awaitFollowing(t)
+			w.checkVerifyUnderLoad()
 
 			w.db.exec("DELETE FROM brands")
 			if name == "mariadb" {
@@ -414,7 +460,8 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 				w.startNodes()
 			}
 			w.awaitEqual("a cascade")
-			w.showsNoDrift("a cascade")
+			w.checkNoDrift("a cascade")
+
 			if url := w.tables["twin"]; url != "" {
 				if got := query[string](t, url, publishedTargets); got != "" {
 					t.Errorf("got the captured tables %s, want neither the target nor its state", got)

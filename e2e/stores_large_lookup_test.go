@@ -19,18 +19,21 @@ func TestStore_ResumesLargeLookupAfterKillAndSecondChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := start(t)
-			db.exec(`CREATE TABLE categories (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO categories VALUES (0, 'old'), (1, 'old');
-				CREATE TABLE products (id BIGINT PRIMARY KEY, category BIGINT); CREATE INDEX of_category ON products (category);
+			db.exec(`CREATE TABLE categories (id BIGINT PRIMARY KEY, name TEXT);
+				INSERT INTO categories VALUES (0, 'old'), (1, 'old');
+				CREATE TABLE products (id BIGINT PRIMARY KEY, category BIGINT);
+				CREATE INDEX of_category ON products (category);
 				INSERT INTO products VALUES ` + thousandRows(func(id int) string { return strconv.Itoa(min(id%5, 1)) }))
-			db.exec(fmt.Sprintf(`INSERT INTO products SELECT a.id + 1000 * b.id, a.category FROM products a, products b WHERE b.id < %d`, products/1000))
+			db.exec(fmt.Sprintf(`INSERT INTO products SELECT a.id + 1000 * b.id, a.category `+
+				`FROM products a, products b WHERE b.id < %d`, products/1000))
 
-			cache, target := ownCache(t)
-			s := newStoreSite(t, db)
-			s.plain = withoutBackgroundPasses(s.plain)
+			cache, target := startDedicatedCache(t)
+			s := newStoreFixture(t, db)
+			s.baseConfig = withoutBackgroundPasses(s.baseConfig)
 			s.run(query, map[string]string{"cache": target})
 			s.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "170s")
 
-			s.plain = withPipelineKey(s.plain, "backfill_rate: 1000")
+			s.baseConfig = withPipelineKey(s.baseConfig, "backfill_rate: 1000")
 			s.run(query, map[string]string{"cache": target})
 			s.awaitFollowing(t)
 
@@ -58,7 +61,7 @@ func TestStore_ResumesLargeLookupAfterKillAndSecondChange(t *testing.T) {
 
 			want, err := db.rows(t.Context(), query)
 			must(t, err)
-			if problem := firstDifference(cachedTexts(t, cache, "p:", products), want); problem != "" {
+			if problem := diffTexts(cachedTexts(t, cache, "p:", products), want); problem != "" {
 				t.Error(problem)
 			}
 

@@ -19,11 +19,12 @@ import (
 )
 
 // The query filters out product 2, and fails for a product without stock.
-const operatorQuery = `SELECT p.id, p.name || c.name || 1 / p.stock AS text FROM products p JOIN categories c ON c.id = p.category_id WHERE p.id <> 2`
+const operatorQuery = `SELECT p.id, p.name || c.name || 1 / p.stock AS text FROM products p ` +
+	`JOIN categories c ON c.id = p.category_id WHERE p.id <> 2`
 
 // operatorFixture is the Redis store search and a table store, with pg_stat_statements.
 type operatorFixture struct {
-	*storeSite
+	*storeFixture
 	url   string
 	cache *goredis.Client
 }
@@ -31,46 +32,59 @@ type operatorFixture struct {
 func newOperatorFixture(t *testing.T) *operatorFixture {
 	version := devtest.DefaultPostgresVersion()
 	devtest.InstallComponents(t, devstack.PostgresComponent(version))
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{
-		"fsync": "off", "shared_preload_libraries": "pg_stat_statements", "max_prepared_transactions": "1",
-	}})
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		Version: version,
+		Settings: map[string]string{
+			"fsync": "off", "shared_preload_libraries": "pg_stat_statements", "max_prepared_transactions": "1",
+		},
+	})
 	must(t, err)
 	t.Cleanup(func() { noError(t, server.Close()) })
+
 	s := &operatorFixture{url: server.URL("postgres")}
-	execute(t, s.url, `CREATE SCHEMA stats; CREATE EXTENSION pg_stat_statements SCHEMA stats; CREATE TABLE stats.copy (id BIGINT PRIMARY KEY, text TEXT);
+	execute(t, s.url, `CREATE SCHEMA stats;
+		CREATE EXTENSION pg_stat_statements SCHEMA stats;
+		CREATE TABLE stats.copy (id BIGINT PRIMARY KEY, text TEXT);
 		CREATE TABLE categories (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO categories VALUES (1, 'cups');
-		CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT, category_id BIGINT, stock INT); CREATE INDEX ON products (category_id);
+		CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT, category_id BIGINT, stock INT);
+		CREATE INDEX ON products (category_id);
 		INSERT INTO products SELECT n, 'product', 1, 1 FROM generate_series(1, 200) n`)
+
 	db := &sourceDB{schema: "public", pipeline: func(rules string) string { return pipelineText("shop", s.url, rules) }}
-	s.storeSite = newStoreSiteOn(t, "embedded", db, productsRule)
+	s.storeFixture = newStoreFixtureOn(t, "embedded", db, productsRule)
 	// A background pass would repair the documents that the test damages.
-	s.plain = regexp.MustCompile(`( *)backfill: all\n`).ReplaceAllString(s.plain, "${0}${1}background_share: off\n")
+	s.baseConfig = regexp.MustCompile(`( *)backfill: all\n`).ReplaceAllString(s.baseConfig,
+		"${0}${1}background_share: off\n")
 	var target string
-	s.cache, target = ownCache(t)
-	s.write(t, s.plain+fmt.Sprintf("stores: [{name: search, table: public.products, query: %q, %s},\n"+
-		"  {name: table, table: public.products, query: %[1]q, postgres: {url: %[3]q, table: stats.copy}}]\n", operatorQuery, target, s.url))
+	s.cache, target = startDedicatedCache(t)
+
+	s.write(t, s.baseConfig+fmt.Sprintf("stores: [{name: search, table: public.products, query: %q, %s},\n"+
+		"  {name: table, table: public.products, query: %[1]q, postgres: {url: %[3]q, table: stats.copy}}]\n",
+		operatorQuery, target, s.url))
 	return s
 }
 
-// documented runs a command that the troubleshooting page must show.
-func (s *operatorFixture) documented(line string, wantCode int, parts ...string) {
+// runDocumented runs a command that the troubleshooting page must show.
+func (s *operatorFixture) runDocumented(line string, wantCode int, parts ...string) {
 	s.t.Helper()
 	page, err := os.ReadFile("../docs/operations/operations.md")
 	must(s.t, err)
 	if !strings.Contains(string(page), "    kafkasync "+line+"\n") {
-		s.t.Errorf("the troubleshooting page lacks %q", line)
+		s.t.Errorf("got a troubleshooting page without %q, want it to show the command", line)
 	}
-	if out, said, code := s.command(s.t, strings.Fields(line)...); code != wantCode || contains("", oneLine(out), parts...) != "" {
-		s.t.Errorf("%s: got exit status %d and\n%s%s\nwant %d and %q", line, code, out, said, wantCode, parts)
+
+	out, stderr, code := s.command(s.t, strings.Fields(line)...)
+	if code != wantCode || missingText("", oneLine(out), parts...) != "" {
+		s.t.Errorf("%s: got exit status %d and\n%s%s\nwant %d and %q", line, code, out, stderr, wantCode, parts)
 	}
 }
 
-func (s *operatorFixture) explains(id string, want record.Reason) {
+func (s *operatorFixture) checkReason(id string, want record.Reason) {
 	s.t.Helper()
-	out, said, _ := s.command(s.t, "store", "explain", "search", id, "--json")
+	out, stderr, _ := s.command(s.t, "store", "explain", "search", id, "--json")
 	var found record.Explanation
 	if err := json.Unmarshal([]byte(out), &found); err != nil || found.Reason != want {
-		s.t.Errorf("document %s: got %s%s, want the reason %s", id, out, said, want)
+		s.t.Errorf("document %s: got %s%s, want the reason %s", id, out, stderr, want)
 	}
 }
 
@@ -78,7 +92,7 @@ func TestTroubleshooting_ExplainsDocumentsAndStopsLoad(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
 	s := newOperatorFixture(t)
-	s.documented("store explain search 42", 0, "not compared", `"text": "productcups1"`)
+	s.runDocumented("store explain search 42", 0, "not compared", `"text": "productcups1"`)
 
 	execute(t, s.url, "BEGIN; CREATE TABLE other (); PREPARE TRANSACTION 'forgotten'")
 	s.start(t).awaitState(t, "waiting", "ROLLBACK PREPARED 'forgotten'")
@@ -92,28 +106,28 @@ func TestTroubleshooting_ExplainsDocumentsAndStopsLoad(t *testing.T) {
 
 func (s *operatorFixture) checkExplain() {
 	t := s.t
-	s.explains("1", record.ReasonCurrent)
-	s.explains("2", record.ReasonFiltered)
-	s.explains("999", record.ReasonNoRow)
-	s.explains("1'; --", record.ReasonNoRow)
+	s.checkReason("1", record.ReasonCurrent)
+	s.checkReason("2", record.ReasonFiltered)
+	s.checkReason("999", record.ReasonNoRow)
+	s.checkReason("1'; --", record.ReasonNoRow)
 	must(t, s.cache.Del(t.Context(), "p:3").Err())
-	s.explains("3", record.ReasonEdited)
+	s.checkReason("3", record.ReasonEdited)
 
 	must(t, s.cache.Set(t.Context(), "p:42", `{"id":42,"text":"by hand","note":1}`, 0).Err())
-	s.documented("store explain search 42", 1, "Fields that differ: note, text", `"text": "productcups1"`, `"text": "by hand"`)
-	s.documented("store explain search 42 --repair", 0, "rewritten")
-	s.explains("42", record.ReasonCurrent)
+	s.runDocumented("store explain search 42", 1, "Fields that differ: note, text",
+		`"text": "productcups1"`, `"text": "by hand"`)
+	s.runDocumented("store explain search 42 --repair", 0, "rewritten")
+	s.checkReason("42", record.ReasonCurrent)
 
 	execute(t, s.url, "UPDATE stats.copy SET text = 'by hand' WHERE id = 42")
-	if problem := contains("explain", s.mustRun(t, "store", "explain", "table", "42", "--repair"), "Another program", "differ: text\n"); problem != "" {
-		t.Error(problem)
-	}
+	checkContains(t, "explain", s.mustRun(t, "store", "explain", "table", "42", "--repair"),
+		"Another program", "differ: text\n")
 	s.mustRun(t, "store", "explain", "table", "42")
 
 	execute(t, s.url, "UPDATE products SET stock = 0 WHERE id = 4")
 	s.mustRun(t, "store", "wait", "search")
-	s.explains("4", record.ReasonRejected)
-	s.documented("store list", 0, "division by zero", "rows or the store's query", "to the database")
+	s.checkReason("4", record.ReasonRejected)
+	s.runDocumented("store list", 0, "division by zero", "rows or the store's query", "to the database")
 }
 
 func (s *operatorFixture) checkPause() {
@@ -123,31 +137,41 @@ func (s *operatorFixture) checkPause() {
 		return query[string](t, s.url, `SELECT coalesce(string_agg(query, '; '), '') FROM stats.pg_stat_statements
 			WHERE query ~ 'products|categories' AND query !~ '^(UPDATE|DELETE)|pg_stat_statements'`)
 	}
+
 	var fill string
-	s.awaitStores(t, "a fill", func(all []api.Store) bool { fill = all[0].Generation; return fill != "" })
-	s.documented("store pause --all", 0, "Paused search")
+	s.awaitStores(t, "a fill", func(all []api.Store) bool {
+		fill = all[0].Generation
+		return fill != ""
+	})
+
+	s.runDocumented("store pause --all", 0, "Paused search")
 	execute(t, s.url, "SELECT stats.pg_stat_statements_reset()")
 	for i := range 3 {
-		execute(t, s.url, fmt.Sprintf("UPDATE categories SET name = 'mugs%d'; UPDATE products SET stock = 2 WHERE id < 9; DELETE FROM products WHERE id = 10%[1]d", i))
+		execute(t, s.url, fmt.Sprintf("UPDATE categories SET name = 'mugs%d'; "+
+			"UPDATE products SET stock = 2 WHERE id < 9; DELETE FROM products WHERE id = 10%[1]d", i))
 		written := query[string](t, s.url, "SELECT pg_current_wal_lsn()::text")
 		devtest.Until(t, time.Minute, "the slot is current", func() bool {
 			return query[bool](t, s.url, "SELECT confirmed_flush_lsn >= '"+written+"' FROM pg_replication_slots")
 		})
 	}
+
 	s.awaitStores(t, "a lag", func(all []api.Store) bool { return all[0].BehindSeconds > 3 })
 	if got := statements(); got != "" {
 		t.Errorf("got these statements during the pause, want none: %s", got)
 	}
-	s.documented("store resume --all", 0, "Resumed search")
+
+	s.runDocumented("store resume --all", 0, "Resumed search")
 	s.mustRun(t, "store", "wait", "search", "--strict")
 	if statements() == "" {
 		t.Error("got no statements after the pause, want the statistics to show the store")
 	}
+
 	want, err := (&pgClient{url: s.url}).rows(t.Context(), operatorQuery)
 	must(t, err)
-	if problem := firstDifference(cachedTexts(t, s.cache, "p:", 200), want); problem != "" {
+	if problem := diffTexts(cachedTexts(t, s.cache, "p:", 200), want); problem != "" {
 		t.Error(problem)
 	}
+
 	s.mustRun(t, "store", "verify", "search")
 	s.awaitStores(t, "the same fill, and each kind of cost", func(all []api.Store) bool {
 		c := all[0].Cost.Total
@@ -160,37 +184,48 @@ func TestReplicaLoads_AreThrottledAndNeverStale(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
 	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
-		db.exec("CREATE TABLE brake (id INT PRIMARY KEY); CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
+		db.exec("CREATE TABLE brake (id INT PRIMARY KEY); " +
+			"CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
 			thousandRows(func(int) string { return "'first'" }))
-		s := &replicaFixture{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}
-		s.plain = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.plain, fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
-		s.plain = regexp.MustCompile(`( *)backfill: all\n`).ReplaceAllString(s.plain,
-			"${0}${1}bulk_loads: replica\n${1}store_connections: 2\n${1}throttle: {replica_lag: 2s, query: SELECT id FROM "+db.schema+".brake}\n")
+
+		s := &replicaFixture{
+			storeFixture: newStoreFixtureOn(t, "embedded", db.sourceDB, productsRule),
+			db:           db,
+			flavour:      flavour,
+			replica:      db.standby(),
+		}
+		s.baseConfig = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.baseConfig,
+			fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
+		s.baseConfig = regexp.MustCompile(`( *)backfill: all\n`).ReplaceAllString(s.baseConfig,
+			"${0}${1}bulk_loads: replica\n${1}store_connections: 2\n"+
+				"${1}throttle: {replica_lag: 2s, query: SELECT id FROM "+db.schema+".brake}\n")
+
 		var target string
-		s.cache, target = ownCache(t)
+		s.cache, target = startDedicatedCache(t)
 		s.run(replicaQuery, map[string]string{"cache": target})
 		s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-		s.changesAll("healthy")
+		s.renameAllAndAwait("healthy")
 
 		db.exec("INSERT INTO brake VALUES (7)")
 		s.awaitThrottle("the throttle query says so")
-		s.wantCheck("the throttle query runs, and is now true")
+		s.checkReplicaFinding("the throttle query runs, and is now true")
 		s.replica.exec(s.either("SELECT pg_wal_replay_pause()", "STOP REPLICA SQL_THREAD"))
 		db.exec("DELETE FROM brake")
 		s.awaitThrottle("lags by more than 2s")
 		s.mustRun(t, "store", "rebuild", "cache")
 		s.awaitReindexBackfill()
-		s.changesAllDespiteReplica("too far behind")
+		s.renameAllUntilReplicaRejected("too far behind")
 		if b := s.awaitReindexBackfill(); b.Rows > 0 {
 			t.Errorf("got %+v while the replica lags, want no rows", b)
 		}
+
 		s.replica.exec(s.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
 		s.awaitFollowing(t)
 
 		s.replica.promote()
 		s.replica.exec("DELETE FROM products WHERE id > 500; UPDATE products SET name = 'promoted'")
 		s.awaitThrottle("not in the primary's history")
-		s.changesAllDespiteReplica("not in the primary's history")
+		s.renameAllUntilReplicaRejected("not in the primary's history")
 	})
 }
 
@@ -215,23 +250,23 @@ func (s *replicaFixture) awaitReindexBackfill() (found api.Backfill) {
 	return found
 }
 
-// changesAll renames all products, and waits for the documents. There are no delay messages, so
+// renameAllAndAwait renames all products, and waits for the documents. There are no delay messages, so
 // while passes are throttled, a wrong write would stay.
-func (s *replicaFixture) changesAll(name string) {
+func (s *replicaFixture) renameAllAndAwait(name string) {
 	s.t.Helper()
 	s.db.exec("UPDATE products SET name = '" + name + "'")
 	want, err := s.db.rows(s.t.Context(), replicaQuery)
 	must(s.t, err)
-	eventually(s.t, time.Minute, func() string { return firstDifference(cachedTexts(s.t, s.cache, "p:", 1000), want) })
+	eventually(s.t, time.Minute, func() string { return diffTexts(cachedTexts(s.t, s.cache, "p:", 1000), want) })
 }
 
-// changesAllDespiteReplica makes bulk changes until a batch has tried the replica and refused it.
-func (s *replicaFixture) changesAllDespiteReplica(why string) {
+// renameAllUntilReplicaRejected makes bulk changes until a batch has tried the replica and refused it.
+func (s *replicaFixture) renameAllUntilReplicaRejected(why string) {
 	s.t.Helper()
 	round := 0
 	s.awaitStores(s.t, "a warning that the replica is "+why, func(all []api.Store) bool {
 		round++
-		s.changesAll(fmt.Sprint(len(why), " ", round))
+		s.renameAllAndAwait(fmt.Sprint(len(why), " ", round))
 		return strings.Contains(fmt.Sprint(all[0].Warnings), why)
 	})
 }

@@ -37,10 +37,10 @@ func newSharedTargets(t *testing.T) sharedTargets {
 }
 
 // install returns an installation whose database has one product, with this name.
-func (x sharedTargets) install(name string) (*site, *sourceDB) {
+func (x sharedTargets) install(name string) (*sandbox, *sourceDB) {
 	db := newPostgresDB(x.t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, '" + name + "')")
-	s := newSite(x.t, raced, "embedded", db.pipeline("- match: public.products"))
+	s := newSandbox(x.t, raceBuild, "embedded", db.pipeline("- match: public.products"))
 	s.addToken(x.t)
 	s.write(x.t, s.text(x.t)+fmt.Sprintf(`stores:
 - {name: search, table: public.products, opensearch: {url: %q, index: %s}}
@@ -49,8 +49,8 @@ func (x sharedTargets) install(name string) (*site, *sourceDB) {
 	return s, db
 }
 
-// show waits until applications find the product with this name in both targets.
-func (x sharedTargets) show(name string) {
+// awaitProduct waits until applications find the product with this name in both targets.
+func (x sharedTargets) awaitProduct(name string) {
 	x.t.Helper()
 	eventually(x.t, time.Minute, func() string {
 		docs, err := x.search.all(x.t.Context())
@@ -62,11 +62,12 @@ func (x sharedTargets) show(name string) {
 	})
 }
 
-// hasIndexes waits until all installations together have want indexes.
-func (x sharedTargets) hasIndexes(want int) {
+// awaitIndexCount waits until all installations together have want indexes.
+func (x sharedTargets) awaitIndexCount(want int) {
 	x.t.Helper()
 	eventually(x.t, time.Minute, func() string {
-		got := strings.Fields(searchIndex{x.search.url, "_cat/indices/"}.must(x.t, http.MethodGet, x.search.alias+"-*?h=index", ""))
+		catalog := searchIndex{x.search.url, "_cat/indices/"}
+		got := strings.Fields(catalog.mustRequest(x.t, http.MethodGet, x.search.alias+"-*?h=index", ""))
 		if len(got) != want {
 			return fmt.Sprintf("got the indexes %q, want %d", got, want)
 		}
@@ -74,23 +75,24 @@ func (x sharedTargets) hasIndexes(want int) {
 	})
 }
 
-func (s *site) awaitOwnerConflict(t *testing.T, fix string) {
+func (s *sandbox) awaitOwnerConflict(t *testing.T, fix string) {
 	t.Helper()
-	s.awaitStores(t, "that both wait for the owner", func(stores []api.Store) bool {
+	s.awaitStores(t, "both waiting for the owner", func(stores []api.Store) bool {
 		return len(stores) == 2 && !slices.ContainsFunc(stores, func(one api.Store) bool {
 			return !strings.Contains(one.Error, "another kafkasync installation") || !strings.Contains(one.Error, fix)
 		})
 	})
 }
 
-func (s *site) startEphemeral(t *testing.T) *node {
+func (s *sandbox) startEphemeral(t *testing.T) *node {
 	t.Helper()
-	return &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
+	return &node{launch(t, "kafkasync", s.newCmd(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
 }
 
 func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	x := newSharedTargets(t)
 	production, db := x.install("real")
 	staging, _ := x.install("dummy")
@@ -98,11 +100,11 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 
 	// Any installation may replace an ephemeral run.
 	n := staging.startEphemeral(t)
-	x.show("dummy")
+	x.awaitProduct("dummy")
 	n.terminate(t)
 	first := production.start(t)
-	x.show("real")
-	x.hasIndexes(1)
+	x.awaitProduct("real")
+	x.awaitIndexCount(1)
 
 	n = staging.startEphemeral(t)
 	staging.awaitOwnerConflict(t, "an ephemeral run never replaces")
@@ -110,28 +112,32 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 		t.Errorf("store adopt in an ephemeral run: got %d and %q, want a refusal", code, errs)
 	}
 	n.terminate(t)
-	warns := func() {
+
+	checkWarnings := func() {
 		t.Helper()
 		if out, _, _ := staging.command(t, "check"); strings.Count(oneLine(out), "another kafkasync installation") < 2 {
-			t.Errorf("got no warning for each store from check:\n%s", out)
+			t.Errorf("check: got this output, want a warning for each store:\n%s", out)
 		}
 	}
-	warns()
+	checkWarnings()
+
 	n = staging.start(t)
 	staging.awaitOwnerConflict(t, "kafkasync store adopt")
-	warns()
-	if _, errs, code := staging.command(t, "store", "wait", "cache"); code != 1 || !strings.Contains(errs, "store adopt") {
-		t.Errorf("store wait: got %d and %q, want the hold", code, errs)
+	checkWarnings()
+	_, errs, code := staging.command(t, "store", "wait", "cache")
+	if code != 1 || !strings.Contains(errs, "store adopt") {
+		t.Errorf("store wait: got %d and %q, want 1 and the advice to adopt", code, errs)
 	}
-	db.exec("UPDATE products SET name = 'undisturbed'")
-	x.show("undisturbed")
-	production.awaitFollowing(t)
-	x.hasIndexes(1)
 
-	staging.followFix(t, "search", condition.ForeignTarget, staging.byCommand(t))
-	staging.followFix(t, "cache", condition.ForeignTarget, staging.byCommand(t))
-	x.show("dummy")
-	x.hasIndexes(2)
+	db.exec("UPDATE products SET name = 'undisturbed'")
+	x.awaitProduct("undisturbed")
+	production.awaitFollowing(t)
+	x.awaitIndexCount(1)
+
+	staging.followFix(t, "search", condition.ForeignTarget, staging.fixByCommand(t))
+	staging.followFix(t, "cache", condition.ForeignTarget, staging.fixByCommand(t))
+	x.awaitProduct("dummy")
+	x.awaitIndexCount(2)
 	n.terminate(t)
 
 	// An installation that has lost its state adopts the targets together with its slot.
@@ -139,29 +145,31 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 	must(t, os.RemoveAll(filepath.Join(production.dir, "data")))
 	production.start(t).awaitState(t, "stopped")
 	production.mustRun(t, "recover", db.name, "--adopt-slot")
-	x.show("undisturbed")
+	x.awaitProduct("undisturbed")
 }
 
 func TestUpgrade_RecordsOwnerOfExistingIndexAndCache(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	x := newSharedTargets(t)
 	s, _ := x.install("real")
 	current := s.binary
 	s.binary = release(t, ownerlessRelease)
 	n := s.start(t)
 	s.awaitFollowing(t)
-	before := x.search.must(t, http.MethodGet, "/_alias", "")
+	before := x.search.mustRequest(t, http.MethodGet, "/_alias", "")
 	n.terminate(t)
 
 	s.binary = current
 	s.start(t)
 	eventually(t, time.Minute, func() string {
-		marks := x.search.must(t, http.MethodGet, "/_mapping", "") + x.cache.HGet(t.Context(), x.search.alias+":kafkasync:fill", "owner").Val()
-		return contains("the mapping and the fill's hash", marks, `"store":"search"`, `"store":"cache"`)
+		mapping := x.search.mustRequest(t, http.MethodGet, "/_mapping", "")
+		owner := x.cache.HGet(t.Context(), x.search.alias+":kafkasync:fill", "owner").Val()
+		return missingText("the mapping and the fill's hash", mapping+owner, `"store":"search"`, `"store":"cache"`)
 	})
 	s.awaitFollowing(t)
-	if got := x.search.must(t, http.MethodGet, "/_alias", ""); got != before {
+	if got := x.search.mustRequest(t, http.MethodGet, "/_alias", ""); got != before {
 		t.Errorf("got the index %s, want %s from before the upgrade", got, before)
 	}
 }

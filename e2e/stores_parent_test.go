@@ -17,13 +17,16 @@ import (
 func TestStoreProcess_ExitsWhenItsNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
+
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
-	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
+	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("orphan", url, fmt.Sprintf("- {match: public.products, topic: %s}", devtest.Topic(t))))
 	s.addToken(t)
 	redis := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
-	s.write(t, s.text(t)+fmt.Sprintf("stores: [{name: s, table: public.products, redis: {url: %q, prefix: 'p:'}}]\n", redis.URL()))
+	s.write(t, s.text(t)+fmt.Sprintf("stores: [{name: s, table: public.products, redis: {url: %q, prefix: 'p:'}}]\n",
+		redis.URL()))
+
 	runs := func() bool {
 		all, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 		return slices.ContainsFunc(all, func(file string) bool {
@@ -31,11 +34,13 @@ func TestStoreProcess_ExitsWhenItsNodeIsKilled(t *testing.T) {
 			return strings.Contains(string(line), "--supervised") && strings.Contains(string(line), s.file)
 		})
 	}
+
 	n := s.start(t)
 	s.mustRun(t, "store", "wait", "s")
 	if !runs() {
 		t.Fatal("got no store process, want one")
 	}
+
 	n.kill(t)
 	devtest.Until(t, time.Minute, "the store process to exit", func() bool { return !runs() })
 }

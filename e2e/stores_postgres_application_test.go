@@ -27,15 +27,18 @@ func sharePool(t *testing.T, server *devstack.Postgres, database string) string 
 	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	pooler, err := devstack.StartPgBouncer(t.Context(), server, devstack.PgBouncerConfig{Mode: "transaction"})
 	must(t, err)
+
 	settings := func(ctx context.Context) (all map[string]string, err error) {
 		conn, err := pgx.Connect(ctx, pooler.URL(database))
 		if err != nil {
 			return nil, err
 		}
 		defer func() { _ = conn.Close(ctx) }()
-		err = conn.QueryRow(ctx, "SELECT json_object_agg(name, setting) FROM pg_settings", pgx.QueryExecModeExec).Scan(&all)
+		err = conn.QueryRow(ctx, "SELECT json_object_agg(name, setting) FROM pg_settings",
+			pgx.QueryExecModeExec).Scan(&all)
 		return all, err
 	}
+
 	var application sync.WaitGroup
 	t.Cleanup(func() {
 		application.Wait()
@@ -43,6 +46,7 @@ func sharePool(t *testing.T, server *devstack.Postgres, database string) string 
 	})
 	want, err := settings(t.Context())
 	must(t, err)
+
 	application.Go(func() {
 		samples := 0
 		for wait.For(t.Context(), 250*time.Millisecond) {
@@ -58,27 +62,33 @@ func sharePool(t *testing.T, server *devstack.Postgres, database string) string 
 				}
 			}
 		}
+
 		if samples == 0 {
-			t.Error("the application could never read its settings")
+			t.Error("got no reading of the application's settings, want at least one")
 		}
 	})
 	return pooler.URL(database)
 }
 
 const (
-	pricesStore  = "\n  - {name: prices, table: public.products, query: 'SELECT id, price FROM products', postgres: {url: %q, table: public.prices}}"
-	doubledStore = "\n  - {name: doubled, table: public.products, query: 'SELECT p.id, 2 * s.price AS price FROM products p JOIN prices s USING (id)', " +
+	pricesStore = "\n  - {name: prices, table: public.products, query: 'SELECT id, price FROM products', " +
+		"postgres: {url: %q, table: public.prices}}"
+	doubledStore = "\n  - {name: doubled, table: public.products, " +
+		"query: 'SELECT p.id, 2 * s.price AS price FROM products p JOIN prices s USING (id)', " +
 		"postgres: {url: %q, table: public.doubled}}"
 )
 
 // newPricesFixture has a config file that ends with an empty stores section.
 func newPricesFixture(t *testing.T, program string) *tableFixture {
 	s := &tableFixture{t: t, database: devtest.Database(t), query: "SELECT id, price FROM products"}
-	s.site = &site{binary: program, dir: t.TempDir(), http: devtest.FreeAddress(t)}
+	s.sandbox = &sandbox{binary: program, dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
-	execute(t, s.database, `CREATE TABLE products (id int PRIMARY KEY, price numeric(8,2)); CREATE TABLE prices (LIKE products INCLUDING ALL);
-		CREATE TABLE doubled (id int PRIMARY KEY, price numeric); INSERT INTO products SELECT generate_series(1, 500), 1.5`)
-	s.write(t, fmt.Sprintf("kafka: embedded\nhttp: {listen: %q, token: 0123456789abcdef}\npipelines:\n  - {name: shop, source: {postgres: {url: %q, slot: %s}}}\nstores:",
+	execute(t, s.database, `CREATE TABLE products (id int PRIMARY KEY, price numeric(8,2));
+		CREATE TABLE prices (LIKE products INCLUDING ALL);
+		CREATE TABLE doubled (id int PRIMARY KEY, price numeric);
+		INSERT INTO products SELECT generate_series(1, 500), 1.5`)
+	s.write(t, fmt.Sprintf("kafka: embedded\nhttp: {listen: %q, token: 0123456789abcdef}\n"+
+		"pipelines:\n  - {name: shop, source: {postgres: {url: %q, slot: %s}}}\nstores:",
 		s.http, s.database, query[string](t, s.database, "SELECT current_database()")))
 	return s
 }
@@ -94,20 +104,25 @@ func (s *tableFixture) waitStrictly(store string) {
 func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
-	s := newPricesFixture(t, binary(t, raced))
+
+	s := newPricesFixture(t, binary(t, raceBuild))
 	pooled := sharePool(t, devtest.Postgres(t), query[string](t, s.database, "SELECT current_database()"))
 	stores := fmt.Sprintf("stores:"+pricesStore+doubledStore, pooled, pooled)
 	s.edit("stores:", stores)
+
 	s.edit("SELECT id, price", "SELECT id, misspelled")
-	if said := s.expectOutput(1, []string{"check"}); strings.Count(oneLine(said), `"misspelled" does not exist`) != 1 {
-		t.Errorf("got\n%s\nwant the query's error once", said)
+	if output := s.expectOutput(1, []string{"check"}); strings.Count(oneLine(output),
+		`"misspelled" does not exist`) != 1 {
+		t.Errorf("got\n%s\nwant the query's error once", output)
 	}
+
 	s.edit("misspelled", "price")
 	s.start(t)
 	s.waitStrictly("doubled")
 
 	// A wait covers the store whose target the query reads.
-	execute(t, s.database, `CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(2); RETURN NEW; END';
+	execute(t, s.database, `CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql 
+			AS 'BEGIN PERFORM pg_sleep(2); RETURN NEW; END';
 		CREATE TRIGGER slowly BEFORE UPDATE ON prices FOR EACH ROW WHEN (NEW.price = 4) EXECUTE FUNCTION slowly()`)
 	s.waitStrictly("doubled")
 	execute(t, s.database, "UPDATE products SET price = 4 WHERE id = 1")
@@ -116,11 +131,12 @@ func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 		t.Errorf("got the price %s, want 8.00", got)
 	}
 
-	execute(t, s.database, "DROP TRIGGER slowly ON prices; ALTER TABLE products ALTER price TYPE numeric", "UPDATE products SET price = 1.2345 WHERE id = 1")
+	execute(t, s.database, "DROP TRIGGER slowly ON prices; ALTER TABLE products ALTER price TYPE numeric",
+		"UPDATE products SET price = 1.2345 WHERE id = 1")
 	s.expectOutput(1, []string{"store", "wait", "prices", "--strict", "--timeout", "3m"}, "numeric(8,2)")
 	s.expectOutput(0, []string{"store", "wait", "doubled", "--timeout", "3m"}, "Not included", "numeric(8,2)")
 	s.awaitError(`ALTER COLUMN "price" TYPE numeric`)
-	s.followFix(t, "prices", condition.Mismatch, byHand(t, `ALTER COLUMN "price" TYPE numeric`, func() {
+	s.followFix(t, "prices", condition.Mismatch, fixByHand(t, `ALTER COLUMN "price" TYPE numeric`, func() {
 		s.runPrintedSQL(s.expectOutput(1, []string{"check"}))
 	}))
 	s.waitStrictly("prices")
@@ -139,30 +155,39 @@ func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 	s.file += ".copy"
 	s.write(t, strings.Replace(string(text), "stores: []", "", 1))
 	s.expectOutput(1, []string{"pipeline", "drop", "shop"}, "doubled")
+
 	for _, name := range []string{"prices", "doubled"} {
-		said := s.expectOutput(0, []string{"store", "drop", name, "--yes"}, "public."+name)
-		execute(t, s.database, regexp.MustCompile(`(?m)^ +(DROP|DO) .*`).FindAllString(said, -1)...)
+		output := s.expectOutput(0, []string{"store", "drop", name, "--yes"}, "public."+name)
+		execute(t, s.database, regexp.MustCompile(`(?m)^ +(DROP|DO) .*`).FindAllString(output, -1)...)
 	}
+
 	s.mustRun(t, "pipeline", "drop", "shop", "--yes")
 	execute(t, s.database, "DROP SCHEMA kafkasync") // fails unless it is empty
-	if query[bool](t, s.database, "SELECT EXISTS (TABLE pg_publication) OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database())") {
+
+	const leftovers = "SELECT EXISTS (TABLE pg_publication) " +
+		"OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database())"
+	if query[bool](t, s.database, leftovers) {
 		t.Error("got a slot or a publication, want neither")
 	}
 }
 
 func TestTableTarget_IsNotReloadedAfterUpgrade(t *testing.T) {
 	tier.Set(t, tier.Soak)
+
 	s := newPricesFixture(t, release(t, "09dd229d"))
 	s.edit("stores:", fmt.Sprintf("stores:"+pricesStore, s.database))
 	execute(t, s.database, "ALTER TABLE prices ADD FOREIGN KEY (id) REFERENCES products") // a new store would wait
+
 	old := s.start(t)
 	s.waitStrictly("prices")
 	old.terminate(t)
-	versions := "SELECT sum(version)::text FROM " + query[string](t, s.database,
-		"SELECT 'kafkasync.' || tablename FROM pg_tables WHERE tablename LIKE 'store%versions'") + " WHERE key <> '1'"
+
+	versionsTable := query[string](t, s.database,
+		"SELECT 'kafkasync.' || tablename FROM pg_tables WHERE tablename LIKE 'store%versions'")
+	versions := "SELECT sum(version)::text FROM " + versionsTable + " WHERE key <> '1'"
 	want := query[string](t, s.database, versions)
 
-	s.binary = binary(t, raced)
+	s.binary = binary(t, raceBuild)
 	s.start(t)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id = 1")
 	s.waitStrictly("prices")

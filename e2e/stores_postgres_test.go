@@ -22,7 +22,8 @@ import (
 const (
 	createCopy = "CREATE SCHEMA search; CREATE TABLE search.products (id bigint PRIMARY KEY, text text)"
 	// publishedTargets lists the captured tables outside the application's schema.
-	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') FROM pg_publication_tables WHERE schemaname <> 'public'"
+	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') " +
+		"FROM pg_publication_tables WHERE schemaname <> 'public'"
 )
 
 // addTableStores adds the store named "table", whose target has its own server behind a pooler. On
@@ -33,18 +34,23 @@ func (w *storeCluster) addTableStores() storeFault {
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
 	t.Cleanup(func() { noError(t, server.Close()) })
+
 	w.tables = map[string]string{"table": server.URL("postgres")}
 	if w.db.url != "" {
 		w.tables["twin"] = w.db.url
 	}
+
 	for name, url := range w.tables {
-		if execute(t, url, createCopy); name == "table" {
+		execute(t, url, createCopy)
+		if name == "table" {
 			url = sharePool(t, server, "postgres")
 		}
 		// The reconciliation after a crash must not delay the test.
-		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
+		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n"+
+			"  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
 			name, w.db.schema, indent(indent(storeQuery)), url)
 	}
+
 	return storeFault{"a crashed target database", func() func() {
 		noError(t, server.Kill())
 		return func() { noError(t, server.Start(t.Context())) }
@@ -58,7 +64,7 @@ func (w *storeCluster) tableDifference(want map[int64]string) string {
 		if err != nil {
 			return err.Error()
 		}
-		if problem := firstDifference(got, want); problem != "" {
+		if problem := diffTexts(got, want); problem != "" {
 			return "store " + name + ": " + problem
 		}
 	}
@@ -67,7 +73,7 @@ func (w *storeCluster) tableDifference(want map[int64]string) string {
 
 // tableFixture is a node with the embedded broker, whose store writes to the captured database.
 type tableFixture struct {
-	*site
+	*sandbox
 	t        *testing.T
 	database string
 	query    string // that the table should equal
@@ -76,16 +82,17 @@ type tableFixture struct {
 func (s *tableFixture) expectOutput(wantCode int, args []string, want ...string) string {
 	s.t.Helper()
 	out, errs, code := s.command(s.t, args...)
-	if problem := contains("the output of "+args[0], out+errs, want...); problem != "" || code != wantCode {
+	if problem := missingText("the output of "+args[0], out+errs, want...); problem != "" || code != wantCode {
 		s.t.Fatalf("got exit status %d, want %d: %s", code, wantCode, cmp.Or(problem, out+errs))
 	}
 	return out + errs
 }
 
 // runPrintedSQL runs the statements that a command has printed.
-func (s *tableFixture) runPrintedSQL(said string) {
+func (s *tableFixture) runPrintedSQL(output string) {
 	s.t.Helper()
-	for _, statement := range regexp.MustCompile(`(?m)^ +((?:CREATE|ALTER|GRANT) .*;)$`).FindAllStringSubmatch(said, -1) {
+	printed := regexp.MustCompile(`(?m)^ +((?:CREATE|ALTER|GRANT) .*;)$`)
+	for _, statement := range printed.FindAllStringSubmatch(output, -1) {
 		execute(s.t, s.database, statement[1])
 	}
 }
@@ -112,8 +119,9 @@ func (s *tableFixture) editFile(file, old, instead string) {
 
 func (s *tableFixture) countDifferingRows(table, columns string) int64 {
 	rows := "SELECT ROW(" + columns + ")::text FROM "
-	return query[int64](s.t, s.database, fmt.Sprintf("SELECT count(*) FROM ((%[1]s(%[2]s\n) q EXCEPT %[1]s%[3]s) UNION ALL (%[1]s%[3]s EXCEPT %[1]s(%[2]s\n) q)) d",
-		rows, s.query, table))
+	const sql = "SELECT count(*) FROM " +
+		"((%[1]s(%[2]s\n) q EXCEPT %[1]s%[3]s) UNION ALL (%[1]s%[3]s EXCEPT %[1]s(%[2]s\n) q)) d"
+	return query[int64](s.t, s.database, fmt.Sprintf(sql, rows, s.query, table))
 }
 
 func (s *tableFixture) awaitEqual(after string) {
@@ -131,7 +139,7 @@ func (s *tableFixture) awaitError(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
 		return slices.ContainsFunc(all, func(one api.Store) bool {
-			return contains("", fmt.Sprint(health.SingleStoreProblems(&one)), parts...) == ""
+			return missingText("", fmt.Sprint(health.SingleStoreProblems(&one)), parts...) == ""
 		})
 	})
 }
@@ -139,16 +147,20 @@ func (s *tableFixture) awaitError(parts ...string) {
 func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	server := devtest.Postgres(t)
 	s := &tableFixture{t: t, database: devtest.DatabaseOnPostgres(t, server), query: shopQuery}
-	s.site = &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.FreeAddress(t)}
+	s.sandbox = &sandbox{binary: binary(t, raceBuild), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	execute(t, s.database, shopSchema)
 	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(shopQuery), 0o600))
+
 	target := []string{"init", "--store", "postgres=" + s.database, "--table"}
 	s.runPrintedSQL(s.expectOutput(0, slices.Concat(target, []string{
-		"products", "--query", "products.sql", "--database", s.database, "--brokers", "embedded", "--listen", s.http, "--tables", "*.*",
+		"products", "--query", "products.sql", "--database", s.database,
+		"--brokers", "embedded", "--listen", s.http, "--tables", "*.*",
 	}), `CREATE TABLE "search"."products"`))
+
 	s.expectOutput(0, []string{"check"}, "the postgres target responds, and accepts the sample document")
 	s.expectOutput(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
 	// With the default topic, a store could not read search.products beside public.products.
@@ -156,11 +168,14 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	s.edit("    postgres:\n      url: ", "    reconcile_share: 100%\n    postgres:\n      url: ")
 
 	// Rows of another program are replaced only by 'store adopt'.
-	execute(t, s.database, "INSERT INTO search.products (id) VALUES (9000)", "ALTER TABLE search.products ADD note text DEFAULT 'mine'")
+	execute(t, s.database, "INSERT INTO search.products (id) VALUES (9000)",
+		"ALTER TABLE search.products ADD note text DEFAULT 'mine'")
+
 	s.start(t)
 	s.awaitError("rows that kafkasync has not written", "store adopt products")
 	s.mustRun(t, "store", "adopt", "products", "--yes")
 	s.awaitFollowing(t)
+
 	execute(t, s.database, "UPDATE categories SET name = 'cups' WHERE id = 8", "DELETE FROM products WHERE id = 9")
 	s.mustRun(t, "store", "wait", "products", "--strict")
 	if n := s.countDifferingRows("search.products", "id, name, price, tags, category, skus"); n > 0 {
@@ -170,7 +185,8 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 		t.Errorf("got the captured tables %s, want neither the target nor its state", got)
 	}
 
-	execute(t, s.database, "ALTER TABLE search.products ADD CONSTRAINT cheap CHECK (price < 1000)", "UPDATE products SET price = 1000 WHERE id = 7")
+	execute(t, s.database, "ALTER TABLE search.products ADD CONSTRAINT cheap CHECK (price < 1000)",
+		"UPDATE products SET price = 1000 WHERE id = 7")
 	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return len(all[0].Refused) > 0 })
 	if out, _, _ := s.command(t, "store", "list"); !strings.Contains(out, "cheap") { // the reason needs the token
 		t.Errorf("got\n%s\nwant the violated constraint", out)
@@ -185,17 +201,23 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 
 func (s *tableFixture) checkTargetIsRepaired(server *devstack.Postgres) {
 	t := s.t
-	execute(t, s.database, "UPDATE search.products SET name = 'edited' WHERE id = 1", "DELETE FROM search.products WHERE id = 2",
+	execute(t, s.database, "UPDATE search.products SET name = 'edited' WHERE id = 1",
+		"DELETE FROM search.products WHERE id = 2",
 		"INSERT INTO search.products (id) VALUES (9001)")
 	s.mustRun(t, "store", "verify", "products", "--repair")
 	s.awaitEqual("manual edits")
+
 	execute(t, s.database, "TRUNCATE search.products")
 	s.awaitEqual("a TRUNCATE")
 
-	dump, err := server.Command(t.Context(), "pg_dump", "--schema", "search", "--schema", "kafkasync", "--format", "custom", s.database).Output()
+	dump, err := server.Command(t.Context(), "pg_dump",
+		"--schema", "search", "--schema", "kafkasync", "--format", "custom", s.database).Output()
 	must(t, err)
-	execute(t, s.database, "UPDATE products SET name = 'after the dump' WHERE id < 50", "DELETE FROM products WHERE id = 60")
+
+	execute(t, s.database, "UPDATE products SET name = 'after the dump' WHERE id < 50",
+		"DELETE FROM products WHERE id = 60")
 	s.awaitEqual("a dump")
+
 	restore := server.Command(t.Context(), "pg_restore", "--clean", "--single-transaction", "--dbname", s.database)
 	restore.Stdin = bytes.NewReader(dump)
 	if out, err := restore.CombinedOutput(); err != nil {
@@ -209,18 +231,21 @@ func (s *tableFixture) checkQueryChange() {
 	t := s.t
 	s.editQuery("SELECT p.id,", "SELECT p.id, p.category_id,")
 	const alter = `ALTER TABLE "search"."products" ADD COLUMN "category_id" bigint;`
-	said := s.expectOutput(1, []string{"check"}, alter)
+	output := s.expectOutput(1, []string{"check"}, alter)
 	s.mustRun(t, "reload")
 	s.awaitError(alter)
 	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
 	s.awaitEqual("a query that does not fit the table")
 
-	s.runPrintedSQL(said)
+	s.runPrintedSQL(output)
 	s.query = strings.Replace(shopQuery, "p.id,", "p.id, p.category_id,", 1)
-	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool { return s.countDifferingRows("search.products", "id, category_id") == 0 })
+	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool {
+		return s.countDifferingRows("search.products", "id, category_id") == 0
+	})
+
 	s.awaitFollowing(t)
 	if !query[bool](t, s.database, "SELECT bool_and(note = 'mine') FROM search.products") {
-		t.Error("the store has changed a column that its query does not return")
+		t.Error("got a changed note, want the store to leave alone a column that its query does not return")
 	}
 
 	s.editQuery("-- one row", "WHERE p.id < 10 -- one row")
@@ -234,6 +259,7 @@ func (s *tableFixture) checkQueryChange() {
 func (s *tableFixture) checkFeedsAnotherStore() {
 	t := s.t
 	execute(t, s.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
+
 	awaitPublished := func(want string) {
 		t.Helper()
 		eventually(t, time.Minute, func() string {
@@ -244,17 +270,23 @@ func (s *tableFixture) checkFeedsAnotherStore() {
 		})
 	}
 	awaitPublished("search.names") // by the wildcard, as long as the table is no target
-	s.edit("\nstores:\n", fmt.Sprintf("\nstores:\n  - {name: names, table: search.products, query: 'SELECT id, name FROM search.products', "+
-		"postgres: {url: %q, table: search.names}}\n", s.database))
+
+	const names = "\nstores:\n  - {name: names, table: search.products, " +
+		"query: 'SELECT id, name FROM search.products', postgres: {url: %q, table: search.names}}\n"
+	s.edit("\nstores:\n", fmt.Sprintf(names, s.database))
 	s.mustRun(t, "reload")
 	s.awaitStores(t, "two stores", func(all []api.Store) bool { return len(all) == 2 })
 	s.awaitFollowing(t)
+
 	execute(t, s.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
-	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.countDifferingRows("search.names", "id, name") == 0 })
+	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool {
+		return s.countDifferingRows("search.names", "id, name") == 0
+	})
 	awaitPublished("search.products")
 
 	s.editQuery("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
-	s.expectOutput(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")
+	s.expectOutput(1, []string{"check"}, "the store depends on its own target",
+		"search.names, the target of store names")
 	s.mustRun(t, "reload")
 	s.awaitError("the store depends on its own target")
 }

@@ -18,15 +18,15 @@ func TestStoreWait_PassesOnReadOnlyPrimary(t *testing.T) {
 			db := newMySQLDB(t, flavour)
 			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, 'old')")
 
-			cache, target := ownCache(t)
-			s := newStoreSiteOn(t, "embedded", db, productsRule)
+			cache, target := startDedicatedCache(t)
+			s := newStoreFixtureOn(t, "embedded", db, productsRule)
 			s.run("SELECT id, name AS text FROM products", map[string]string{"cache": target})
 			s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
 
 			db.exec("SET GLOBAL read_only = ON")
 			eventually(t, time.Minute, func() string {
 				out, _, _ := s.command(t, "status")
-				return contains("status", oneLine(out), "is read-only")
+				return missingText("status", oneLine(out), "is read-only")
 			})
 
 			db.exec("UPDATE products SET name = 'new'")

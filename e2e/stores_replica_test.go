@@ -18,7 +18,7 @@ const replicaQuery = "SELECT id, name AS text FROM products"
 
 // replicaFixture is a Redis store whose pipeline has a read replica.
 type replicaFixture struct {
-	*storeSite
+	*storeFixture
 	db      *failoverDB
 	flavour string
 	replica *standbyServer
@@ -33,13 +33,22 @@ func TestReadReplica_StaleRowsNeverReachCache(t *testing.T) {
 	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
 			thousandRows(func(int) string { return "repeat('x', 2000)" }))
-		s := &replicaFixture{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}
-		s.plain = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.plain, fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
+
+		s := &replicaFixture{
+			storeFixture: newStoreFixtureOn(t, "embedded", db.sourceDB, productsRule),
+			db:           db,
+			flavour:      flavour,
+			replica:      db.standby(),
+		}
+		s.baseConfig = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.baseConfig,
+			fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
+
 		var target string
-		s.cache, target = ownCache(t)
+		s.cache, target = startDedicatedCache(t)
 		s.run(replicaQuery, map[string]string{"cache": target})
 		s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-		s.wantCheck("the replica at read_url follows the primary")
+
+		s.checkReplicaFinding("the replica at read_url follows the primary")
 		s.checkVerifyUsesReplica()
 
 		s.replica.exec(s.either("SELECT pg_wal_replay_pause()", "STOP REPLICA SQL_THREAD"))
@@ -49,7 +58,7 @@ func TestReadReplica_StaleRowsNeverReachCache(t *testing.T) {
 		s.replica.promote()
 		s.replica.exec("DELETE FROM products WHERE id > 100; UPDATE products SET name = 'promoted' WHERE id > 10")
 		s.checkRepairDespiteStaleReplica(2, "not in the primary's history")
-		s.wantCheck("not in the primary's history")
+		s.checkReplicaFinding("not in the primary's history")
 	})
 }
 
@@ -60,24 +69,28 @@ func (s *replicaFixture) either(postgres, others string) string {
 	return others
 }
 
-func (s *replicaFixture) wantCheck(text string) {
+func (s *replicaFixture) checkReplicaFinding(text string) {
 	s.t.Helper()
-	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S40", text) != "" {
+	if out, _, _ := s.command(s.t, "check"); missingText("check", oneLine(out), "S40", text) != "" {
 		s.t.Errorf("got %q from check, want %q:\n%s", regexp.MustCompile("S40.*").FindString(out), text, out)
 	}
 }
 
 // rowsRead estimates how many products the primary has read.
 func (s *replicaFixture) rowsRead() int {
-	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] + ".global_status"
+	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] +
+		".global_status"
 	// A session reports its statistics when it ends, or after 10 idle seconds. So end the backfill's
 	// session too, or its rows may be counted during a later verification.
 	if s.flavour == "postgres" {
 		s.db.exec(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'
 			OR application_name LIKE 'kafkasync %' AND query LIKE '%FROM ONLY "public"."products"%'`)
 	}
-	rows, err := s.db.rows(s.t.Context(), s.either("SELECT 1::bigint, (idx_tup_fetch + seq_tup_read)::text FROM pg_stat_user_tables WHERE relname = 'products'",
-		"SELECT 1, CAST(VARIABLE_VALUE DIV 2000 AS CHAR) FROM "+status+" WHERE VARIABLE_NAME = 'BYTES_SENT'"))
+
+	rows, err := s.db.rows(s.t.Context(), s.either(
+		"SELECT 1::bigint, (idx_tup_fetch + seq_tup_read)::text FROM pg_stat_user_tables WHERE relname = 'products'",
+		"SELECT 1, CAST(VARIABLE_VALUE DIV 2000 AS CHAR) FROM "+status+" WHERE VARIABLE_NAME = 'BYTES_SENT'",
+	))
 	must(s.t, err)
 	n, err := strconv.Atoi(rows[1])
 	must(s.t, err)
@@ -89,25 +102,32 @@ func (s *replicaFixture) checkVerifyUsesReplica() {
 	s.replica.catchUp()
 	s.mustRun(s.t, "store", "verify", "cache")
 	if read := s.rowsRead() - before; read > 500 {
-		s.t.Errorf("got %d rows from the primary for a verification of 1000 documents, want them from the replica", read)
+		s.t.Errorf("got %d rows from the primary for a verification of 1000 documents, want them from the replica",
+			read)
 	}
 }
 
 // checkRepairDespiteStaleReplica makes a document stale, and equal to the replica's row.
 func (s *replicaFixture) checkRepairDespiteStaleReplica(id int, why string) {
-	t, key := s.t, "p:"+strconv.Itoa(id)
+	t := s.t
+	key := "p:" + strconv.Itoa(id)
 	old, err := s.cache.Get(t.Context(), key).Result()
 	must(t, err)
-	s.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; INSERT INTO products (id, name) VALUES (%d, 'new')", id, 1000+id))
+
+	s.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; "+
+		"INSERT INTO products (id, name) VALUES (%d, 'new')", id, 1000+id))
 	s.mustRun(t, "store", "wait", "cache")
+
 	must(t, s.cache.Set(t.Context(), key, old, 0).Err())
 	s.db.exec("ALTER TABLE products ADD COLUMN unused INT; ALTER TABLE products DROP COLUMN unused") // requests a pass
 	s.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
+
 	want, err := s.db.rows(t.Context(), replicaQuery)
 	must(t, err)
-	if problem := firstDifference(cachedTexts(t, s.cache, "p:", 1010), want); problem != "" {
+	if problem := diffTexts(cachedTexts(t, s.cache, "p:", 1010), want); problem != "" {
 		t.Errorf("with a replica that is %s: %.200s", why, problem)
 	}
+
 	s.awaitStores(t, "a warning that the replica is "+why, func(all []api.Store) bool {
 		return all[0].Drift == nil && strings.Contains(fmt.Sprint(all[0].Warnings), why)
 	})

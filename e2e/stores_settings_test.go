@@ -13,30 +13,35 @@ import (
 func hostileSettings(flavour string) []string {
 	if flavour == "postgres" {
 		return []string{
-			"gin_fuzzy_search_limit = 1", "array_nulls = off", "standard_conforming_strings = off", "backslash_quote = off",
-			"quote_all_identifiers = on", "transform_null_equals = on", "exit_on_error = on", "search_path = ''",
-			"default_transaction_isolation = serializable", "default_transaction_deferrable = on", "default_transaction_read_only = on",
+			"gin_fuzzy_search_limit = 1", "array_nulls = off", "transform_null_equals = on",
+			"standard_conforming_strings = off", "backslash_quote = off", "quote_all_identifiers = on",
+			"exit_on_error = on", "search_path = ''", "default_transaction_isolation = serializable",
+			"default_transaction_deferrable = on", "default_transaction_read_only = on",
 			"DateStyle = German", "IntervalStyle = iso_8601", "TimeZone = 'Asia/Kathmandu'", "bytea_output = escape",
-			"extra_float_digits = -15", "client_encoding = LATIN1", "client_min_messages = debug1", "enable_seqscan = off",
+			"extra_float_digits = -15", "client_encoding = LATIN1", "client_min_messages = debug1",
+			"enable_seqscan = off",
 		}
 	}
 
 	both := []string{
 		"sql_select_limit = 1", "max_join_size = 1", "group_concat_max_len = 4", "max_sort_length = 64",
 		"sql_auto_is_null = 1", "sql_buffer_result = 1", "sql_quote_show_create = 0", "sql_safe_updates = 1",
-		"autocommit = 0", "completion_type = CHAIN", "time_zone = '+05:45'", "lc_messages = 'de_DE'", "character_set_server = latin1",
+		"autocommit = 0", "completion_type = CHAIN", "time_zone = '+05:45'", "lc_messages = 'de_DE'",
+		"character_set_server = latin1",
 	}
 	if flavour == "mysql" {
-		return append(both, "sql_mode = 'ANSI,TRADITIONAL,NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH,HIGH_NOT_PRECEDENCE'",
+		return append(both,
+			"sql_mode = 'ANSI,TRADITIONAL,NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH,HIGH_NOT_PRECEDENCE'",
 			"transaction_isolation = 'READ-UNCOMMITTED'")
 	}
-	return append(both, "sql_mode = 'ORACLE,TRADITIONAL,NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH,EMPTY_STRING_IS_NULL'",
+	return append(both,
+		"sql_mode = 'ORACLE,TRADITIONAL,NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH,EMPTY_STRING_IS_NULL'",
 		"tx_isolation = 'READ-UNCOMMITTED'", "max_recursive_iterations = 1")
 }
 
-// setAgainstUs applies hostileSettings to all of kafkasync's sessions, and to none of the test's.
+// applyHostileSettings applies hostileSettings to all of kafkasync's sessions, and to none of the test's.
 // The server runs init_connect only for ordinary users.
-func (db *tenantDB) setAgainstUs() {
+func (db *tenantDB) applyHostileSettings() {
 	settings := hostileSettings(db.flavour)
 	if !db.mysql {
 		for _, setting := range settings {
@@ -54,7 +59,8 @@ func (db *tenantDB) setAgainstUs() {
 
 		rows := db.rows
 		db.rows = func(ctx context.Context, sql string) (map[int64]string, error) {
-			return rows(ctx, strings.Replace(sql, "shared.currencies", "shared.currencies FOR SYSTEM_TIME AS OF NOW(6)", 1))
+			return rows(ctx, strings.Replace(sql, "shared.currencies",
+				"shared.currencies FOR SYSTEM_TIME AS OF NOW(6)", 1))
 		}
 	}
 }
@@ -67,7 +73,8 @@ func TestStores_IgnoreHostileSettings(t *testing.T) {
 		q := ddlQuery{name: "hostile", fields: []string{"c", "symbol", "steps", "cut"}}
 		cut := "(SELECT GROUP_CONCAT(o.c, 'and more') FROM $.kinds o WHERE o.kind = i.kind)"
 		if flavour == "postgres" {
-			cut = "(SELECT count(*) FROM shared.tagged WHERE tags @> '{1}') + cardinality(array_remove('{NULL}'::text[], NULL))"
+			cut = "(SELECT count(*) FROM shared.tagged " +
+				"WHERE tags @> '{1}') + cardinality(array_remove('{NULL}'::text[], NULL))"
 		}
 		q.sql = "WITH RECURSIVE counter (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM counter WHERE n < 9) " +
 			"SELECT i.id, i.tick, k.c, u.symbol, (SELECT max(n) FROM counter) AS steps, " + cut + " AS cut " +
@@ -83,7 +90,7 @@ func TestStores_IgnoreHostileSettings(t *testing.T) {
 			f.db.exec("", "ALTER TABLE shared.currencies ADD SYSTEM VERSIONING")
 		}
 
-		f.db.setAgainstUs()
+		f.db.applyHostileSettings()
 		s := f.startNode()
 		f.requireEqual()
 

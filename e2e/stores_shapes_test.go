@@ -27,7 +27,9 @@ const shapesSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGIN
 	CREATE TABLE notes (id BIGINT PRIMARY KEY, team_id BIGINT);
 	CREATE TABLE seasons (id BIGINT PRIMARY KEY, name VARCHAR(20));
 	CREATE TABLE coaches (id BIGINT PRIMARY KEY, name VARCHAR(20));
-	CREATE INDEX of_parent ON teams (parent_id); CREATE INDEX of_team ON players (team_id); CREATE INDEX of_note ON notes (team_id);
+	CREATE INDEX of_parent ON teams (parent_id);
+	CREATE INDEX of_team ON players (team_id);
+	CREATE INDEX of_note ON notes (team_id);
 	CREATE INDEX of_home ON games (home_id); CREATE INDEX of_away ON games (away_id);
 	CREATE VIEW listed AS SELECT id, name AS text FROM teams WHERE name IS NOT NULL;
 	INSERT INTO seasons VALUES (1, 'first'); INSERT INTO coaches VALUES (1, 'first')`
@@ -40,30 +42,71 @@ type queryShape struct {
 
 func queryShapes(postgres bool) map[string]queryShape {
 	shapes := map[string]queryShape{
-		"or": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM games g WHERE g.home_id = t.id OR g.away_id = t.id)) AS text FROM teams t`},
-		"union": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM (SELECT home_id AS team_id FROM games UNION ALL SELECT team_id FROM players) u
-			WHERE u.team_id = t.id)) AS text FROM teams t`},
-		"notexists": {table: "players", query: `SELECT p.id, p.name AS text FROM players p
-			WHERE NOT EXISTS (SELECT 1 FROM games g JOIN teams t ON t.id = g.away_id WHERE g.home_id = p.team_id AND t.parent_id = 1)`},
-		"latest": {table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
-			(SELECT team_id, name, ROW_NUMBER() OVER (PARTITION BY team_id ORDER BY id DESC) AS n FROM players) l ON l.team_id = t.id AND l.n = 1`},
-		"parent":  {table: "teams", query: `SELECT t.id, CONCAT(t.name, '/', COALESCE(p.name, '')) AS text FROM teams t LEFT JOIN teams p ON p.id = t.parent_id`},
-		"squads":  {table: "teams", query: `SELECT t.id, CONCAT('n', COUNT(p.id)) AS text FROM teams t LEFT JOIN players p ON p.team_id = t.id GROUP BY t.id`},
-		"members": {table: "players", query: `SELECT p.id, CONCAT(p.name, '/', t.name) AS text FROM players p JOIN teams t ON t.id = p.team_id`},
-		"view":    {table: "teams", query: `SELECT * FROM listed`},
-		"season":  {table: "teams", query: `SELECT t.id, (SELECT MAX(name) FROM seasons) AS text FROM teams t`, reconciled: true},
-		"noted":   {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM notes n WHERE n.team_id = t.id)) AS text FROM teams t`, reconciled: postgres},
+		"or": {
+			table: "teams",
+			query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM games g ` +
+				`WHERE g.home_id = t.id OR g.away_id = t.id)) AS text FROM teams t`,
+		},
+		"union": {
+			table: "teams",
+			query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*)
+				FROM (SELECT home_id AS team_id FROM games UNION ALL SELECT team_id FROM players) u
+				WHERE u.team_id = t.id)) AS text FROM teams t`,
+		},
+		"notexists": {
+			table: "players",
+			query: `SELECT p.id, p.name AS text FROM players p
+				WHERE NOT EXISTS (SELECT 1 FROM games g JOIN teams t ON t.id = g.away_id
+				WHERE g.home_id = p.team_id AND t.parent_id = 1)`,
+		},
+		"latest": {
+			table: "teams",
+			query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
+				(SELECT team_id, name, ROW_NUMBER() OVER (PARTITION BY team_id ORDER BY id DESC) AS n FROM players) l
+				ON l.team_id = t.id AND l.n = 1`,
+		},
+		"parent": {
+			table: "teams",
+			query: `SELECT t.id, CONCAT(t.name, '/', COALESCE(p.name, '')) AS text ` +
+				`FROM teams t LEFT JOIN teams p ON p.id = t.parent_id`,
+		},
+		"squads": {
+			table: "teams",
+			query: `SELECT t.id, CONCAT('n', COUNT(p.id)) AS text ` +
+				`FROM teams t LEFT JOIN players p ON p.team_id = t.id GROUP BY t.id`,
+		},
+		"members": {
+			table: "players",
+			query: `SELECT p.id, CONCAT(p.name, '/', t.name) AS text FROM players p JOIN teams t ON t.id = p.team_id`,
+		},
+		"view": {table: "teams", query: `SELECT * FROM listed`},
+		"season": {
+			table:      "teams",
+			query:      `SELECT t.id, (SELECT MAX(name) FROM seasons) AS text FROM teams t`,
+			reconciled: true,
+		},
+		"noted": {
+			table: "teams",
+			query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM notes n WHERE n.team_id = t.id)) AS text ` +
+				`FROM teams t`,
+			reconciled: postgres,
+		},
 	}
+
 	if postgres {
-		shapes["latest"] = queryShape{table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
-			(SELECT DISTINCT ON (name) name, team_id FROM players ORDER BY name, id DESC) l ON l.team_id = t.id AND l.name = 'p1'`}
+		shapes["latest"] = queryShape{
+			table: "teams",
+			query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
+				(SELECT DISTINCT ON (name) name, team_id FROM players ORDER BY name, id DESC) l
+				ON l.team_id = t.id AND l.name = 'p1'`,
+		}
 	}
 	return shapes
 }
 
 // shapesFixture is a node whose config file has stores in Redis, and no tables.
 type shapesFixture struct {
-	*site
+	*sandbox
 	t      *testing.T
 	db     *sourceDB
 	r      *rand.Rand
@@ -77,15 +120,18 @@ func (l *shapesFixture) run() {
 	if l.node != nil {
 		l.node.kill(l.t)
 	}
+
 	text, _, _ := strings.Cut(withoutBackgroundPasses(l.db.pipeline("none")), "  tables:")
-	l.rewrite(l.t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(l.t).Brokers()), text)
+	l.rewrite(l.t, kafkaSection(devtest.Kafka(l.t).Brokers(), 1), text)
 	l.addToken(l.t)
+
 	text = "stores:\n"
 	for _, name := range slices.Sorted(maps.Keys(l.shapes)) {
 		s := l.shapes[name]
 		text += fmt.Sprintf("- {name: %s, table: %s.%s, query: %q, redis: {url: %q, prefix: '%s:%[1]s:'}}\n",
 			name, l.db.schema, s.table, s.query, devtest.Redis(l.t).URL(), l.name)
 	}
+
 	l.write(l.t, readFile(l.t, l.file)+text)
 	l.node = l.start(l.t)
 }
@@ -101,6 +147,7 @@ func (l *shapesFixture) change(count int) {
 			{"games", fmt.Sprintf("%d, %d", a, b), fmt.Sprintf("away_id = %d", a)},
 			{"notes", strconv.Itoa(a), fmt.Sprintf("team_id = %d", a)},
 		}[l.r.IntN(4)]
+
 		remove := fmt.Sprintf("DELETE FROM %s WHERE id = %d", table.name, id)
 		replace := fmt.Sprintf("%s; INSERT INTO %s VALUES (%d, %s)", remove, table.name, id, table.row)
 		update := fmt.Sprintf("UPDATE %s SET %s WHERE id = %d", table.name, table.set, id)
@@ -122,31 +169,36 @@ func (l *shapesFixture) awaitEqual(after string, all bool) {
 			if err != nil {
 				return err.Error()
 			}
+
 			got := map[int64]string{}
 			for id := range int64(13) {
 				var doc struct{ Text string }
-				if json.Unmarshal([]byte(l.cache.Get(l.t.Context(), fmt.Sprint(l.name, ":", name, ":", id)).Val()), &doc) == nil {
+				text := l.cache.Get(l.t.Context(), fmt.Sprint(l.name, ":", name, ":", id)).Val()
+				if json.Unmarshal([]byte(text), &doc) == nil {
 					got[id] = doc.Text
 				}
 			}
+
 			if !maps.Equal(got, want) {
-				return fmt.Sprintf("after %s, store %s has %v, want %v", after, name, got, want)
+				return fmt.Sprintf("after %s, store %s: got %v, want %v", after, name, got, want)
 			}
 		}
 		return ""
 	})
 }
 
-// capturesCoaches waits until the pipeline covers the table coaches, or until it does not.
-func (l *shapesFixture) capturesCoaches(want bool) {
+// awaitCoachesCaptured waits until the pipeline covers the table coaches, or until it does not.
+func (l *shapesFixture) awaitCoachesCaptured(want bool) {
 	l.t.Helper()
 	eventually(l.t, time.Minute, func() string {
 		status, err := l.fullStatus(l.t.Context())
 		if err != nil {
 			return err.Error()
 		}
-		if p := status.Pipelines[0]; p.State != "streaming" || slices.Contains(p.Tables, l.db.schema+".coaches") != want {
-			return fmt.Sprintf("the pipeline is %s with the tables %v, want coaches among them: %t", p.State, p.Tables, want)
+		p := status.Pipelines[0]
+		if p.State != "streaming" || slices.Contains(p.Tables, l.db.schema+".coaches") != want {
+			return fmt.Sprintf("the pipeline is %s with the tables %v, want coaches among them: %t",
+				p.State, p.Tables, want)
 		}
 		return ""
 	})
@@ -159,35 +211,54 @@ func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			postgres := name == "postgres"
-			l := &shapesFixture{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(testSeed(t), 37)), shapes: queryShapes(postgres)}
+			l := &shapesFixture{
+				sandbox: newSandbox(t, raceBuild, "", ""),
+				t:       t,
+				db:      start(t),
+				r:       rand.New(rand.NewPCG(testSeed(t), 37)),
+				shapes:  queryShapes(postgres),
+			}
 			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
 			t.Cleanup(func() { noError(t, l.cache.Close()) })
+
 			l.db.exec(shapesSchema)
 			if postgres {
-				l.db.exec("ALTER TABLE teams REPLICA IDENTITY FULL; ALTER TABLE players REPLICA IDENTITY FULL; ALTER TABLE games REPLICA IDENTITY FULL")
+				l.db.exec("ALTER TABLE teams REPLICA IDENTITY FULL; ALTER TABLE players REPLICA IDENTITY FULL; " +
+					"ALTER TABLE games REPLICA IDENTITY FULL")
 			}
+
 			l.change(150)
 			l.run()
-			l.awaitStores(t, "that all follow", func(all []api.Store) bool {
-				return len(all) == len(l.shapes) && !slices.ContainsFunc(all, func(s api.Store) bool { return s.State != api.StoreFollowing })
+			l.awaitStores(t, "all following", func(all []api.Store) bool {
+				return len(all) == len(l.shapes) && !slices.ContainsFunc(all, func(s api.Store) bool {
+					return s.State != api.StoreFollowing
+				})
 			})
+
 			for range 30 {
 				l.change(3)
 				l.awaitEqual("random changes", false)
 			}
-			l.neededNoPass()
+			l.checkNoPassNeeded()
 
 			// The node is killed with lookups queued in memory, and restarts with a query that has
 			// a new join.
 			former := l.shapes["squads"]
-			l.shapes["squads"] = queryShape{table: "teams", query: "SELECT t.id, COALESCE(c.name, '') AS text FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id"}
-			l.db.exec("UPDATE seasons SET name = 'second'; CREATE OR REPLACE VIEW listed AS SELECT id, name AS text FROM teams WHERE id > 6")
+			l.shapes["squads"] = queryShape{
+				table: "teams",
+				query: "SELECT t.id, COALESCE(c.name, '') AS text " +
+					"FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id",
+			}
+			l.db.exec("UPDATE seasons SET name = 'second'; " +
+				"CREATE OR REPLACE VIEW listed AS SELECT id, name AS text FROM teams WHERE id > 6")
 			l.change(50)
 			l.run()
 			l.awaitEqual("a crash, a replaced view and a new join", true)
-			l.capturesCoaches(true)
+			l.awaitCoachesCaptured(true)
+
 			l.db.exec("UPDATE coaches SET name = 'second'; INSERT INTO coaches VALUES (2, 'third')")
 			l.awaitEqual("changes of the new table", true)
+
 			// with backfill: off, this would stop the pipeline if the table had a rule
 			if !postgres {
 				l.db.exec("SET binlog_format = STATEMENT; UPDATE coaches SET name = 'fourth'; SET binlog_format = ROW")
@@ -196,13 +267,16 @@ func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
 
 			l.shapes["squads"] = former
 			l.run()
-			l.capturesCoaches(false)
+			l.awaitCoachesCaptured(false)
 			l.change(20)
 			l.awaitEqual("the loss of the join", true)
-			l.neededNoPass("view", "squads")
+			l.checkNoPassNeeded("view", "squads")
+
 			if postgres {
-				if rows, err := l.db.rows(t.Context(), "SELECT 1, tablename::text FROM pg_publication_tables WHERE tablename = 'coaches'"); err != nil || len(rows) > 0 {
-					t.Errorf("got %v and %v, want that coaches has left the publication", rows, err)
+				rows, err := l.db.rows(t.Context(),
+					"SELECT 1, tablename::text FROM pg_publication_tables WHERE tablename = 'coaches'")
+				if err != nil || len(rows) > 0 {
+					t.Errorf("got %v and %v, want coaches removed from the publication", rows, err)
 				}
 				l.dropAllStores()
 			}
@@ -217,6 +291,7 @@ func (l *shapesFixture) dropAllStores() {
 	former := l.shapes
 	l.shapes = map[string]queryShape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
 	l.run()
+
 	for name := range former {
 		eventually(l.t, time.Minute, func() string {
 			if _, stderr, code := l.command(l.t, "store", "drop", name, "--yes"); code != 0 {
@@ -225,33 +300,40 @@ func (l *shapesFixture) dropAllStores() {
 			return ""
 		})
 	}
+
 	eventually(l.t, time.Minute, func() string {
 		status, err := l.fullStatus(l.t.Context())
 		if err != nil {
 			return err.Error()
 		}
 		if p := status.Pipelines[0]; p.State != "streaming" || len(p.Tables) > 0 {
-			return fmt.Sprintf("the pipeline is %s with the tables %v (%s), want it streaming without any", p.State, p.Tables, p.Error)
+			return fmt.Sprintf("the pipeline is %s with the tables %v (%s), want it streaming without any",
+				p.State, p.Tables, p.Error)
 		}
 		return ""
 	})
 }
 
-// neededNoPass checks that messages alone have kept the traced stores current, and that the status
+// checkNoPassNeeded checks that messages alone have kept the traced stores current, and that the status
 // tells them from the others.
-func (l *shapesFixture) neededNoPass(except ...string) {
+func (l *shapesFixture) checkNoPassNeeded(except ...string) {
 	l.t.Helper()
 	status, err := l.fullStatus(l.t.Context())
 	if err != nil {
 		l.t.Fatal(err)
 	}
+
 	for _, s := range status.Stores {
 		if slices.Contains(except, s.Name) {
 			continue
 		}
-		reconciled := slices.ContainsFunc(s.Tables, func(one api.StoreTable) bool { return one.Mode == api.TableReconciled })
-		if want := l.shapes[s.Name].reconciled; reconciled != want || len(s.Tables) == 0 || !want && s.Reconciliation != nil {
-			l.t.Errorf("store %s: got the tables %+v and the passes %+v, want reconciled: %t", s.Name, s.Tables, s.Reconciliation, want)
+		reconciled := slices.ContainsFunc(s.Tables, func(one api.StoreTable) bool {
+			return one.Mode == api.TableReconciled
+		})
+		want := l.shapes[s.Name].reconciled
+		if reconciled != want || len(s.Tables) == 0 || !want && s.Reconciliation != nil {
+			l.t.Errorf("store %s: got the tables %+v and the passes %+v, want reconciled: %t",
+				s.Name, s.Tables, s.Reconciliation, want)
 		}
 	}
 }

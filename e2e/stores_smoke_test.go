@@ -7,7 +7,6 @@ import (
 	"os"
 	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -33,6 +32,7 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 			app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 			target := httptest.NewServer(app)
 			t.Cleanup(target.Close)
+
 			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), app: app}
 			db.exec(storeSchema)
 			if name == "postgres" {
@@ -40,31 +40,33 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 			}
 			w.change(200)
 
-			s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-				strings.Replace(db.pipeline(fmt.Sprintf(storeRules, db.schema, devtest.Topic(t))), "backfill: off", "backfill: all", 1))
+			s := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
+				withBackfill(db.pipeline(fmt.Sprintf(storeRules, db.schema, devtest.Topic(t)))))
 			s.addToken(t)
 			text, err := os.ReadFile(s.file)
 			must(t, err)
-			s.write(t, string(text)+fmt.Sprintf("stores:\n- name: app\n  table: %s.products\n  query: |\n%s\n  http: {url: %q}\n",
+			s.write(t, string(text)+fmt.Sprintf("stores:\n- name: app\n  table: %s.products\n"+
+				"  query: |\n%s\n  http: {url: %q}\n",
 				db.schema, indent(indent(storeQuery)), target.URL))
+
 			n := s.start(t)
 			s.awaitFollowing(t)
-			w.appEquals("the first fill")
+			w.awaitReceiverEqual("the initial load")
 			if name == "postgres" {
-				s.showsLag(t, "public.variants")
+				s.awaitLagShown(t, "public.variants")
 			}
 
 			w.change(100)
 			n.kill(t)
 			w.change(100)
 			s.start(t)
-			w.appEquals("a kill")
+			w.awaitReceiverEqual("a kill")
 		})
 	}
 }
 
-// showsLag waits until status and check print the measured lag of a table.
-func (s *site) showsLag(t *testing.T, table string) {
+// awaitLagShown waits until status and check print the measured lag of a table.
+func (s *sandbox) awaitLagShown(t *testing.T, table string) {
 	t.Helper()
 	lag := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no lag|lag up to \d|changes wait for)`)
 	for _, command := range []string{"status", "check"} {
@@ -77,20 +79,22 @@ func (s *site) showsLag(t *testing.T, table string) {
 	}
 }
 
-// appEquals waits until the HTTP target has what the query returns.
-func (w *storeCluster) appEquals(after string) {
+// awaitReceiverEqual waits until the HTTP target has what the query returns.
+func (w *storeCluster) awaitReceiverEqual(after string) {
 	w.t.Helper()
 	rows, err := w.db.rows(w.t.Context(), storeQuery)
 	if err != nil || len(rows) == 0 {
 		w.t.Fatalf("got %d rows and %v, want documents", len(rows), err)
 	}
+
 	want := map[string]map[string]any{}
 	for id, text := range rows {
 		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
 	}
+
 	eventually(w.t, 3*time.Minute, func() string {
 		got, _ := w.received(w.t.Context()) // never fails
-		if problem := differenceOf(got, want); problem != "" {
+		if problem := diffDocuments(got, want); problem != "" {
 			return "after " + after + ": " + problem
 		}
 		return ""

@@ -44,33 +44,35 @@ FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for ea
 // searchFixture is a node with one store: an index over three tables of Postgres. One of them has a
 // touch, as earlier releases needed it.
 type searchFixture struct {
-	*site
-	t        *testing.T
-	database string
-	search   searchIndex
-	topic    string
-	plain    string // the config file without stores
-	node     *node
+	*sandbox
+	t          *testing.T
+	database   string
+	search     searchIndex
+	topic      string
+	baseConfig string // the config file without stores
+	node       *node
 }
 
 func newSearchFixture(t *testing.T) *searchFixture {
 	s := &searchFixture{t: t, database: devtest.DatabaseOnPostgres(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(s.topic)}
 	execute(t, s.database, shopSchema)
-	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", devtest.Kafka(t).Brokers()),
-		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), s.database, fmt.Sprintf(`
+
+	pipeline := pipelineText("shop"+fmt.Sprint(lastID.Add(1)), s.database, fmt.Sprintf(`
 - match: public.products
   topic: %s
   delay: 0
 - match: public.variants
   publish: false
-  touches: [{public.products: {id: product_id}}]`, s.topic)), "backfill: off", "backfill: all", 1))
+  touches: [{public.products: {id: product_id}}]`, s.topic))
+	s.sandbox = newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 3), withBackfill(pipeline))
+
 	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.plain = string(text)
+	s.baseConfig = string(text)
 	return s
 }
 
@@ -81,14 +83,20 @@ func (s *searchFixture) run(query string) {
 	if s.node != nil {
 		s.node.kill(s.t)
 	}
-	settings, text := filepath.Join(s.dir, "index.json"), s.plain
-	if err := os.WriteFile(settings, []byte(`{"mappings": {"properties": {"price": {"type": "integer"}}}}`), 0o600); err != nil {
+
+	settings := filepath.Join(s.dir, "index.json")
+	err := os.WriteFile(settings, []byte(`{"mappings": {"properties": {"price": {"type": "integer"}}}}`), 0o600)
+	if err != nil {
 		s.t.Fatal(err)
 	}
+
+	text := s.baseConfig
 	if query != "" {
-		text += fmt.Sprintf("stores:\n- name: search\n  table: public.products\n  query: |\n%s\n  opensearch: {url: %q, index: %s, settings: %s}\n",
+		text += fmt.Sprintf("stores:\n- name: search\n  table: public.products\n  query: |\n"+
+			"%s\n  opensearch: {url: %q, index: %s, settings: %s}\n",
 			indent(indent(query)), s.search.url, s.search.alias, settings)
 	}
+
 	s.write(s.t, text)
 	s.node = s.start(s.t)
 }
@@ -97,12 +105,17 @@ func (s *searchFixture) run(query string) {
 func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
-		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.SingleStoreProblems(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
+		if len(stores) != 1 {
+			return false
+		}
+		store := &stores[0]
+		text := fmt.Sprint(store.State, health.SingleStoreProblems(store), health.ProgressLinesOfStore(store))
+		return missingText("", text, parts...) == ""
 	})
 }
 
-// awaitStores waits until the stores in the status satisfy are.
-func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool) {
+// awaitStores waits until the stores in the status satisfy the condition.
+func (s *sandbox) awaitStores(t testing.TB, what string, condition func([]api.Store) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
 		sleep(t, 100*time.Millisecond)
@@ -110,7 +123,7 @@ func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool
 		switch {
 		case err != nil:
 			return err.Error()
-		case status.Cluster.Leader == "" || !are(status.Stores):
+		case status.Cluster.Leader == "" || !condition(status.Stores):
 			text, _ := json.Marshal(status.Stores)
 			return fmt.Sprintf("got the stores %s, want %s", text, what)
 		}
@@ -119,9 +132,9 @@ func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool
 }
 
 // awaitFollowing waits until all stores follow their tables and have no rejected documents.
-func (s *site) awaitFollowing(t testing.TB) {
+func (s *sandbox) awaitFollowing(t testing.TB) {
 	t.Helper()
-	s.awaitStores(t, "that they follow", func(stores []api.Store) bool {
+	s.awaitStores(t, "all following, without rejected documents", func(stores []api.Store) bool {
 		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one api.Store) bool {
 			return one.State != api.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
 		})
@@ -133,20 +146,22 @@ func (s *searchFixture) awaitEqual(query string) {
 	s.t.Helper()
 	eventually(s.t, 3*time.Minute, func() string {
 		sleep(s.t, 200*time.Millisecond)
-		want, err := queried(s.t.Context(), s.database, query)
+
+		want, err := queryDocuments(s.t.Context(), s.database, query)
 		if err != nil {
 			return err.Error()
 		}
+
 		got, err := s.search.all(s.t.Context())
 		if err != nil {
 			return err.Error()
 		}
-		return differenceOf(got, want)
+		return diffDocuments(got, want)
 	})
 }
 
-// differenceOf returns a difference between documents, "" if there is none.
-func differenceOf(got, want map[string]map[string]any) string {
+// diffDocuments returns a difference between documents, "" if there is none.
+func diffDocuments(got, want map[string]map[string]any) string {
 	for id, doc := range want {
 		if !reflect.DeepEqual(got[id], doc) {
 			return fmt.Sprintf("document %s of %d: got %v, want %v", id, len(got), got[id], doc)
@@ -168,13 +183,14 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	s := newSearchFixture(t)
 
 	// The application's existing index is replaced only by 'store adopt'.
-	s.search.must(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
+	s.search.mustRequest(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
 	s.run(shopQuery)
 	s.awaitStatusText("waiting", "kafkasync did not create", "kafkasync store adopt search")
 	if _, _, code := s.command(t, "store", "adopt", "search"); code != 1 {
 		t.Errorf("got exit status %d without --yes, want 1", code)
 	}
-	s.search.must(t, http.MethodGet, "/_doc/old", "")
+	s.search.mustRequest(t, http.MethodGet, "/_doc/old", "")
+
 	s.mustRun(t, "store", "adopt", "search", "--yes")
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
@@ -183,19 +199,24 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	// The settings map a decimal column as an integer, which is reported. A deleted alias is
 	// restored.
 	s.awaitStatusText(`maps the field "price" as integer`)
-	if problem := contains("check", s.mustRun(t, "check"), "S16", `maps the field "price" as integer`); problem != "" {
+	if problem := missingText("check", s.mustRun(t, "check"), "S16",
+		`maps the field "price" as integer`); problem != "" {
 		t.Error(problem)
 	}
-	s.search.must(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
+
+	s.search.mustRequest(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
 	s.awaitEqual(shopQuery)
 
 	// A rejected document blocks no other, and is written once its row is corrected.
-	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
+	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7",
+		"UPDATE categories SET name = 'cups' WHERE id = 8")
 	s.awaitStatusText("has rejected 1 document", "for example, document 7", "out of range")
 	// A store whose process has stalled shows as waiting until the next heartbeat.
 	eventually(t, time.Minute, func() string {
-		return contains("store list", s.mustRun(t, "store", "list"), "following", "for example, document 7", "kafkasync store retry search")
+		return missingText("store list", s.mustRun(t, "store", "list"), "following",
+			"for example, document 7", "kafkasync store retry search")
 	})
+
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
@@ -203,28 +224,34 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	// More documents are rejected than are listed, and no message signals the end of the cause.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id <= 150")
 	s.awaitStatusText("has rejected more than 100 documents", "out of range")
-	s.search.must(t, http.MethodPut, "/_mapping", `{"properties": {"price": {"type": "integer", "ignore_malformed": true}}}`)
+
+	s.search.mustRequest(t, http.MethodPut, "/_mapping",
+		`{"properties": {"price": {"type": "integer", "ignore_malformed": true}}}`)
 	s.mustRun(t, "store", "retry", "search")
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150") // a new index has the old mapping
 
 	// Delete by name, because Elasticsearch 8 and later refuse wildcard deletes.
-	index := strings.TrimSpace(searchIndex{s.search.url, "_cat/indices/"}.must(t, http.MethodGet, s.search.alias+"?h=index", ""))
-	searchIndex{s.search.url, index}.must(t, http.MethodDelete, "", "")
+	catalog := searchIndex{s.search.url, "_cat/indices/"}
+	index := strings.TrimSpace(catalog.mustRequest(t, http.MethodGet, s.search.alias+"?h=index", ""))
+
+	searchIndex{s.search.url, index}.mustRequest(t, http.MethodDelete, "", "")
 	s.awaitEqual(shopQuery)
 	s.awaitFollowing(t)
-	s.changesItsQuery()
-	s.isDropped()
+
+	s.checkQueryChanges()
+	s.checkDrop()
 }
 
-func (s *searchFixture) changesItsQuery() {
+func (s *searchFixture) checkQueryChanges() {
 	t := s.t
 	// A query that returns almost nothing must not empty the live index, which its old query keeps
 	// current.
 	s.run(shopQuery + "\nWHERE p.id < 10")
 	s.awaitStatusText("the new index has only 9 documents instead of 600")
-	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
+	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0",
+		"UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
 	s.awaitEqual(shopQuery)
 
 	s.run(strings.Replace(shopQuery, "p.name,", "p.title,", 1))
@@ -236,8 +263,10 @@ func (s *searchFixture) changesItsQuery() {
 	s.run(changed)
 	s.awaitEqual(changed)
 	s.awaitFollowing(t)
+
 	eventually(t, time.Minute, func() string {
-		indexes, groups := s.search.must(t, http.MethodGet, "-*/_alias", ""), s.groups()
+		indexes := s.search.mustRequest(t, http.MethodGet, "-*/_alias", "")
+		groups := s.groups()
 		if strings.Count(indexes, `"aliases"`) != 1 || len(groups) != 1 {
 			return fmt.Sprintf("got the indexes %s and the consumer groups %q, want one of each", indexes, groups)
 		}
@@ -250,6 +279,7 @@ func (s *searchFixture) groups() (names []string) {
 	defer groups.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
+
 	found, err := groups.Find(ctx, kafka.GroupQuery{
 		Topics: map[string]bool{s.topic: true},
 		Skip:   func(name string) bool { return !strings.HasPrefix(name, s.name) },
@@ -257,26 +287,33 @@ func (s *searchFixture) groups() (names []string) {
 	if err != nil || !found.IsComplete() {
 		s.t.Fatalf("got %+v and %v, want all groups", found, err)
 	}
+
 	for _, g := range found.Groups {
 		names = append(names, g.Name)
 	}
 	return names
 }
 
-func (s *searchFixture) isDropped() {
+func (s *searchFixture) checkDrop() {
 	t := s.t
-	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the config file") {
-		t.Errorf("got %d %s, want that a store of the file is not dropped", code, said)
+	_, stderr, code := s.command(t, "store", "drop", "search", "--yes")
+	if code != 1 || !strings.Contains(stderr, "still in the config file") {
+		t.Errorf("dropping a configured store: got exit status %d and %q, want 1 and a refusal", code, stderr)
 	}
-	s.write(t, s.plain+"stores: [{name: search, table: public.products, opensearch: {url: 'http://127.0.0.1:1', index: x, settings: absent.json}}]")
+
+	s.write(t, s.baseConfig+
+		"stores: [{name: search, table: public.products, opensearch: {url: 'http://127.0.0.1:1', "+
+		"index: x, settings: absent.json}}]")
 	s.node.kill(t)
 	s.node = s.start(t)
 	s.awaitStatusText("waiting", "absent.json")
+
 	s.run("")
 	s.awaitStatusText("no longer in the config file", "kafkasync store drop search")
+
 	s.mustRun(t, "store", "drop", "search", "--yes")
 	s.awaitStores(t, "none", func(stores []api.Store) bool { return len(stores) == 0 })
-	s.search.must(t, http.MethodGet, "/_doc/1", "")
+	s.search.mustRequest(t, http.MethodGet, "/_doc/1", "")
 }
 
 // At its first start the pipeline sends all rows anyway. A store that requested its own backfill
@@ -285,32 +322,39 @@ func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestStore_ReusesInitialSnapshotOfPipeline
 	t.Parallel()
 	s := newSearchFixture(t)
-	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
+	s.baseConfig = strings.Replace(s.baseConfig, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
 	s.run(shopQuery)
-	s.awaitStores(t, "that it has a document", func(stores []api.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
-	s.plain = strings.Replace(s.plain, "backfill_rate: 1", "backfill_rate: max", 1)
+
+	s.awaitStores(t, "a first document of the initial load", func(stores []api.Store) bool {
+		return stores[0].Filling != nil && stores[0].Documents > 0
+	})
+
+	s.baseConfig = strings.Replace(s.baseConfig, "backfill_rate: 1", "backfill_rate: max", 1)
 	s.run(shopQuery)
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
+
 	brokers := devtest.Kafka(t).Brokers()
 	readTo(t, brokers, endOffsets(t, brokers, s.topic), func(r *kgo.Record) {
-		if m := parse(t, r); m.Op == kafkasync.Refreshed && m.For != "" {
+		if m := parseRecord(t, r); m.Op == kafkasync.Refreshed && m.For != "" {
 			t.Fatalf("got row %s for %s, want only the rows of the first start", m.Key, m.For)
 		}
 	})
 }
 
-// queried returns the database's own JSON for each row of the query, by ID.
-func queried(ctx context.Context, database, query string) (map[string]map[string]any, error) {
+// queryDocuments returns the database's own JSON for each row of the query, by ID.
+func queryDocuments(ctx context.Context, database, query string) (map[string]map[string]any, error) {
 	conn, err := pgx.Connect(ctx, database)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	rows, err := conn.Query(ctx, "SELECT id::text, to_json(q)::text FROM (\n"+query+"\n) q")
 	if err != nil {
 		return nil, err
 	}
+
 	all := map[string]map[string]any{}
 	var id, text string
 	_, err = pgx.ForEachRow(rows, []any{&id, &text}, func() error {
@@ -327,13 +371,15 @@ type searchIndex struct{ url, alias string }
 
 // all returns all documents by ID, without the field "kafkasync".
 func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error) {
-	if _, err := x.ask(ctx, http.MethodPost, "/_refresh", ""); err != nil {
+	if _, err := x.request(ctx, http.MethodPost, "/_refresh", ""); err != nil {
 		return nil, err
 	}
-	body, err := x.ask(ctx, http.MethodPost, "/_search", `{"size": 10000}`)
+
+	body, err := x.request(ctx, http.MethodPost, "/_search", `{"size": 10000}`)
 	if err != nil {
 		return nil, err
 	}
+
 	var answer struct {
 		Hits struct {
 			Hits []struct {
@@ -342,9 +388,11 @@ func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error)
 			} `json:"hits"`
 		} `json:"hits"`
 	}
+
 	if err := json.Unmarshal([]byte(body), &answer); err != nil {
 		return nil, err
 	}
+
 	all := map[string]map[string]any{}
 	for _, hit := range answer.Hits.Hits {
 		delete(hit.Source, "kafkasync")
@@ -353,26 +401,28 @@ func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error)
 	return all, nil
 }
 
-func (x searchIndex) must(t testing.TB, method, path, body string) string {
+func (x searchIndex) mustRequest(t testing.TB, method, path, body string) string {
 	t.Helper()
-	answer, err := x.ask(t.Context(), method, path, body)
+	answer, err := x.request(t.Context(), method, path, body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return answer
 }
 
-// ask sends a request to a path below the alias.
-func (x searchIndex) ask(ctx context.Context, method, path, body string) (string, error) {
+// request sends a request to a path below the alias.
+func (x searchIndex) request(ctx context.Context, method, path, body string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, method, x.url+"/"+x.alias+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
+
 	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
+
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode >= http.StatusMultipleChoices {

@@ -47,14 +47,17 @@ func release(t *testing.T, commit string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(cache, "kafkasync", "bin", "kafkasync-"+commit)
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
-	dir, partial := t.TempDir(), fmt.Sprint(path, ".", os.Getpid())
-	output(t, nil, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit)
-	output(t, nil, "tar", "-C", dir, "-xf", filepath.Join(dir, "source.tar"))
-	output(t, nil, "go", "-C", dir, "build", "-buildvcs=false", "-o", partial, "./cmd/kafkasync")
+
+	dir := t.TempDir()
+	partial := fmt.Sprint(path, ".", os.Getpid())
+	runInRepo(t, nil, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit)
+	runInRepo(t, nil, "tar", "-C", dir, "-xf", filepath.Join(dir, "source.tar"))
+	runInRepo(t, nil, "go", "-C", dir, "build", "-buildvcs=false", "-o", partial, "./cmd/kafkasync")
 	if err := os.Rename(partial, path); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +72,8 @@ func (w *storeCluster) fills() []string {
 	defer groups.Close()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
-	prefix := w.sites["a"].name + "-store-"
+
+	prefix := w.sandboxes["a"].name + "-store-"
 	found, err := groups.Find(ctx, kafka.GroupQuery{
 		Topics: map[string]bool{w.topic: true},
 		Skip:   func(name string) bool { return !strings.HasPrefix(name, prefix) },
@@ -77,7 +81,8 @@ func (w *storeCluster) fills() []string {
 	if err != nil || !found.IsComplete() || len(found.Groups) == 0 {
 		w.t.Fatalf("got the groups %v and %v, want those of the stores", found, err)
 	}
-	all := []string{w.search.must(w.t, http.MethodGet, "/_alias", "")}
+
+	all := []string{w.search.mustRequest(w.t, http.MethodGet, "/_alias", "")}
 	for _, g := range found.Groups {
 		all = append(all, g.Name)
 	}
@@ -91,8 +96,11 @@ func (w *storeCluster) upgrade(program string) {
 	node := func(id string) storeFault {
 		return storeFault{"the upgrade of node " + id, func() func() {
 			w.terminate(w.t, id)
-			w.sites[id].binary = program
-			return func() { w.start(w.t, id); w.awaitHealthy(w.t) }
+			w.sandboxes[id].binary = program
+			return func() {
+				w.start(w.t, id)
+				w.awaitHealthy(w.t)
+			}
 		}}
 	}
 	storeProc := func(i int) storeFault { // it gets the binary of node a
@@ -101,12 +109,15 @@ func (w *storeCluster) upgrade(program string) {
 			return func() { w.startStoreProc(i) }
 		}}
 	}
+
 	faults := w.faults()
 	fault := func(name string) storeFault {
 		return faults[slices.IndexFunc(faults, func(f storeFault) bool { return f.name == name })]
 	}
+
 	for _, f := range []storeFault{
-		node("a"), storeProc(0), fault("a frozen process"), node("b"), fault("a killed leader"), fault("a truncate of the variants"),
+		node("a"), storeProc(0), fault("a frozen process"),
+		node("b"), fault("a killed leader"), fault("a truncate of the variants"),
 		node("c"), storeProc(1), fault("a frozen leader"),
 	} {
 		w.runFault(f, 150)
@@ -116,7 +127,8 @@ func (w *storeCluster) upgrade(program string) {
 // reload gives all stores another query while the tables change.
 func (w *storeCluster) reload(query string) {
 	w.runFault(storeFault{"a reload", func() func() {
-		w.text, w.query = strings.ReplaceAll(w.text, indent(indent(w.query)), indent(indent(query))), query
+		w.text = strings.ReplaceAll(w.text, indent(indent(w.query)), indent(indent(query)))
+		w.query = query
 		for _, id := range nodeIDs {
 			w.writeConfig(id)
 			w.nodes[id].signal(w.t, syscall.SIGHUP)
@@ -128,14 +140,15 @@ func (w *storeCluster) reload(query string) {
 	}}, 150)
 }
 
-// reads waits until the stores follow exactly these tables, the pipeline captures no others, and
+// awaitTracedTables waits until the stores follow exactly these tables, the pipeline captures no others, and
 // the index has no pass pending.
-func (w *storeCluster) reads(tables ...string) {
+func (w *storeCluster) awaitTracedTables(tables ...string) {
 	w.t.Helper()
 	for i := range tables {
 		tables[i] = w.db.schema + "." + tables[i]
 	}
-	w.any().awaitStores(w.t, fmt.Sprint("that they follow ", tables), func(all []api.Store) bool {
+
+	w.anyNode().awaitStores(w.t, fmt.Sprint("all following the tables ", tables), func(all []api.Store) bool {
 		return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
 			var names []string
 			for _, table := range s.Tables {
@@ -146,13 +159,14 @@ func (w *storeCluster) reads(tables ...string) {
 			return s.State != api.StoreFollowing || pending || !slices.Equal(names, tables)
 		})
 	})
+
 	eventually(w.t, time.Minute, func() string {
-		status, err := w.any().status(w.t.Context())
+		status, err := w.anyNode().status(w.t.Context())
 		if err != nil {
 			return err.Error()
 		}
 		if got := slices.Sorted(slices.Values(status.Pipelines[0].Tables)); !slices.Equal(got, tables) {
-			return fmt.Sprintf("the pipeline captures %v, want %v", got, tables)
+			return fmt.Sprintf("got the captured tables %v, want %v", got, tables)
 		}
 		return ""
 	})
@@ -161,6 +175,7 @@ func (w *storeCluster) reads(tables ...string) {
 func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	old := release(t, touchesRelease)
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
@@ -168,15 +183,17 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 			w.rules += fmt.Sprintf(touchRules, w.db.schema)
 			// the old release does not know the key
 			w.text = strings.Replace(w.text, "\n  reconcile_share: 100%", "", 1)
-			program := w.sites["a"].binary
-			for _, s := range w.sites {
+
+			program := w.sandboxes["a"].binary
+			for _, s := range w.sandboxes {
 				s.binary = old
 			}
+
 			w.startAll()
 			before := w.fills()
 
 			w.upgrade(program)
-			w.reads("categories", "products", "variants")
+			w.awaitTracedTables("categories", "products", "variants")
 			w.change(150)
 			w.awaitEqual("the upgrade")
 			if after := w.fills(); !slices.Equal(after, before) {
@@ -184,15 +201,17 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 			}
 
 			// No rule mentions the table that the query gains.
-			w.db.exec("CREATE TABLE aisles (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO aisles VALUES (1, 'one'), (2, 'two')")
+			w.db.exec("CREATE TABLE aisles (id BIGINT PRIMARY KEY, name VARCHAR(20)); " +
+				"INSERT INTO aisles VALUES (1, 'one'), (2, 'two')")
 			w.reload(strings.NewReplacer("CONCAT(", "CONCAT(COALESCE(a.name, 'nowhere'), ': ', ",
 				" WHERE p.name", " LEFT JOIN aisles a ON a.id = p.category_id WHERE p.name").Replace(storeQuery))
-			w.reads("aisles", "categories", "products", "variants")
-			w.db.exec("UPDATE aisles SET name = 'first' WHERE id = 1; DELETE FROM aisles WHERE id = 2; INSERT INTO aisles VALUES (3, 'three')")
+			w.awaitTracedTables("aisles", "categories", "products", "variants")
+			w.db.exec("UPDATE aisles SET name = 'first' WHERE id = 1; DELETE FROM aisles WHERE id = 2; " +
+				"INSERT INTO aisles VALUES (3, 'three')")
 			w.awaitEqual("changes of the new table")
 
 			w.reload(storeQuery)
-			w.reads("categories", "products", "variants")
+			w.awaitTracedTables("categories", "products", "variants")
 			w.db.exec("DROP TABLE aisles")
 			w.runFault(w.faults()[0], 150)
 		})
@@ -202,29 +221,36 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 func TestUpgrade_NeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	for _, commit := range []string{"445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", conditionlessRelease, lastRelease} {
-		t.Run(commit, func(t *testing.T) { upgradesWithoutReindex(t, release(t, commit)) })
+	for _, commit := range []string{
+		"445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", conditionlessRelease, lastRelease,
+	} {
+		t.Run(commit, func(t *testing.T) { checkUpgradeWithoutReindex(t, release(t, commit)) })
 	}
 }
 
-func upgradesWithoutReindex(t *testing.T, old string) {
+func checkUpgradeWithoutReindex(t *testing.T, old string) {
 	w := newStoreCluster(t, newPostgresDB(t))
-	program := w.sites["a"].binary
-	for _, s := range w.sites {
+	program := w.sandboxes["a"].binary
+	for _, s := range w.sandboxes {
 		s.binary = old
 	}
+
 	w.startAll()
 	before := w.fills()
+
 	w.upgrade(program)
 	w.change(150)
 	w.awaitEqual("the upgrade")
+
 	upgraded := time.Now()
-	w.any().awaitStores(t, "a pass of the cache and the index", func(all []api.Store) bool {
+	w.anyNode().awaitStores(t, "a pass of the cache and the index", func(all []api.Store) bool {
 		return !slices.ContainsFunc(all[1:], func(s api.Store) bool {
-			return s.Reconciliation == nil || s.Reconciliation.AgeSeconds < 0 || s.Reconciliation.AgeSeconds > time.Since(upgraded).Seconds()
+			return s.Reconciliation == nil || s.Reconciliation.AgeSeconds < 0 ||
+				s.Reconciliation.AgeSeconds > time.Since(upgraded).Seconds()
 		})
 	})
-	w.showsNoDrift("the upgrade")
+	w.checkNoDrift("the upgrade")
+
 	if after := w.fills(); !slices.Equal(after, before) {
 		t.Errorf("got the fills %v, want those from before the upgrade: %v", after, before)
 	}

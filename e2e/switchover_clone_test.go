@@ -18,16 +18,22 @@ import (
 func TestStore_LeavesTheOriginalOfADiskClone(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	original, dir := startPostgresFrom(t, "")
-	name, url := newHostName(t, original.Addr()), original.URL("postgres")
+	name := newHostName(t, original.Addr())
+	url := original.URL("postgres")
 	db := &sourceDB{schema: "public", pipeline: func(rules string) string {
 		return pipelineText("shop", strings.Replace(url, original.Addr(), name.address, 1), rules)
 	}}
-	execute(t, url, "CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT)", "INSERT INTO products VALUES (1, 'teapot')")
-	cache, target := ownCache(t)
-	s := newStoreSiteOn(t, "embedded", db, productsRule)
+
+	execute(t, url, "CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT)",
+		"INSERT INTO products VALUES (1, 'teapot')")
+
+	cache, target := startDedicatedCache(t)
+	s := newStoreFixtureOn(t, "embedded", db, productsRule)
 	s.run(replicaQuery, map[string]string{"cache": target})
 	s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
+
 	// The edit is repeated, because a store learns of a move with its next report.
 	editUntilStored := func(url, text string) {
 		devtest.Until(t, followLimit, "the store has "+text, func() bool {
@@ -45,8 +51,12 @@ func TestStore_LeavesTheOriginalOfADiskClone(t *testing.T) {
 	const nextSegment = "SELECT pg_logical_emit_message(false, 'filler', ''), pg_switch_wal()"
 	execute(t, clone.URL("postgres"), nextSegment, nextSegment)
 	name.pointAt(clone.Addr())
-	devtest.Until(t, followLimit, "the pipeline reads the clone", func() bool { return hasReader(t, clone.URL("postgres"), "kafkasync_shop") })
-	execute(t, url, nextSegment, nextSegment, nextSegment, nextSegment, "DO $$ BEGIN FOR i IN 1..5000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END $$")
+	devtest.Until(t, followLimit, "the pipeline reads the clone", func() bool {
+		return hasReader(t, clone.URL("postgres"), "kafkasync_shop")
+	})
+
+	execute(t, url, nextSegment, nextSegment, nextSegment, nextSegment,
+		"DO $$ BEGIN FOR i IN 1..5000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END $$")
 	editUntilStored(clone.URL("postgres"), "mug")
 }
 
@@ -58,7 +68,9 @@ func startPostgresFrom(t *testing.T, from string) (_ *devstack.Postgres, dir str
 	if from != "" {
 		must(t, exec.CommandContext(t.Context(), "cp", "-a", from+"/.", dir).Run())
 	}
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Dir: dir, Settings: map[string]string{"fsync": "off"}})
+
+	server, err := devstack.StartPostgres(t.Context(),
+		devstack.PostgresConfig{Dir: dir, Settings: map[string]string{"fsync": "off"}})
 	must(t, err)
 	t.Cleanup(func() { noError(t, server.Close()) })
 	return server, dir

@@ -68,8 +68,12 @@ func newBrokerLink(t *testing.T, clusterID string) *routesLink {
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must(t, err)
 	l := newRoutesLink(t, listener.Addr().String())
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ClusterID(clusterID), kfake.SeedTopics(6, "products"), kfake.MaxVersions(kversion.V4_0_0()),
-		kfake.ListenFn(func(_, _ string) (net.Listener, error) { return advertisingListener{listener, l.address}, nil }))
+
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ClusterID(clusterID),
+		kfake.SeedTopics(6, "products"), kfake.MaxVersions(kversion.V4_0_0()),
+		kfake.ListenFn(func(_, _ string) (net.Listener, error) {
+			return advertisingListener{listener, l.address}, nil
+		}))
 	must(t, err)
 	t.Cleanup(cluster.Close)
 	return l
@@ -78,19 +82,25 @@ func newBrokerLink(t *testing.T, clusterID string) *routesLink {
 // newKafkaLink publishes batches of the given size, and waits until a consumer has them.
 // librdkafka sends a single message, and franz-go a batch for many partitions.
 func newKafkaLink(t *testing.T, batch int) link {
-	l, health := newBrokerLink(t, "first"), &kafka.Health{}
+	l := newBrokerLink(t, "first")
+
+	health := &kafka.Health{}
 	brokers := []string{l.address}
 	out, err := kafka.Open(t.Context(), kafka.Config{Brokers: brokers}, kafka.Options{Health: health})
 	must(t, err)
 	member, err := consumer.New(consumer.Config{Brokers: brokers, Topics: []string{"products"}, Name: "indexer"})
 	must(t, err)
+
 	var (
 		readers sync.WaitGroup
 		seen    sync.Map
 		read    atomic.Int64
 		sent    int64
 	)
-	t.Cleanup(func() { readers.Wait(); noError(t, out.Close()) })
+	t.Cleanup(func() {
+		readers.Wait()
+		noError(t, out.Close())
+	})
 	handle := func(_ context.Context, msgs []kafkasync.Message) error { //nolint:unparam // a consumer.HandlerFunc
 		for _, m := range msgs {
 			if _, again := seen.LoadOrStore(m.Seq, true); !again {
@@ -99,12 +109,14 @@ func newKafkaLink(t *testing.T, batch int) link {
 		}
 		return nil
 	}
+
 	must(t, out.EnsureTopicsExist(t.Context(), []string{"products"})) // waits for the proxies
 	readers.Go(func() {
 		if err := member.Run(t.Context(), consumer.HandlerFunc(handle)); t.Context().Err() == nil {
 			t.Errorf("got %v from the consumer, want it to continue", err)
 		}
 	})
+
 	l.use = func() {
 		ctx, cancel := context.WithTimeout(t.Context(), followLimit)
 		defer cancel()
@@ -122,40 +134,53 @@ func newKafkaLink(t *testing.T, batch int) link {
 type clusterLink struct {
 	*routesLink
 	other   string // the second cluster
-	site    *storeSite
+	sandbox *storeFixture
 	restart func()
 }
 
 func newClusterLink(t *testing.T) link {
-	db, l := newPostgresDB(t), &clusterLink{routesLink: newBrokerLink(t, "first"), other: newBrokerLink(t, "second").address}
+	db := newPostgresDB(t)
+	l := &clusterLink{routesLink: newBrokerLink(t, "first"), other: newBrokerLink(t, "second").address}
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT)")
-	cache, target := ownCache(t)
-	l.site = newStoreSiteOn(t, "brokers: ["+l.address+"]\ntopics: {partitions: 1}", db, productsRule)
-	l.restart = func() { l.site.run(replicaQuery, map[string]string{"cache": target}) }
+	cache, target := startDedicatedCache(t)
+
+	l.sandbox = newStoreFixtureOn(t, "brokers: ["+l.address+"]\ntopics: {partitions: 1}", db, productsRule)
+	l.restart = func() { l.sandbox.run(replicaQuery, map[string]string{"cache": target}) }
 	l.restart()
+
 	rows := map[int64]string{}
 	l.use = func() {
 		rows[int64(len(rows)+1)] = "teapot"
 		db.exec(fmt.Sprintf("INSERT INTO products VALUES (%d, 'teapot')", len(rows)))
-		eventually(t, followLimit, func() string { return firstDifference(cachedTexts(t, cache, "p:", len(rows)), rows) })
+		eventually(t, followLimit, func() string {
+			return diffTexts(cachedTexts(t, cache, "p:", len(rows)), rows)
+		})
 	}
 	return l
 }
 
 func (l *clusterLink) move() {
 	const report = "has led to another Kafka cluster"
-	t := l.site.t
-	status := func() string { text, _, _ := l.site.command(t, "status"); return text }
+	t := l.sandbox.t
+	status := func() string {
+		text, _, _ := l.sandbox.command(t, "status")
+		return text
+	}
+
 	l.pointAt(l.other)
-	eventually(t, followLimit, func() string { return contains("the log", l.site.node.Log(), report) })
+	eventually(t, followLimit, func() string { return missingText("the log", l.sandbox.node.Log(), report) })
 	if got := status(); !strings.Contains(got, report) || strings.Contains(got, "All is well") {
 		t.Errorf("got the status %s, want the other cluster reported", got)
 	}
+
 	// The old process finds the loss first if its topic check has to open a new connection.
-	old := l.site.node
+	old := l.sandbox.node
 	l.restart()
 	l.use()
-	eventually(t, followLimit, func() string { return contains("the log", old.Log()+l.site.node.Log(), "recording a gap") })
+	eventually(t, followLimit, func() string {
+		return missingText("the log", old.Log()+l.sandbox.node.Log(), "recording a gap")
+	})
+
 	if got := status(); strings.Contains(got, report) {
 		t.Errorf("got the status %s after a restart, want no report", got)
 	}

@@ -22,10 +22,16 @@ type raftLink struct {
 func newRaftLink(t *testing.T) link {
 	listen := []string{devtest.FreeAddress(t), devtest.FreeAddress(t), devtest.FreeAddress(t)}
 	l := &raftLink{routesLink: newRoutesLink(t, listen[2]), t: t}
-	l.peers = []raftstate.Peer{{ID: "a", Address: listen[0]}, {ID: "b", Address: listen[1]}, {ID: "c", Address: l.address}}
+	l.peers = []raftstate.Peer{
+		{ID: "a", Address: listen[0]},
+		{ID: "b", Address: listen[1]},
+		{ID: "c", Address: l.address},
+	}
+
 	for i, address := range listen {
 		l.start(i, address)
 	}
+
 	writes := 0
 	l.use = func() {
 		writes++
@@ -37,9 +43,15 @@ func newRaftLink(t *testing.T) link {
 
 func (l *raftLink) start(i int, listen string) {
 	n, err := raftstate.New(raftstate.Config{
-		ID: l.peers[i].ID, Dir: l.t.TempDir(), Address: l.peers[i].Address, Listen: listen, Peers: l.peers, ElectionTimeout: 2 * time.Second,
+		ID:              l.peers[i].ID,
+		Dir:             l.t.TempDir(),
+		Address:         l.peers[i].Address,
+		Listen:          listen,
+		Peers:           l.peers,
+		ElectionTimeout: 2 * time.Second,
 	})
 	must(l.t, err)
+
 	l.nodes = append(l.nodes, n)
 	var running sync.WaitGroup
 	running.Go(func() { l.t.Log("a node has ended:", n.Run(l.t.Context())) })
@@ -59,14 +71,18 @@ func (l *raftLink) keepFollowing() {
 func (l *raftLink) replicate(value string) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), followLimit)
 	defer cancel()
+
 	write := func(n *raftstate.Node) bool {
 		return n.UpdateOwnershipValue(ctx, "key", func(string) string { return value }) == nil
 	}
+
 	devtest.Until(l.t, followLimit, "the leader commits", func() bool {
 		l.keepFollowing()
 		return write(l.nodes[0]) || write(l.nodes[1])
 	})
-	devtest.Until(l.t, followLimit, "node c has the entry", func() bool { return l.nodes[len(l.nodes)-1].OwnershipValue("key") == value })
+	devtest.Until(l.t, followLimit, "node c has the entry", func() bool {
+		return l.nodes[len(l.nodes)-1].OwnershipValue("key") == value
+	})
 }
 
 // The name then moves on to a new machine, and the old one stays up.

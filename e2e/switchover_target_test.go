@@ -13,7 +13,7 @@ import (
 
 // cacheBehindName is a loaded store whose Redis address leads to old.
 type cacheBehindName struct {
-	*storeSite
+	*storeFixture
 	db        *sourceDB
 	host      *hostName
 	old, next *goredis.Client
@@ -22,12 +22,14 @@ type cacheBehindName struct {
 func startCacheBehindName(t *testing.T) cacheBehindName {
 	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, 'teapot')")
-	old, _ := ownCache(t)
-	next, _ := ownCache(t)
-	name, s := newHostName(t, old.Options().Addr), newStoreSiteOn(t, "embedded", db, productsRule)
+
+	old, _ := startDedicatedCache(t)
+	next, _ := startDedicatedCache(t)
+	name := newHostName(t, old.Options().Addr)
+	s := newStoreFixtureOn(t, "embedded", db, productsRule)
 	s.run(replicaQuery, map[string]string{"cache": "redis: {url: 'redis://" + name.address + "', prefix: 'p:'}"})
 	s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-	return cacheBehindName{storeSite: s, db: db, host: name, old: old, next: next}
+	return cacheBehindName{storeFixture: s, db: db, host: name, old: old, next: next}
 }
 
 func TestStoreWaitAndVerify_UseTheServerThatApplicationsReach(t *testing.T) {
@@ -42,7 +44,8 @@ func TestStoreWaitAndVerify_UseTheServerThatApplicationsReach(t *testing.T) {
 	}
 
 	before := s.host.dials.Load()
-	if s.mustRun(t, "store", "verify", "cache"); s.host.dials.Load() == before {
+	s.mustRun(t, "store", "verify", "cache")
+	if s.host.dials.Load() == before {
 		t.Error("got a verification over old connections, want new ones")
 	}
 }

@@ -52,21 +52,30 @@ type link interface {
 func TestConnections_FollowTheirAddress(t *testing.T) {
 	tier.Set(t, tier.Targets)
 	t.Parallel()
+
 	var all sync.WaitGroup // the cases mostly wait, so they share one of the parallel slots
 	defer all.Wait()
 	// Starting all of their servers at once would starve the cases that already run.
 	starting := make(chan struct{}, 2)
+
 	for name, start := range map[string]func(*testing.T) link{
-		"postgres":  func(t *testing.T) link { return newSourceLink(t, "postgres") },
-		"mysql":     func(t *testing.T) link { return newSourceLink(t, "mysql") },
-		"mariadb":   func(t *testing.T) link { return newSourceLink(t, "mariadb") },
-		"redis":     func(t *testing.T) link { return newRedisLink(t, false) },
-		"redstream": func(t *testing.T) link { return newRedisLink(t, true) },
-		"replica":   newReplicaLink, "table": newTableLink, "search": newSearchLink, "http2": newWebhookLink,
-		"embeddings": newEmbeddingLink, "registry": newRegistryLink, "node": newNodeLink,
-		"raft": newRaftLink, "kafka cluster": newClusterLink, "table count": newCountLink,
-		"librdkafka": func(t *testing.T) link { return newKafkaLink(t, 1) },
-		"franz-go":   func(t *testing.T) link { return newKafkaLink(t, 50) },
+		"postgres":      func(t *testing.T) link { return newSourceLink(t, "postgres") },
+		"mysql":         func(t *testing.T) link { return newSourceLink(t, "mysql") },
+		"mariadb":       func(t *testing.T) link { return newSourceLink(t, "mariadb") },
+		"redis":         func(t *testing.T) link { return newRedisLink(t, false) },
+		"redstream":     func(t *testing.T) link { return newRedisLink(t, true) },
+		"replica":       newReplicaLink,
+		"table":         newTableLink,
+		"table count":   newCountLink,
+		"search":        newSearchLink,
+		"http2":         newWebhookLink,
+		"embeddings":    newEmbeddingLink,
+		"registry":      newRegistryLink,
+		"node":          newNodeLink,
+		"raft":          newRaftLink,
+		"kafka cluster": newClusterLink,
+		"librdkafka":    func(t *testing.T) link { return newKafkaLink(t, 1) },
+		"franz-go":      func(t *testing.T) link { return newKafkaLink(t, 50) },
 	} {
 		all.Go(func() {
 			t.Run(name, func(t *testing.T) {
@@ -75,6 +84,7 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 					defer func() { <-starting }()
 					return start(t)
 				}()
+
 				l.alternate()
 				began := time.Now()
 				l.silence()
@@ -100,8 +110,13 @@ func newHostName(t *testing.T, server string) *hostName {
 	h := &hostName{t: t, address: devtest.FreeAddress(t), network: newFaultyNetwork(t)}
 	h.pointAt(server)
 	h.network.proxy(t, tcpProxy{
-		address: h.address, to: toDatabase, from: func(*net.TCPConn) string { return strconv.FormatInt(h.era.Load(), 10) },
-		moved: func() string { servers := *h.servers.Load(); return servers[int(h.dials.Add(1))%len(servers)] },
+		address: h.address,
+		to:      toDatabase,
+		from:    func(*net.TCPConn) string { return strconv.FormatInt(h.era.Load(), 10) },
+		moved: func() string {
+			servers := *h.servers.Load()
+			return servers[int(h.dials.Add(1))%len(servers)]
+		},
 	})
 	return h
 }
@@ -156,6 +171,7 @@ func (l *poolLink) alternate() {
 		l.useUntil("a client in steady use has reached both servers", func() bool { return l.dials.Load() >= before+2 })
 		return
 	}
+
 	for range 4 {
 		before := l.dials.Load()
 		l.reconnect()
@@ -174,7 +190,9 @@ func (l *poolLink) move() {
 	l.promote()
 	l.pointAt(l.next)
 	old := l.endEra()
-	l.useUntil("a client in steady use leaves the old server", func() bool { return l.network.count(old, toDatabase) == 0 })
+	l.useUntil("a client in steady use leaves the old server", func() bool {
+		return l.network.count(old, toDatabase) == 0
+	})
 }
 
 // useUntil uses the client once a second until done, and fails the test at the first error.
@@ -193,6 +211,7 @@ func (l *poolLink) writeTo(dest target.Target, err error) link {
 	if dest.Marker != nil {
 		l.reconnect = dest.Marker.Reconnect
 	}
+
 	l.t.Cleanup(func() { noError(l.t, dest.Writer.(io.Closer).Close()) })
 	l.use = func(ctx context.Context) error {
 		if dest.Marker == nil {
@@ -204,15 +223,21 @@ func (l *poolLink) writeTo(dest target.Target, err error) link {
 }
 
 func newRedisLink(t *testing.T, stream bool) link {
-	old, next := devtest.StartDedicatedRedis(t, devstack.RedisConfig{}), devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+	old := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+	next := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	admin := goredis.NewClient(&goredis.Options{Addr: next.Addr()})
 	t.Cleanup(func() { noError(t, admin.Close()) })
 	host, port, _ := net.SplitHostPort(old.Addr())
 	must(t, admin.Do(t.Context(), "REPLICAOF", host, port).Err())
+
 	l := newPoolLink(t, old.Addr(), next.Addr())
 	l.promote = func() { must(t, admin.Do(t.Context(), "REPLICAOF", "NO", "ONE").Err()) }
 	if stream {
-		return l.writeTo(redstream.New(redstream.Config{URL: "redis://" + l.address, Stream: "products", Consumers: []string{"indexer"}}))
+		return l.writeTo(redstream.New(redstream.Config{
+			URL:       "redis://" + l.address,
+			Stream:    "products",
+			Consumers: []string{"indexer"},
+		}))
 	}
 	return l.writeTo(redis.New(redis.Config{URL: "redis://" + l.address, Prefix: "p:"}))
 }
@@ -220,7 +245,9 @@ func newRedisLink(t *testing.T, stream bool) link {
 func newProductsPair(t *testing.T) (*postgresPair, *route.Router) {
 	pair := newPostgresPair(t, devtest.DefaultPostgresVersion())
 	execute(t, pair.primary.URL("shop"), "CREATE TABLE products (id bigint PRIMARY KEY)")
-	must(t, pair.standby.WaitReplayed(t.Context(), query[string](t, pair.primary.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")))
+	flushed := query[string](t, pair.primary.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")
+	must(t, pair.standby.WaitReplayed(t.Context(), flushed))
+
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	must(t, err)
 	return pair, router
@@ -255,15 +282,29 @@ func newCountLink(t *testing.T) link {
 func newReplicaLink(t *testing.T) link {
 	pair, router := newProductsPair(t)
 	l := newPoolLink(t, pair.standby.Addr(), pair.primary.Addr())
+
 	db, err := postgres.New(
-		postgres.Config{URL: pair.url, ReadURL: "postgres://postgres@" + l.address + "/shop", Slot: "shop", Publication: "shop"},
-		postgres.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: slog.New(slog.DiscardHandler)})
+		postgres.Config{
+			URL:         pair.url,
+			ReadURL:     "postgres://postgres@" + l.address + "/shop",
+			Slot:        "shop",
+			Publication: "shop",
+		},
+		postgres.Options{
+			Pipeline:    "shop",
+			Application: "test",
+			Selector:    router,
+			Logger:      slog.New(slog.DiscardHandler),
+		})
 	must(t, err)
+
 	loader := db.NewLoader(func() source.Position { return "" })
 	t.Cleanup(func() { loader.Close(t.Context()) })
 	l.reconnect = loader.NewDocumentReader(source.Query{}).(source.Reconnector).Reconnect
+
 	l.use = func(ctx context.Context) error {
-		_, err := loader.NewDocumentReader(source.Query{Table: "public.products"}).(source.Replicated).ReaderOnReplica(ctx, time.Minute)
+		reader := loader.NewDocumentReader(source.Query{Table: "public.products"})
+		_, err := reader.(source.Replicated).ReaderOnReplica(ctx, time.Minute)
 		return err
 	}
 	return l
@@ -274,11 +315,13 @@ func newHTTPLink(t *testing.T, handler http.HandlerFunc, ca string) *poolLink {
 	start := func() string {
 		server := httptest.NewUnstartedServer(handler)
 		t.Cleanup(server.Close)
-		if server.EnableHTTP2 = ca != ""; ca == "" {
+		server.EnableHTTP2 = ca != ""
+		if ca == "" {
 			server.Start()
 		} else {
 			server.StartTLS()
-			must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+			cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+			must(t, os.WriteFile(ca, cert, 0o600))
 		}
 		return server.Listener.Addr().String()
 	}
@@ -334,6 +377,9 @@ func newNodeLink(t *testing.T) link {
 	l := newHTTPLink(t, emptyObject, "")
 	nodes, err := client.New(config.HTTP{}, l.address)
 	must(t, err)
-	l.use = func(ctx context.Context) error { _, err := nodes.Get(ctx, "/api/status"); return err }
+	l.use = func(ctx context.Context) error {
+		_, err := nodes.Get(ctx, "/api/status")
+		return err
+	}
 	return l
 }

@@ -53,7 +53,8 @@ func (db *tenantDB) analyze(tenant string) {
 
 // growPrices makes the table too large to scan. The new rows belong to no product.
 func (db *tenantDB) growPrices(tenant string) {
-	db.exec(tenant, "INSERT INTO $.prices (id) SELECT -(a.id * 100 + b.id) FROM $.owners a, $.owners b WHERE b.id <= 10")
+	db.exec(tenant, "INSERT INTO $.prices (id) SELECT -(a.id * 100 + b.id) FROM $.owners a, $.owners b "+
+		"WHERE b.id <= 10")
 	db.analyze(tenant)
 }
 
@@ -64,15 +65,19 @@ func (db *tenantDB) dropIndex(tenant, table, index string) {
 func (db *tenantDB) pricedDocuments(tenants ...string) tenantDocuments {
 	id := db.either("p.id::bigint", "p.id") // a prepared statement must keep its types
 	return db.documentsOf(`SELECT `+id+`, concat_ws('|', p.name, c.name, max(concat(x.currency))) FROM $.products p
-		JOIN $.categories c ON c.id = p.category_id JOIN $.prices x ON x.product_id = p.id GROUP BY p.id, p.name, c.name`, tenants...)
+		JOIN $.categories c ON c.id = p.category_id JOIN $.prices x ON x.product_id = p.id GROUP BY p.id, p.name, c.name`,
+		tenants...)
 }
 
 // productsRead returns how many rows the server has read of each tenant's products.
 func (db *tenantDB) productsRead(tenants ...string) map[string]int {
 	sql := map[string]string{
-		"postgres": "seq_tup_read + idx_tup_fetch), 0)) FROM pg_stat_user_tables WHERE relname = 'products' AND schemaname",
-		"mysql":    "count_fetch), 0)) FROM performance_schema.table_io_waits_summary_by_table WHERE object_name = 'products' AND object_schema",
-		"mariadb":  "rows_read), 0)) FROM information_schema.table_statistics WHERE table_name = 'products' AND table_schema",
+		"postgres": "seq_tup_read + idx_tup_fetch), 0)) FROM pg_stat_user_tables " +
+			"WHERE relname = 'products' AND schemaname",
+		"mysql": "count_fetch), 0)) FROM performance_schema.table_io_waits_summary_by_table " +
+			"WHERE object_name = 'products' AND object_schema",
+		"mariadb": "rows_read), 0)) FROM information_schema.table_statistics " +
+			"WHERE table_name = 'products' AND table_schema",
 	}[db.flavour]
 	if !db.mysql {
 		sleep(db.t, 12*time.Second) // an idle backend reports its counts after 10 s, and nothing shows that it has
@@ -120,24 +125,29 @@ func (db *tenantDB) drifts() map[string]func(tenant string) {
 		driftCascade:       run(cascade, cascade),
 		"a foreign key":    run(restrict, restrict),
 		"bigint keys": run(
-			"ALTER TABLE $.products ALTER id TYPE bigint, ALTER category_id TYPE bigint; ALTER TABLE $.categories ALTER id TYPE bigint",
-			"ALTER TABLE $.products MODIFY id bigint, MODIFY category_id bigint; ALTER TABLE $.categories MODIFY id bigint"),
+			"ALTER TABLE $.products ALTER id TYPE bigint, ALTER category_id TYPE bigint; "+
+				"ALTER TABLE $.categories ALTER id TYPE bigint",
+			"ALTER TABLE $.products MODIFY id bigint, MODIFY category_id bigint; "+
+				"ALTER TABLE $.categories MODIFY id bigint"),
 		"own types": run(
 			`CREATE DOMAIN $.number AS int; ALTER TABLE $.categories ALTER id TYPE $.number;
-			CREATE TYPE $.coin AS ENUM ('TENANT CHF', 'TENANT EUR'); ALTER TABLE $.prices ALTER currency TYPE $.coin USING currency::$.coin`,
+			CREATE TYPE $.coin AS ENUM ('TENANT CHF', 'TENANT EUR');
+			ALTER TABLE $.prices ALTER currency TYPE $.coin USING currency::$.coin`,
 			"ALTER TABLE $.prices MODIFY currency ENUM ('TENANT CHF', 'TENANT EUR')"),
 		"another column order": run(
 			"ALTER TABLE $.products DROP name, ADD name text DEFAULT 'TENANT moved'",
-			"ALTER TABLE $.products MODIFY name varchar(100) FIRST; ALTER TABLE $.categories MODIFY name varchar(100) FIRST"),
+			"ALTER TABLE $.products MODIFY name varchar(100) FIRST; "+
+				"ALTER TABLE $.categories MODIFY name varchar(100) FIRST"),
 		"capitals": run(
 			`ALTER TABLE $.categories ADD "Name" text DEFAULT 'unread'`,
-			"ALTER TABLE $.categories RENAME COLUMN id TO ID, RENAME COLUMN name TO Name; ALTER TABLE $.products RENAME COLUMN name TO NAME"),
+			"ALTER TABLE $.categories RENAME COLUMN id TO ID, RENAME COLUMN name TO Name; "+
+				"ALTER TABLE $.products RENAME COLUMN name TO NAME"),
 	}
 }
 
 // driftRun is a store whose tenants drift apart.
 type driftRun struct {
-	*tenantSite
+	*tenantFixture
 
 	random  *rand.Rand
 	tenants []string
@@ -153,10 +163,10 @@ func TestTenants_ThatDriftApartAreServedAsIfAlone(t *testing.T) {
 		t.Run(flavour, func(t *testing.T) {
 			db := newCountingTenantDB(t, flavour)
 			r := &driftRun{
-				tenantSite: newQuietTenantSite(t, db, newTenantCache(t, db)),
-				random:     rand.New(rand.NewPCG(testSeed(t), 0)),
-				tenants:    []string{"t_a", "t_b", "t_c", "t_d", "t_e", "t_f"},
-				drifted:    map[string][]string{},
+				tenantFixture: newQuietTenantFixture(t, db, newTenantCache(t, db)),
+				random:        rand.New(rand.NewPCG(testSeed(t), 0)),
+				tenants:       []string{"t_a", "t_b", "t_c", "t_d", "t_e", "t_f"},
+				drifted:       map[string][]string{},
 			}
 			for _, tenant := range r.tenants {
 				db.createPriced(tenant)
@@ -168,20 +178,22 @@ func TestTenants_ThatDriftApartAreServedAsIfAlone(t *testing.T) {
 
 			for range envInt(t, "E2E_TENANT_ROUNDS", 1) {
 				r.driftAtRandom()
-				r.drift(r.anyButFirst(), driftLarge, driftNoChildIndex)
+				r.drift(r.randomTenantExceptFirst(), driftLarge, driftNoChildIndex)
 				r.settle("the drift")
 
-				r.editsCostFewRows()
+				r.checkEditsReadFewRows()
 				r.deleteOwners()
-				r.failsWhereStoreAloneWould()
+				r.checkSingleSchemaStoresAgree()
 				r.repair()
 			}
 		})
 	}
 }
 
-// anyButFirst spares one tenant, so that the query always works for some.
-func (r *driftRun) anyButFirst() string { return r.tenants[1+r.random.IntN(len(r.tenants)-1)] }
+// randomTenantExceptFirst spares one tenant, so that the query always works for some.
+func (r *driftRun) randomTenantExceptFirst() string {
+	return r.tenants[1+r.random.IntN(len(r.tenants)-1)]
+}
 
 func (r *driftRun) has(tenant string, drifts ...string) bool {
 	return slicesx.ContainsAll(r.drifted[tenant], drifts)
@@ -206,7 +218,7 @@ func (r *driftRun) drift(tenant string, drifts ...string) {
 func (r *driftRun) driftAtRandom() {
 	names := slices.Sorted(maps.Keys(r.db.drifts()))
 	for _, n := range r.random.Perm(len(names)) {
-		tenant := r.anyButFirst()
+		tenant := r.randomTenantExceptFirst()
 		r.drift(tenant, names[n])
 		r.edit(tenant)
 	}
@@ -217,16 +229,20 @@ func (r *driftRun) edit(tenant string) {
 	r.edited += 3
 	r.db.exec(tenant, fmt.Sprintf(`UPDATE $.products SET name = '%s edited' WHERE id = %d;
 		UPDATE $.categories SET name = '%[1]s edited' WHERE id = %[2]d + 1;
-		INSERT INTO $.prices (id, product_id, currency) VALUES (10000 + %[2]d, %[2]d + 2, '%[1]s EUR')`, tenant, r.edited))
+		INSERT INTO $.prices (id, product_id, currency) VALUES (10000 + %[2]d, %[2]d + 2, '%[1]s EUR')`,
+		tenant, r.edited))
 }
 
 // wait returns when all passes have run. It fails unless exactly the failing tenants are left out.
 func (r *driftRun) wait(step string) {
 	out, errs, code := r.command(r.t, "store", "wait", "products", "--strict", "--timeout", "200s")
 
-	named := slicesx.Filter(r.tenants, func(tenant string) bool { return code != 0 && strings.Contains(out+errs, tenant) })
+	named := slicesx.Filter(r.tenants, func(tenant string) bool {
+		return code != 0 && strings.Contains(out+errs, tenant)
+	})
 	if !slices.Equal(named, r.failing()) || code != 0 && !strings.Contains(out+errs, "scans all rows") {
-		r.t.Fatalf("%s: got the status %d, want that exactly %v fail:\n%s", step, code, r.failing(), out+errs)
+		r.t.Fatalf("%s: got exit status %d, want exactly the tenants %v to fail:\n%s",
+			step, code, r.failing(), out+errs)
 	}
 }
 
@@ -236,8 +252,9 @@ func (r *driftRun) compare(step string) {
 	must(r.t, err)
 
 	for id, d := range got {
-		if !slicesx.All([]string{d.Name, d.Category, d.Currency}, func(value string) bool { return strings.HasPrefix(value, d.Tenant) }) {
-			r.t.Fatalf("%s: a document holds another tenant's value: %s is %v", step, id, d)
+		isOwn := func(value string) bool { return strings.HasPrefix(value, d.Tenant) }
+		if !slicesx.All([]string{d.Name, d.Category, d.Currency}, isOwn) {
+			r.t.Fatalf("%s: document %s: got %v, want only its own tenant's values", step, id, d)
 		}
 	}
 
@@ -253,8 +270,8 @@ func (r *driftRun) settle(step string) {
 	r.compare(step)
 }
 
-// editsCostFewRows spares only the tenants for which a store of their own would read more too.
-func (r *driftRun) editsCostFewRows() {
+// checkEditsReadFewRows spares only the tenants for which a store of their own would read more too.
+func (r *driftRun) checkEditsReadFewRows() {
 	before := r.db.productsRead(r.tenants...)
 	for _, tenant := range r.tenants {
 		r.edit(tenant)
@@ -269,7 +286,7 @@ func (r *driftRun) editsCostFewRows() {
 
 		readsAllAlone := r.has(tenant, driftNoParentIndex) || r.db.mysql && r.has(tenant, driftCascade)
 		if read == 0 || read > pricedProducts/20 && !readsAllAlone {
-			r.t.Errorf("three edits have read %d products of %s, want a few", read, tenant)
+			r.t.Errorf("three edits: got %d products of %s read, want a few", read, tenant)
 		}
 	}
 }
@@ -286,15 +303,16 @@ func (r *driftRun) deleteOwners() {
 	}
 }
 
-// failsWhereStoreAloneWould checks a store over each single schema.
-func (r *driftRun) failsWhereStoreAloneWould() {
+// checkSingleSchemaStoresAgree checks a store over each single schema.
+func (r *driftRun) checkSingleSchemaStoresAgree() {
 	qualify := strings.NewReplacer("FROM ", "FROM $.", "JOIN ", "JOIN $.")
-	alone := newQuietTenantSite(r.t, r.db, r.target)
+	alone := newQuietTenantFixture(r.t, r.db, r.target)
 
 	for _, tenant := range r.tenants {
 		query := r.db.in(tenant, qualify.Replace(pricedQuery))
 		entry := strings.Replace(r.target.entry, "'p:'", "'alone:'", 1)
-		alone.write(r.t, alone.plain+fmt.Sprintf("stores:\n- {name: alone, table: %s.products, query: %q, %s}\n", tenant, query, entry))
+		alone.write(r.t, alone.baseConfig+fmt.Sprintf("stores:\n- {name: alone, table: %s.products, query: %q, %s}\n",
+			tenant, query, entry))
 
 		out, _, _ := alone.command(r.t, "check")
 		if got, want := strings.Contains(out, "scans all rows"), slices.Contains(r.failing(), tenant); got != want {

@@ -42,7 +42,12 @@ func newTenantDB(t *testing.T, flavour string) *tenantDB {
 
 // newTenantDBWith starts MySQL or MariaDB with settings.
 func newTenantDBWith(t *testing.T, flavour string, settings map[string]string) *tenantDB {
-	db := &tenantDB{t: t, flavour: flavour, mysql: flavour != "postgres", role: fmt.Sprintf("tenants_%d_%d", os.Getpid(), sites.Add(1))}
+	db := &tenantDB{
+		t:       t,
+		flavour: flavour,
+		mysql:   flavour != "postgres",
+		role:    fmt.Sprintf("tenants_%d_%d", os.Getpid(), lastID.Add(1)),
+	}
 	if db.mysql {
 		db.startMySQL(flavour, settings)
 	} else {
@@ -63,7 +68,8 @@ func (db *tenantDB) startPostgres() {
 	u, err := url.Parse(db.admin)
 	must(db.t, err)
 
-	execute(db.t, db.admin, "CREATE ROLE "+db.role+" LOGIN REPLICATION", "GRANT CREATE ON DATABASE "+u.Path[1:]+" TO "+db.role)
+	execute(db.t, db.admin, "CREATE ROLE "+db.role+" LOGIN REPLICATION",
+		"GRANT CREATE ON DATABASE "+u.Path[1:]+" TO "+db.role)
 	u.User = url.User(db.role)
 	db.url = u.String()
 
@@ -72,11 +78,12 @@ func (db *tenantDB) startPostgres() {
 }
 
 func (db *tenantDB) startMySQL(flavour string, settings map[string]string) {
-	server := ownMySQL(db.t, flavour, settings)
+	server := startDedicatedMySQL(db.t, flavour, settings)
 	db.rows = mysqlRows(server, "")
 	db.try = func(sql string) error { return server.Exec(db.t.Context(), "", sql) }
 
-	db.exec("", "CREATE USER "+db.role+" IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+db.role)
+	db.exec("", "CREATE USER "+db.role+
+		" IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+db.role)
 	u, err := url.Parse(server.URL("public"))
 	must(db.t, err)
 
@@ -154,7 +161,8 @@ func (db *tenantDB) rename(tenant, to string) {
 	}
 
 	db.createSchema(to)
-	db.exec(tenant, "RENAME TABLE $.products TO "+db.in(to, "$.products")+", $.categories TO "+db.in(to, "$.categories"))
+	db.exec(tenant, "RENAME TABLE $.products TO "+db.in(to, "$.products")+
+		", $.categories TO "+db.in(to, "$.categories"))
 	db.drop(tenant)
 }
 
@@ -181,7 +189,8 @@ func (db *tenantDB) pipeline() string {
 
 // storesSection returns the config of one store, named products.
 func storesSection(tenants, query, target string) string {
-	return fmt.Sprintf("stores:\n- {name: products, tenants: %s, table: products, query: %q, reconcile_share: 50%%, %s}\n", tenants, query, target)
+	return fmt.Sprintf("stores:\n- {name: products, tenants: %s, table: products, query: %q, "+
+		"reconcile_share: 50%%, %s}\n", tenants, query, target)
 }
 
 // tenantDocument is a result row of tenantQuery, with its tenant.
@@ -236,7 +245,8 @@ func (docs tenantDocuments) diff(want tenantDocuments) string {
 	if len(wrong) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d documents are wrong, such as %s", len(wrong), len(both), strings.Join(wrong[:min(3, len(wrong))], "; "))
+	return fmt.Sprintf("%d of %d documents are wrong, such as %s",
+		len(wrong), len(both), strings.Join(wrong[:min(3, len(wrong))], "; "))
 }
 
 // tenantTarget is a target, and a way to read it.
@@ -246,7 +256,7 @@ type tenantTarget struct {
 }
 
 func newTenantCache(t *testing.T, _ *tenantDB) tenantTarget {
-	cache, entry := ownCache(t)
+	cache, entry := startDedicatedCache(t)
 
 	// A script sees one state of the server.
 	const script = `local all = {}

@@ -41,16 +41,19 @@ func TestTenants_CheckJudgesEachGroupAndAdvisesEveryTenant(t *testing.T) {
 			db.analyze("t_a")
 			db.growPrices("t_f")
 			db.growPrices("t_g")
-			db.exec("t_g", "CREATE INDEX by_product ON $.prices (product_id); INSERT INTO $.categories SELECT -id, '' FROM $.owners")
+			db.exec("t_g", "CREATE INDEX by_product ON $.prices (product_id); "+
+				"INSERT INTO $.categories SELECT -id, '' FROM $.owners")
 
-			s := newQuietTenantSite(t, db, newTenantCache(t, db))
+			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 			out, passed := s.check(pricedQuery)
-			if problem := contains("check", out, "in the tenant t_f, the query scans all rows", "in 6 tenants"); problem != "" || passed {
+			problem := missingText("check", out, "in the tenant t_f, the query scans all rows", "in 6 tenants")
+			if problem != "" || passed {
 				t.Fatalf("got passed = %t, want an error: %s", passed, problem)
 			}
 
 			db.runAdvice(out, "CREATE INDEX|ALTER TABLE")
-			if out, passed = s.check(pricedQuery); !passed || regexp.MustCompile(`(?m)^S0[78]`).MatchString(out) {
+			out, passed = s.check(pricedQuery)
+			if !passed || regexp.MustCompile(`(?m)^S0[78]`).MatchString(out) {
 				t.Fatalf("got passed = %t after the advice, want no further advice:\n%s", passed, out)
 			}
 		})
@@ -61,12 +64,14 @@ func TestTenants_CheckJudgesEachGroupAndAdvisesEveryTenant(t *testing.T) {
 func TestTenants_CheckPrintsGrantsOfEveryTenant(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	tenants := awkwardTenants()
 	for _, tenant := range tenants {
 		db.create(tenant, "any")
 	}
-	s := newQuietTenantSite(t, db, newTenantCache(t, db))
+
+	s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 
 	for _, denied := range [][]string{tenants[1:], tenants} {
 		for _, tenant := range denied {
@@ -92,24 +97,27 @@ func TestTenants_NewIndexStartsNoPass(t *testing.T) {
 			db.dropIndex("t_b", "prices", "by_product")
 			want := db.pricedDocuments("t_a", "t_b")
 
-			s := newQuietTenantSite(t, db, newTenantCache(t, db))
+			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 			s.run("{match: 't_*'}", pricedQuery)
-			s.holds("the initial load", want, "--strict")
+			s.requireDocuments("the initial load", want, "--strict")
 
-			s.startsNoPass("a new index", want, func() { db.exec("t_b", "CREATE INDEX by_product ON $.prices (product_id)") })
+			s.checkNoPass("a new index", want, func() {
+				db.exec("t_b", "CREATE INDEX by_product ON $.prices (product_id)")
+			})
 		})
 	}
 }
 
-// startsNoPass checks that a step reads hardly any products of t_a and t_b.
-func (s *tenantSite) startsNoPass(step string, want tenantDocuments, run func()) {
+// checkNoPass checks that a step reads hardly any products of t_a and t_b.
+func (s *tenantFixture) checkNoPass(step string, want tenantDocuments, run func()) {
 	before := s.db.productsRead("t_a", "t_b")
 	run()
-	s.holds(step, want, "--strict")
+	s.requireDocuments(step, want, "--strict")
 
 	for tenant, read := range s.db.productsRead("t_a", "t_b") {
-		if read -= before[tenant]; read >= pricedProducts/2 {
-			s.t.Errorf("%s has read %d products of %s, want no pass", step, read, tenant)
+		read -= before[tenant]
+		if read >= pricedProducts/2 {
+			s.t.Errorf("%s: got %d products of %s read, want no pass", step, read, tenant)
 		}
 	}
 }
@@ -127,16 +135,18 @@ func TestTenants_QuerySeesItsOwnSchema(t *testing.T) {
 			}
 
 			// The condition on the name would also be part of the lookup.
-			s := newQuietTenantSite(t, db, newTenantCache(t, db))
-			s.run("{match: 't_*'}", fmt.Sprintf("SELECT p.id, %s AS name, c.name AS category, u.symbol AS currency FROM Products p "+
-				"JOIN CATEGORIES c ON c.id = p.category_id AND p.name = %[1]s JOIN Shared.Currencies u ON u.id = p.currency_id",
-				db.either("current_schema()", "DATABASE()")))
-			s.equals("the initial load", tenants...)
+			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
+			s.run("{match: 't_*'}",
+				fmt.Sprintf("SELECT p.id, %s AS name, c.name AS category, u.symbol AS currency FROM Products p "+
+					"JOIN CATEGORIES c ON c.id = p.category_id AND p.name = %[1]s "+
+					"JOIN Shared.Currencies u ON u.id = p.currency_id",
+					db.either("current_schema()", "DATABASE()")))
+			s.requireEqual("the initial load", tenants...)
 
 			for _, tenant := range tenants {
 				db.exec(tenant, "UPDATE $.categories SET name = 'renamed'")
 			}
-			s.equals("joined rows", tenants...)
+			s.requireEqual("joined rows", tenants...)
 		})
 	}
 }
@@ -144,28 +154,31 @@ func TestTenants_QuerySeesItsOwnSchema(t *testing.T) {
 func TestTenants_TargetTableDependsOnNoTenant(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	for _, tenant := range []string{"t_a", "t_b", "t_c"} {
 		db.create(tenant, "any")
-		db.exec(tenant, "CREATE TYPE $.kind AS ENUM ('any even', 'any odd'); ALTER TABLE $.categories ALTER name TYPE $.kind USING name::$.kind")
+		db.exec(tenant, "CREATE TYPE $.kind AS ENUM ('any even', 'any odd'); "+
+			"ALTER TABLE $.categories ALTER name TYPE $.kind USING name::$.kind")
 	}
 	db.exec("t_c", "ALTER TABLE $.products ALTER id TYPE bigint; UPDATE $.products SET id = id + 5000000000")
 
-	s := newQuietTenantSite(t, db, newTenantTable(t, db))
+	s := newQuietTenantFixture(t, db, newTenantTable(t, db))
 	db.exec("", "DROP TABLE t_search.products")
 
-	if out, _ := s.check(tenantQuery + " WHERE 'any odd'::t_b.kind IS NOT NULL"); !strings.Contains(out, "a type of the tenant t_b") {
-		t.Errorf("got no warning about the type of t_b:\n%s", out)
+	out, _ := s.check(tenantQuery + " WHERE 'any odd'::t_b.kind IS NOT NULL")
+	if !strings.Contains(out, "a type of the tenant t_b") {
+		t.Errorf("check: got this output, want a warning about the type of t_b:\n%s", out)
 	}
 
-	out, _ := s.check(tenantQuery)
+	out, _ = s.check(tenantQuery)
 	db.runAdvice(out, "CREATE TABLE")
 	s.run("{match: 't_*'}", tenantQuery)
-	s.equals("the initial load", "t_a", "t_b", "t_c")
+	s.requireEqual("the initial load", "t_a", "t_b", "t_c")
 
 	db.drop("t_a")
 	db.drop("t_b")
-	s.equals("dropped tenants", "t_c")
+	s.requireEqual("dropped tenants", "t_c")
 }
 
 func TestTenants_DropCountsAfterRevoke(t *testing.T) {
@@ -178,23 +191,25 @@ func TestTenants_DropCountsAfterRevoke(t *testing.T) {
 				db.create(tenant, tenant)
 			}
 
-			s := newQuietTenantSite(t, db, newTenantCache(t, db))
+			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 			s.run("{match: 't_*'}", tenantQuery)
-			s.equals("the initial load", "t_a", "t_b", "t_c")
+			s.requireEqual("the initial load", "t_a", "t_b", "t_c")
 
 			db.exec("t_b", "UPDATE $.products SET name = 'last'")
 			db.drop("t_b")
 			db.revoke("t_b")
 			db.revoke("t_c")
 			db.drop("t_c")
-			s.equals("dropped tenants", "t_a")
+			s.requireEqual("dropped tenants", "t_a")
 
 			db.create("t_b", "again")
-			s.equals("a tenant that is back", "t_a", "t_b")
+			s.requireEqual("a tenant that is back", "t_a", "t_b")
 
 			db.revoke("t_b")
-			s.holds("a revoke without a drop", db.documents("t_a", "t_b"))
-			s.awaitStores(t, "that t_b fails", func(all []api.Store) bool { return slices.Equal(all[0].Tenants.Failing, []string{"t_b"}) })
+			s.requireDocuments("a revoke without a drop", db.documents("t_a", "t_b"))
+			s.awaitStores(t, "t_b failing", func(all []api.Store) bool {
+				return slices.Equal(all[0].Tenants.Failing, []string{"t_b"})
+			})
 		})
 	}
 }
@@ -202,6 +217,7 @@ func TestTenants_DropCountsAfterRevoke(t *testing.T) {
 func TestTenants_GuardHoldsOnlyNearlyAllAndNamesTenant(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "mariadb")
 	tenants := []string{"t_a", "t_b", "t_c", "t_d", "t_e"}
 	for _, tenant := range tenants {
@@ -210,25 +226,30 @@ func TestTenants_GuardHoldsOnlyNearlyAllAndNamesTenant(t *testing.T) {
 	db.drifts()[driftCascade]("t_d")
 	db.drifts()[driftCascade]("t_e")
 
-	s := newQuietTenantSite(t, db, newTenantCache(t, db))
+	s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 	s.run("{match: 't_*'}", pricedQuery)
-	s.holds("the initial load", db.pricedDocuments(tenants...), "--strict")
+	s.requireDocuments("the initial load", db.pricedDocuments(tenants...), "--strict")
 
 	db.exec("t_d", fmt.Sprintf("DELETE FROM $.owners WHERE id > %d", pricedProducts/10))
-	s.holds("a tenth remains", db.pricedDocuments(tenants...), "--strict")
+	s.requireDocuments("a tenth remains", db.pricedDocuments(tenants...), "--strict")
 
 	db.exec("t_e", fmt.Sprintf("DELETE FROM $.owners WHERE id >= %d", pricedProducts/10))
-	for _, args := range [][]string{{"store", "wait", "products", "--strict"}, {"status"}, {"store", "adopt", "products", "--yes"}} {
+	for _, args := range [][]string{
+		{"store", "wait", "products", "--strict"},
+		{"status"},
+		{"store", "adopt", "products", "--yes"},
+	} {
 		if out, errs, _ := s.command(t, args...); !strings.Contains(out+errs, "of the tenant t_e") {
-			t.Errorf("%v does not name the tenant whose deletes wait:\n%s", args, out+errs)
+			t.Errorf("%v: got this output, want it to name the tenant whose deletes wait:\n%s", args, out+errs)
 		}
 	}
-	s.holds("the approval", db.pricedDocuments(tenants...), "--strict")
+	s.requireDocuments("the approval", db.pricedDocuments(tenants...), "--strict")
 }
 
 func TestTenants_AreRestoredAsTheGuideSays(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	app := db.role + "_app"
 	address, err := url.Parse(db.url)
@@ -244,30 +265,34 @@ func TestTenants_AreRestoredAsTheGuideSays(t *testing.T) {
 	}
 	db.exec("", "REASSIGN OWNED BY "+db.role+" TO "+app)
 
-	s := newQuietTenantSite(t, db, newTenantCache(t, db))
+	s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 	s.run("{match: 't_*'}", tenantQuery)
-	s.equals("the initial load", "t_a", "t_b")
+	s.requireEqual("the initial load", "t_a", "t_b")
 
 	dump := filepath.Join(t.TempDir(), "nightly.dump")
 	asApplication := func(line string) {
-		args := strings.Fields(strings.NewReplacer(`"$DATABASE_URL"`, address.String(), "tenant_7", "t_a", "nightly.dump", dump).Replace(line))
-		out, err := exec.CommandContext(t.Context(), filepath.Join(devtest.Postgres(t).BinDir(), args[0]), args[1:]...).CombinedOutput()
+		placeholders := strings.NewReplacer(`"$DATABASE_URL"`, address.String(),
+			"tenant_7", "t_a", "nightly.dump", dump)
+		args := strings.Fields(placeholders.Replace(line))
+		program := filepath.Join(devtest.Postgres(t).BinDir(), args[0])
+		out, err := exec.CommandContext(t.Context(), program, args[1:]...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
+
 	asApplication(`pg_dump --format custom --file nightly.dump "$DATABASE_URL"`)
 	want := db.documents("t_a", "t_b")
 
 	db.exec("t_a", "UPDATE $.categories SET name = 'spoiled'; DELETE FROM $.products WHERE id < 5")
 	db.insertProducts("t_a", "spoiled", 100, 110)
-	s.equals("the mistake", "t_a", "t_b")
+	s.requireEqual("the mistake", "t_a", "t_b")
 
 	guide, err := os.ReadFile("../docs/guides/tenants.md")
 	must(t, err)
 	asApplication(string(regexp.MustCompile(`(?m)^pg_restore .*`).Find(guide)))
-	s.holds("the restore", want, "--strict")
+	s.requireDocuments("the restore", want, "--strict")
 
 	db.exec("t_a", "UPDATE $.categories SET name = 'later'; UPDATE $.products SET name = 'later'")
-	s.equals("changes after the restore", "t_a", "t_b")
+	s.requireEqual("changes after the restore", "t_a", "t_b")
 }

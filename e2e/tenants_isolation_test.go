@@ -72,8 +72,10 @@ func (l *tenantLedger) audit(ctx context.Context, target tenantTarget) error {
 	defer l.mu.Unlock()
 	for id, d := range docs {
 		for _, value := range []string{d.Name, d.Category} {
-			if mark, _, _ := strings.Cut(value, " "); id != tenantDocumentID(d.Tenant, d.ID) || !slices.Contains(l.marks[d.Tenant], mark) {
-				return fmt.Errorf("a document holds another tenant's value: %s is %v, want one of the marks %v", id, d, l.marks[d.Tenant])
+			mark, _, _ := strings.Cut(value, " ")
+			if id != tenantDocumentID(d.Tenant, d.ID) || !slices.Contains(l.marks[d.Tenant], mark) {
+				return fmt.Errorf("a document holds another tenant's value: %s is %v, want one of the marks %v",
+					id, d, l.marks[d.Tenant])
 			}
 		}
 	}
@@ -111,7 +113,11 @@ func TestTenants_NeverMixOrLoseDocuments(t *testing.T) {
 			r.settle("the initial load")
 
 			steps := map[string]func(tenant string){
-				"truncate": r.truncate, "replace": r.replace, "rename": r.rename, "recreate": r.recreate, "revoke": r.revoke,
+				"truncate": r.truncate,
+				"replace":  r.replace,
+				"rename":   r.rename,
+				"recreate": r.recreate,
+				"revoke":   r.revoke,
 			}
 			for range envInt(t, "E2E_TENANT_ROUNDS", 1) {
 				names := slices.Sorted(maps.Keys(steps))
@@ -140,7 +146,7 @@ func newIsolationRun(t *testing.T, flavour string) *isolationRun {
 		r.create(r.unusedName())
 	}
 
-	r.cluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), r.db.pipeline())
+	r.cluster = newTestCluster(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), r.db.pipeline())
 	r.cluster.text += storesSection("{match: 't_*'}", tenantQuery, r.target.entry)
 	for _, id := range nodeIDs {
 		r.cluster.rewrite(t, id, r.db.pipeline())
@@ -148,7 +154,7 @@ func newIsolationRun(t *testing.T, flavour string) *isolationRun {
 
 	r.cluster.start(t, nodeIDs...)
 	for _, id := range nodeIDs[:2] {
-		launch(t, "kafkasync stores", r.cluster.sites[id].prepare(context.WithoutCancel(t.Context()), "stores"))
+		launch(t, "kafkasync stores", r.cluster.sandboxes[id].newCmd(context.WithoutCancel(t.Context()), "stores"))
 	}
 	r.cluster.awaitHealthy(t)
 	return r
@@ -201,10 +207,12 @@ func (r *isolationRun) write() {
 	var sql strings.Builder
 	for _, tenant := range r.tenants {
 		value := fmt.Sprintf("'%s %d'", r.ledger.mark(tenant), n)
-		sql.WriteString(r.db.in(tenant, fmt.Sprintf("UPDATE $.products SET name = %s WHERE id = %d; ", value, n%productsPerTenant+1)))
+		sql.WriteString(r.db.in(tenant,
+			fmt.Sprintf("UPDATE $.products SET name = %s WHERE id = %d; ", value, n%productsPerTenant+1)))
 
 		if r.random.IntN(2) == 0 {
-			sql.WriteString(r.db.in(tenant, fmt.Sprintf("UPDATE $.categories SET name = %s WHERE id = %d; ", value, n%2)))
+			sql.WriteString(r.db.in(tenant,
+				fmt.Sprintf("UPDATE $.categories SET name = %s WHERE id = %d; ", value, n%2)))
 		}
 	}
 	r.db.exec("", "BEGIN; "+sql.String()+"COMMIT")
@@ -282,8 +290,8 @@ func (r *isolationRun) revoke(tenant string) {
 	maps.Copy(want, kept)
 	r.await("while "+tenant+" is revoked", want)
 
-	r.cluster.any().mustRun(r.t, "store", "wait", "products", "--timeout", "100s")
-	r.cluster.any().command(r.t, "store", "verify", "products", "--repair")
+	r.cluster.anyNode().mustRun(r.t, "store", "wait", "products", "--timeout", "100s")
+	r.cluster.anyNode().command(r.t, "store", "verify", "products", "--repair")
 	r.await("after a repair while "+tenant+" is revoked", want)
 	r.db.grant(tenant)
 }

@@ -16,22 +16,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// tenantSite is a node with one store over the tenants t_*.
-type tenantSite struct {
-	*site
+// tenantFixture is a node with one store over the tenants t_*.
+type tenantFixture struct {
+	*sandbox
 
-	t      *testing.T
-	db     *tenantDB
-	target tenantTarget
-	plain  string // the config file without stores
-	node   *node
+	t          *testing.T
+	db         *tenantDB
+	target     tenantTarget
+	baseConfig string // the config file without stores
+	node       *node
 }
 
-func newTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
-	s := &tenantSite{t: t, db: db, target: target}
-	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), db.pipeline())
+func newTenantFixture(t *testing.T, db *tenantDB, target tenantTarget) *tenantFixture {
+	s := &tenantFixture{t: t, db: db, target: target}
+	s.sandbox = newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), db.pipeline())
 	s.addToken(t)
-	s.plain = s.text(t)
+	s.baseConfig = s.text(t)
 	return s
 }
 
@@ -42,33 +42,33 @@ func (db *tenantDB) quietPipeline() string {
 	return strings.TrimSuffix(db.pipeline(), "}") + fmt.Sprintf(quiet, db.role)
 }
 
-// newQuietTenantSite runs the quietPipeline with the embedded broker.
-func newQuietTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
-	s := &tenantSite{t: t, db: db, target: target}
-	s.site = newSite(t, raced, "embedded", db.quietPipeline())
+// newQuietTenantFixture runs the quietPipeline with the embedded broker.
+func newQuietTenantFixture(t *testing.T, db *tenantDB, target tenantTarget) *tenantFixture {
+	s := &tenantFixture{t: t, db: db, target: target}
+	s.sandbox = newSandbox(t, raceBuild, "embedded", db.quietPipeline())
 	s.addToken(t)
-	s.plain = s.text(t)
+	s.baseConfig = s.text(t)
 	return s
 }
 
 // check returns the output of 'kafkasync check' for a query, and whether it has passed.
-func (s *tenantSite) check(query string) (string, bool) {
-	s.write(s.t, s.plain+storesSection("{match: 't_*'}", query, s.target.entry))
+func (s *tenantFixture) check(query string) (string, bool) {
+	s.write(s.t, s.baseConfig+storesSection("{match: 't_*'}", query, s.target.entry))
 	out, errs, code := s.command(s.t, "check")
 	return out + errs, code == 0
 }
 
 // run starts the node, or restarts it.
-func (s *tenantSite) run(tenants, query string) {
+func (s *tenantFixture) run(tenants, query string) {
 	if s.node != nil {
 		s.node.terminate(s.t)
 	}
-	s.write(s.t, s.plain+storesSection(tenants, query, s.target.entry))
+	s.write(s.t, s.baseConfig+storesSection(tenants, query, s.target.entry))
 	s.node = s.start(s.t)
 }
 
-// holds checks that the target has exactly want as soon as 'store wait' returns.
-func (s *tenantSite) holds(step string, want tenantDocuments, waitFlags ...string) {
+// requireDocuments checks that the target has exactly want as soon as 'store wait' returns.
+func (s *tenantFixture) requireDocuments(step string, want tenantDocuments, waitFlags ...string) {
 	s.t.Helper()
 	began := time.Now()
 	s.mustRun(s.t, append([]string{"store", "wait", "products", "--timeout", "100s"}, waitFlags...)...)
@@ -81,24 +81,25 @@ func (s *tenantSite) holds(step string, want tenantDocuments, waitFlags ...strin
 	s.t.Logf("%s: waited %s", step, time.Since(began).Round(100*time.Millisecond))
 }
 
-// equals checks that the target equals the database, which has these tenants.
-func (s *tenantSite) equals(step string, tenants ...string) {
+// requireEqual checks that the target equals the database, which has these tenants.
+func (s *tenantFixture) requireEqual(step string, tenants ...string) {
 	s.t.Helper()
-	s.holds(step, s.db.documents(tenants...), "--strict")
+	s.requireDocuments(step, s.db.documents(tenants...), "--strict")
 }
 
-func (s *tenantSite) fill() string {
+func (s *tenantFixture) fill() string {
 	status, err := s.fullStatus(s.t.Context())
 	must(s.t, err)
 	return status.Stores[0].Generation
 }
 
 // whileWriting runs a step while the application keeps changing the rows of t_a.
-func (s *tenantSite) whileWriting(step func()) {
+func (s *tenantFixture) whileWriting(step func()) {
 	stop, stopped := make(chan struct{}), make(chan error)
 	go func() {
 		for n := 0; ; n++ {
-			err := s.db.try(s.db.in("t_a", fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
+			err := s.db.try(s.db.in("t_a",
+				fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
 			select {
 			case <-stop:
 			case <-time.After(20 * time.Millisecond):
@@ -128,61 +129,64 @@ func TestTenants_AreCreatedMigratedAndDeletedUnderWrites(t *testing.T) {
 				db.create(tenant, tenant)
 			}
 
-			s := newTenantSite(t, db, newTarget(t, db))
+			s := newTenantFixture(t, db, newTarget(t, db))
 			s.run("{match: 't_*', except: [t_template]}", tenantQuery)
-			s.equals("the initial load", "t_a", "t_b")
+			s.requireEqual("the initial load", "t_a", "t_b")
+
 			fill := s.fill()
 
-			s.followsChanges()
-			s.followsTenants()
-			s.survivesRollingMigration()
-			s.servesCommands()
+			s.checkRowChanges()
+			s.checkTenantChanges()
+			s.checkRollingMigration()
+			s.checkCommands()
 
 			s.run("{match: 't_*', except: [t_a]}", tenantQuery)
-			s.equals("other exceptions", "t_c", "t_template")
+			s.requireEqual("other exceptions", "t_c", "t_template")
 			if now := s.fill(); now != fill {
 				t.Errorf("got the fill %s, want still %s", now, fill)
 			}
 
 			s.run("{match: 't_*', except: [t_a]}", tenantQuery+" WHERE p.id > 1")
-			s.awaitStores(t, "the reindex", func(all []api.Store) bool { return len(all) == 1 && all[0].Generation != fill })
+			s.awaitStores(t, "the reindex", func(all []api.Store) bool {
+				return len(all) == 1 && all[0].Generation != fill
+			})
 			want := db.documents("t_c", "t_template")
 			maps.DeleteFunc(want, func(_ string, d tenantDocument) bool { return d.ID == 1 })
-			s.holds("a new query", want, "--strict")
+			s.requireDocuments("a new query", want, "--strict")
 		})
 	}
 }
 
-func (s *tenantSite) followsChanges() {
+func (s *tenantFixture) checkRowChanges() {
 	s.db.exec("t_a", "UPDATE $.products SET name = 'renamed' WHERE id = 1; DELETE FROM $.products WHERE id = 2")
-	s.equals("rows of one tenant", "t_a", "t_b")
+	s.requireEqual("rows of one tenant", "t_a", "t_b")
 
 	s.db.exec("t_b", "UPDATE $.categories SET name = 'joined' WHERE id = 1")
-	s.equals("a joined row", "t_a", "t_b")
+	s.requireEqual("a joined row", "t_a", "t_b")
 
 	s.db.exec("", "UPDATE shared.currencies SET symbol = 'CHF'")
-	s.equals("a shared row", "t_a", "t_b")
+	s.requireEqual("a shared row", "t_a", "t_b")
 }
 
-func (s *tenantSite) followsTenants() {
+func (s *tenantFixture) checkTenantChanges() {
 	s.whileWriting(func() { s.db.create("t_c", "t_c") })
-	s.equals("a new tenant", "t_a", "t_b", "t_c")
+	s.requireEqual("a new tenant", "t_a", "t_b", "t_c")
 
 	s.db.exec("t_c", "UPDATE $.categories SET name = 'joined later' WHERE id = 0")
-	s.equals("a joined row of the new tenant", "t_a", "t_b", "t_c")
+	s.requireEqual("a joined row of the new tenant", "t_a", "t_b", "t_c")
 
 	s.whileWriting(func() { s.db.exec("t_b", "TRUNCATE $.products") })
-	s.equals("a truncate", "t_a", "t_b", "t_c")
+	s.requireEqual("a truncate", "t_a", "t_b", "t_c")
 
 	s.db.insertProducts("t_b", "t_b", 1, 500) // more than the delete guard lets a pass delete
-	s.equals("new rows", "t_a", "t_b", "t_c")
+	s.requireEqual("new rows", "t_a", "t_b", "t_c")
 
 	s.whileWriting(func() { s.db.drop("t_b") })
-	s.equals("a deleted tenant", "t_a", "t_c")
+	s.requireEqual("a deleted tenant", "t_a", "t_c")
 }
 
-// survivesRollingMigration takes a column of the query from one tenant for a while.
-func (s *tenantSite) survivesRollingMigration() {
+// checkRollingMigration takes a column of the query from one tenant for a while.
+func (s *tenantFixture) checkRollingMigration() {
 	kept := s.db.documents("t_c")
 	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN name TO title")
 	s.whileWriting(func() {
@@ -190,27 +194,30 @@ func (s *tenantSite) survivesRollingMigration() {
 	})
 
 	maps.Copy(kept, s.db.documents("t_a"))
-	s.holds("one tenant's query fails", kept)
+	s.requireDocuments("one tenant's query fails", kept)
 
-	if out, errs, code := s.command(s.t, "store", "wait", "products", "--strict"); code == 0 || !strings.Contains(out+errs, "t_c") {
-		s.t.Errorf("a strict wait: got the status %d and %q, want that it fails and names t_c", code, out+errs)
+	out, errs, code := s.command(s.t, "store", "wait", "products", "--strict")
+	if code == 0 || !strings.Contains(out+errs, "t_c") {
+		s.t.Errorf("a strict wait: got exit status %d and %q, want a failure that names t_c", code, out+errs)
 	}
-	s.awaitStores(s.t, "that t_c fails", func(all []api.Store) bool { return slices.Equal(all[0].Tenants.Failing, []string{"t_c"}) })
+	s.awaitStores(s.t, "t_c failing", func(all []api.Store) bool {
+		return slices.Equal(all[0].Tenants.Failing, []string{"t_c"})
+	})
 	if out, _, _ := s.command(s.t, "status"); !strings.Contains(out, "the query fails for the tenant t_c") {
-		s.t.Errorf("got a status that does not name t_c:\n%s", out)
+		s.t.Errorf("got this status, want it to name t_c:\n%s", out)
 	}
 
 	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN title TO name; ALTER TABLE $.products ADD COLUMN stock int")
-	s.equals("the migration has ended", "t_a", "t_c")
+	s.requireEqual("the migration has ended", "t_a", "t_c")
 }
 
-func (s *tenantSite) servesCommands() {
+func (s *tenantFixture) checkCommands() {
 	for _, command := range []struct{ args, want []string }{
 		{[]string{"check"}, []string{"t_* matches 2 tenants: t_a and t_c"}},
 		{[]string{"store", "explain", "products", `["t_c",1]`}, []string{"migrated"}},
 		{[]string{"store", "verify", "products"}, []string{"38"}},
 	} {
-		if problem := contains(command.args[0], s.mustRun(s.t, command.args...), command.want...); problem != "" {
+		if problem := missingText(command.args[0], s.mustRun(s.t, command.args...), command.want...); problem != "" {
 			s.t.Error(problem)
 		}
 	}
@@ -229,10 +236,11 @@ func TestTenants_KeepTheirDocumentsDuringReindex(t *testing.T) {
 			}
 			db.exec("t_late", "ALTER TABLE $.products DROP COLUMN stock")
 
-			s := newTenantSite(t, db, newTenantIndex(t, db))
+			s := newTenantFixture(t, db, newTenantIndex(t, db))
 			s.run("{match: 't_*'}", tenantQuery)
-			s.equals("the initial load", tenants...)
-			fill, want := s.fill(), db.documents(tenants...)
+			s.requireEqual("the initial load", tenants...)
+			fill := s.fill()
+			want := db.documents(tenants...)
 
 			db.revoke("t_revoked")
 			s.run("{match: 't_*'}", tenantQuery+" WHERE p.stock IS NULL")
@@ -249,11 +257,15 @@ func TestTenants_KeepTheirDocumentsDuringReindex(t *testing.T) {
 					return done
 				})
 			}
-			awaitWhole("the hold", func(one *api.Store) bool { return strings.Contains(one.Error, "failing tenants t_late and t_revoked") })
+			awaitWhole("the hold", func(one *api.Store) bool {
+				return strings.Contains(one.Error, "failing tenants t_late and t_revoked")
+			})
 
 			db.exec("t_late", "ALTER TABLE $.products ADD COLUMN stock int")
 			db.grant("t_revoked")
-			awaitWhole("the switch", func(one *api.Store) bool { return one.Generation != fill && one.State == api.StoreFollowing })
+			awaitWhole("the switch", func(one *api.Store) bool {
+				return one.Generation != fill && one.State == api.StoreFollowing
+			})
 		})
 	}
 }
@@ -261,6 +273,7 @@ func TestTenants_KeepTheirDocumentsDuringReindex(t *testing.T) {
 func TestTenants_WithKeysOfTheirOwnTypes(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	for _, tenant := range []string{"t_a", "t_b"} {
 		db.createSchema(tenant)
@@ -269,9 +282,9 @@ func TestTenants_WithKeysOfTheirOwnTypes(t *testing.T) {
 		db.exec(tenant, "INSERT INTO $.products VALUES ('pot', 1, '"+tenant+"')")
 	}
 
-	s := newTenantSite(t, db, newTenantCache(t, db))
+	s := newTenantFixture(t, db, newTenantCache(t, db))
 	s.run("{match: 't_*'}", "SELECT * FROM products")
-	s.holds("the initial load", tenantDocuments{
+	s.requireDocuments("the initial load", tenantDocuments{
 		`["t_a","pot",1]`: {Tenant: "t_a", ID: 1, Name: "t_a"},
 		`["t_b","pot",1]`: {Tenant: "t_b", ID: 1, Name: "t_b"},
 	}, "--strict")
@@ -283,49 +296,56 @@ func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
 	for _, flavour := range []string{"postgres", "mysql", "mariadb"} {
 		t.Run(flavour, func(t *testing.T) {
 			db := newTenantDB(t, flavour)
-			function := "CREATE FUNCTION shared.peek() RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT count(*) FROM products); END'"
+			function := "CREATE FUNCTION shared.peek() RETURNS bigint LANGUAGE plpgsql " +
+				"STABLE AS 'BEGIN RETURN (SELECT count(*) FROM products); END'"
 			if db.mysql {
-				function = "CREATE FUNCTION shared.peek() RETURNS bigint READS SQL DATA RETURN (SELECT count(*) FROM t_a.products); " +
+				function = "CREATE FUNCTION shared.peek() RETURNS bigint READS SQL DATA " +
+					"RETURN (SELECT count(*) FROM t_a.products); " +
 					"GRANT EXECUTE ON shared.* TO " + db.role
 			}
 
 			for _, tenant := range []string{"t_a", "t_b"} {
 				db.create(tenant, tenant)
-				db.exec(tenant, "CREATE VIEW $.labels AS SELECT * FROM t_a.categories; GRANT SELECT ON $.labels TO "+db.role)
+				db.exec(tenant, "CREATE VIEW $.labels AS SELECT * FROM t_a.categories; "+
+					"GRANT SELECT ON $.labels TO "+db.role)
 			}
-			db.exec("", "CREATE VIEW shared.labels AS SELECT * FROM t_a.categories; GRANT SELECT ON shared.labels TO "+db.role)
+			db.exec("", "CREATE VIEW shared.labels AS SELECT * FROM t_a.categories; "+
+				"GRANT SELECT ON shared.labels TO "+db.role)
 			db.exec("", function)
 			if db.mysql {
 				db.exec("", "GRANT SHOW VIEW ON *.* TO "+db.role)
 			}
 
-			s := newTenantSite(t, db, newTenantCache(t, db))
+			s := newTenantFixture(t, db, newTenantCache(t, db))
 			const join = "SELECT p.id, c.name FROM products p JOIN %s c ON c.id = p.category_id"
 			refusals := map[string]string{
 				fmt.Sprintf(join, "t_a.categories"):                          "names the tenant t_a",
 				fmt.Sprintf(join, "shared.labels"):                           "reaches the tenant t_a",
 				fmt.Sprintf(join, "shared.labels l ON true JOIN categories"): "reaches the tenant t_a",
 				fmt.Sprintf(join, "labels"):                                  "labels is a view",
-				"SELECT id, shared.peek() AS n FROM products":                "every table that the query reads must be known",
-				"SELECT id, name AS tenant FROM products":                    "a column named tenant",
+
+				"SELECT id, shared.peek() AS n FROM products": "every table that the query reads must be known",
+				"SELECT id, name AS tenant FROM products":     "a column named tenant",
 			}
 			if !db.mysql {
 				db.createTable("shared", "parted (id int PRIMARY KEY, name text) PARTITION BY RANGE (id)")
 				db.createTable("t_a", "part PARTITION OF shared.parted DEFAULT")
-				db.exec("", "CREATE MATERIALIZED VIEW shared.copied AS TABLE t_a.categories; GRANT SELECT ON shared.copied TO "+db.role)
+				db.exec("", "CREATE MATERIALIZED VIEW shared.copied AS TABLE t_a.categories; "+
+					"GRANT SELECT ON shared.copied TO "+db.role)
 
 				refusals[fmt.Sprintf(join, "shared.parted")] = "reaches the tenant t_a"
 				refusals[fmt.Sprintf(join, "shared.copied")] = "a materialized view"
 
-				db.exec("", "CREATE VIEW shared.here AS SELECT 1 AS id, current_schema AS name; GRANT SELECT ON shared.here TO "+db.role)
+				db.exec("", "CREATE VIEW shared.here AS SELECT 1 AS id, current_schema AS name; "+
+					"GRANT SELECT ON shared.here TO "+db.role)
 				refusals[fmt.Sprintf(join, "shared.here")] = "the search path does not name the tenant"
 				refusals["SELECT id, current_schemas(false) FROM products"] = "the search path does not name the tenant"
 			}
 
 			for query, want := range refusals {
-				s.write(t, s.plain+storesSection("{match: 't_*'}", query, s.target.entry))
+				s.write(t, s.baseConfig+storesSection("{match: 't_*'}", query, s.target.entry))
 				if out, errs, code := s.command(t, "check"); code == 0 || !strings.Contains(out+errs, want) {
-					t.Errorf("%s: got the status %d, want an error with %q:\n%s", query, code, want, out+errs)
+					t.Errorf("%s: got exit status %d, want an error with %q:\n%s", query, code, want, out+errs)
 				}
 			}
 		})
@@ -335,6 +355,7 @@ func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
 func TestTenants_HaveEmbeddingsAndSpotChecks(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	for _, tenant := range []string{"t_a", "t_b"} {
 		db.create(tenant, tenant)
@@ -342,8 +363,8 @@ func TestTenants_HaveEmbeddingsAndSpotChecks(t *testing.T) {
 	}
 
 	_, embed := startProvider(t, embedDimensions)
-	cache, entry := ownCache(t)
-	s := newTenantSite(t, db, tenantTarget{entry: entry + ", " + embed})
+	cache, entry := startDedicatedCache(t)
+	s := newTenantFixture(t, db, tenantTarget{entry: entry + ", " + embed})
 	s.run("{match: 't_*', field: shop}", "SELECT id, name AS text FROM products")
 	s.mustRun(t, "store", "wait", "products", "--strict", "--timeout", "100s")
 
@@ -354,25 +375,34 @@ func TestTenants_HaveEmbeddingsAndSpotChecks(t *testing.T) {
 		t.Fatalf("got %v, want the document of the shop t_b: %s", doc, problem)
 	}
 
-	s.awaitStores(t, "spot checks", func(all []api.Store) bool { return all[0].SpotChecks != nil && all[0].SpotChecks.Sampled > 0 })
+	s.awaitStores(t, "spot checks", func(all []api.Store) bool {
+		return all[0].SpotChecks != nil && all[0].SpotChecks.Sampled > 0
+	})
 	lost := cache.Keys(t.Context(), `p:\["t_b"*`).Val()
 	must(t, cache.Del(t.Context(), lost...).Err())
 
 	s.awaitStores(t, "damage that is repaired", func(all []api.Store) bool {
-		return all[0].SpotChecks != nil && all[0].SpotChecks.DamageFound > 0 && cache.Exists(t.Context(), lost...).Val() == 300
+		return all[0].SpotChecks != nil && all[0].SpotChecks.DamageFound > 0 &&
+			cache.Exists(t.Context(), lost...).Val() == 300
 	})
 }
 
 func TestInit_WritesWorkingStoreWithTenants(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	for _, tenant := range []string{"t_a", "t_b", "t_template"} {
 		db.create(tenant, tenant)
 	}
 
 	index := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
-	s := &tenantSite{t: t, db: db, target: tenantsIn(index), site: &site{binary: binary(t, raced), dir: t.TempDir()}}
+	s := &tenantFixture{
+		t:       t,
+		db:      db,
+		target:  tenantsIn(index),
+		sandbox: &sandbox{binary: binary(t, raceBuild), dir: t.TempDir()},
+	}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(tenantQuery), 0o600))
 
@@ -380,5 +410,5 @@ func TestInit_WritesWorkingStoreWithTenants(t *testing.T) {
 		"--store", "opensearch="+index.url, "--index", index.alias,
 		"--tenants", "t_*", "--except", "t_template", "--table", "products", "--query", "products.sql")
 	s.start(t)
-	s.equals("the initial load", "t_a", "t_b")
+	s.requireEqual("the initial load", "t_a", "t_b")
 }

@@ -14,15 +14,18 @@ import (
 func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	db.create("t_a", "a")
 	db.create("t_b", "b")
 	target := newTenantCache(t, db)
 
-	pipeline := fmt.Sprintf("- {name: %s, source: {postgres: {url: %q}}, tables: [{match: shared.currencies, topic: %s}]}", db.role, db.url, devtest.Topic(t))
-	c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), pipeline)
-	program := c.sites["a"].binary
-	for _, s := range c.sites {
+	pipeline := fmt.Sprintf("- {name: %s, source: {postgres: {url: %q}}, "+
+		"tables: [{match: shared.currencies, topic: %s}]}", db.role, db.url, devtest.Topic(t))
+	c := newTestCluster(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), pipeline)
+
+	program := c.sandboxes["a"].binary
+	for _, s := range c.sandboxes {
 		s.binary = release(t, "942d3f84") // v0.8.0, the last release without tenants
 	}
 	c.start(t, nodeIDs...)
@@ -31,23 +34,23 @@ func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
 	c.text += storesSection("{match: 't_*'}", tenantQuery, target.entry)
 	upgrade := func(id string) {
 		c.terminate(t, id)
-		c.sites[id].binary = program
+		c.sandboxes[id].binary = program
 		c.rewrite(t, id, pipeline)
 		c.start(t, id)
 		c.awaitHealthy(t)
 	}
 
 	startStores := func() process {
-		return launch(t, "kafkasync stores", c.sites["a"].prepare(context.WithoutCancel(t.Context()), "stores"))
+		return launch(t, "kafkasync stores", c.sandboxes["a"].newCmd(context.WithoutCancel(t.Context()), "stores"))
 	}
 
 	// Each step has a new process, which has heard only from the leader of that step.
-	waits := func(step string) {
+	checkStoreWaits := func(step string) {
 		p := startStores()
 		defer p.kill(t)
 
 		eventually(t, time.Minute, func() string {
-			return contains(step, p.Log(), "a node runs a release that does not support tenants")
+			return missingText(step, p.Log(), "a node runs a release that does not support tenants")
 		})
 		if docs, err := target.read(t.Context()); err != nil || len(docs) > 0 {
 			t.Fatalf("%s: got %d documents and %v, want none", step, len(docs), err)
@@ -59,19 +62,19 @@ func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
 	for c.leader(t) == "a" {
 		upgrade("a")
 	}
-	waits("under an old leader")
+	checkStoreWaits("under an old leader")
 
 	upgrade("b")
 	c.terminate(t, "c")
 	c.leader(t)
 	c.start(t, "c")
 	c.awaitHealthy(t)
-	waits("beside an old follower")
+	checkStoreWaits("beside an old follower")
 
 	startStores()
 	upgrade("c")
 	db.exec("t_b", "UPDATE $.categories SET name = 'b changed'")
-	c.any().mustRun(t, "store", "wait", "products", "--timeout", "100s", "--strict")
+	c.anyNode().mustRun(t, "store", "wait", "products", "--timeout", "100s", "--strict")
 
 	got, err := target.read(t.Context())
 	must(t, err)
@@ -91,7 +94,7 @@ func TestUpgrade_TenantsThatDifferNeedNoPass(t *testing.T) {
 			db.drifts()["bigint keys"]("t_b")
 			db.analyze("t_b")
 
-			s := newQuietTenantSite(t, db, newTenantCache(t, db))
+			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 			program := s.binary
 			restart := func(binary string) {
 				s.binary = binary
@@ -100,12 +103,12 @@ func TestUpgrade_TenantsThatDifferNeedNoPass(t *testing.T) {
 
 			want := db.pricedDocuments("t_a", "t_b")
 			restart(release(t, lastRelease))
-			s.holds("the initial load", want, "--strict")
-			s.startsNoPass("the upgrade", want, func() { restart(program) })
+			s.requireDocuments("the initial load", want, "--strict")
+			s.checkNoPass("the upgrade", want, func() { restart(program) })
 
 			restart(release(t, lastRelease))
 			db.exec("t_b", "UPDATE $.categories SET name = 'changed' WHERE id = 1")
-			s.holds("a change after the rollback", db.pricedDocuments("t_a", "t_b"), "--strict")
+			s.requireDocuments("a change after the rollback", db.pricedDocuments("t_a", "t_b"), "--strict")
 		})
 	}
 }
@@ -113,26 +116,27 @@ func TestUpgrade_TenantsThatDifferNeedNoPass(t *testing.T) {
 func TestUpgrade_WaitUnderOldLeaderNeedsNoPass(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
+
 	db := newTenantDB(t, "postgres")
 	db.createPriced("t_a")
 	db.createPriced("t_b")
 	want := db.pricedDocuments("t_a", "t_b")
 
-	s := newTenantSite(t, db, newTenantCache(t, db))
+	s := newTenantFixture(t, db, newTenantCache(t, db))
 	s.rewrite(t, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()), db.quietPipeline())
 	s.addToken(t)
 	s.write(t, s.text(t)+storesSection("{match: 't_*'}", pricedQuery, s.target.entry))
 
 	ctx := context.WithoutCancel(t.Context())
-	newStores := s.prepare(ctx, "stores")
+	newStores := s.newCmd(ctx, "stores")
 	s.binary = release(t, conditionlessRelease)
-	launch(t, "the old node", s.prepare(ctx, "run", "--stores=false"))
+	launch(t, "the old node", s.newCmd(ctx, "run", "--stores=false"))
 	launch(t, "kafkasync stores", newStores)
-	s.holds("the initial load", want, "--strict")
+	s.requireDocuments("the initial load", want, "--strict")
 
-	s.startsNoPass("waits", want, func() {
+	s.checkNoPass("waits", want, func() {
 		for range 3 {
-			s.holds("a wait", want, "--strict")
+			s.requireDocuments("a wait", want, "--strict")
 		}
 	})
 }

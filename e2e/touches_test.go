@@ -20,10 +20,12 @@ const catalogue = `CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(
 	CREATE INDEX of_category ON products (category_id);
 	CREATE INDEX of_product ON variants (product_id);
 	CREATE INDEX of_variant ON images (variant_id);
-	CREATE VIEW documents AS SELECT id, CONCAT(name, ' in ', COALESCE((SELECT c.name FROM categories c WHERE c.id = p.category_id), 'none'),
+	CREATE VIEW documents AS SELECT id, CONCAT(name, ' in ', 
+		COALESCE((SELECT c.name FROM categories c WHERE c.id = p.category_id), 'none'),
 		' for ', COALESCE((SELECT SUM(v.price) FROM variants v WHERE v.product_id = p.id), 0),
 		' with ', (SELECT COUNT(*) FROM variants v JOIN images i ON i.variant_id = v.id WHERE v.product_id = p.id),
-		' in bundles: ', (SELECT COUNT(*) FROM bundles b WHERE p.id IN (b.first_id, b.second_id))) AS name FROM products p`
+		' in bundles: ', (SELECT COUNT(*) FROM bundles b WHERE p.id IN (b.first_id, b.second_id))) 
+		AS name FROM products p`
 
 // catalogueRules publish only products. An image touches its variant, and through it the product.
 // Bundles have no key.
@@ -47,37 +49,40 @@ const catalogueRules = `- match: %[1]s.products
 // changeCatalogue returns one random statement.
 func changeCatalogue(r *rand.Rand, n int) string {
 	const products, variants, categories = 200, 600, 10
-	one := func(format string, args ...any) string { return fmt.Sprintf(format, args...) }
 	switch r.IntN(14) {
 	case 0:
-		return one("UPDATE categories SET name = 'category %d' WHERE id = %d", n, r.IntN(categories))
+		return fmt.Sprintf("UPDATE categories SET name = 'category %d' WHERE id = %d", n, r.IntN(categories))
 	case 1:
-		return one("DELETE FROM categories WHERE id = %d", r.IntN(categories))
+		return fmt.Sprintf("DELETE FROM categories WHERE id = %d", r.IntN(categories))
 	case 2:
-		return one("INSERT INTO categories SELECT %d, 'new %[2]d' FROM (SELECT 1 AS n) one WHERE NOT EXISTS (SELECT 1 FROM categories WHERE id = %[1]d)", r.IntN(categories), n)
+		return fmt.Sprintf("INSERT INTO categories SELECT %d, 'new %[2]d' FROM (SELECT 1 AS n) one "+
+			"WHERE NOT EXISTS (SELECT 1 FROM categories WHERE id = %[1]d)", r.IntN(categories), n)
 	case 3:
-		return one("UPDATE products SET category_id = %d WHERE id = %d", r.IntN(categories), r.IntN(products))
+		return fmt.Sprintf("UPDATE products SET category_id = %d WHERE id = %d", r.IntN(categories), r.IntN(products))
 	case 4:
-		return one("DELETE FROM products WHERE id = %d", r.IntN(products))
+		return fmt.Sprintf("DELETE FROM products WHERE id = %d", r.IntN(products))
 	case 5:
-		return one("INSERT INTO products SELECT %d, 'product %[2]d', %[3]d FROM (SELECT 1 AS n) one WHERE NOT EXISTS (SELECT 1 FROM products WHERE id = %[1]d)", r.IntN(products), n, r.IntN(categories))
+		return fmt.Sprintf("INSERT INTO products SELECT %d, 'product %[2]d', %[3]d FROM (SELECT 1 AS n) one "+
+			"WHERE NOT EXISTS (SELECT 1 FROM products WHERE id = %[1]d)", r.IntN(products), n, r.IntN(categories))
 	case 6:
-		return one("UPDATE variants SET product_id = %d WHERE id = %d", r.IntN(products), r.IntN(variants))
+		return fmt.Sprintf("UPDATE variants SET product_id = %d WHERE id = %d", r.IntN(products), r.IntN(variants))
 	case 7:
-		return one("UPDATE variants SET product_id = NULL WHERE id = %d", r.IntN(variants))
+		return fmt.Sprintf("UPDATE variants SET product_id = NULL WHERE id = %d", r.IntN(variants))
 	case 8:
-		return one("DELETE FROM variants WHERE id = %d", r.IntN(variants))
+		return fmt.Sprintf("DELETE FROM variants WHERE id = %d", r.IntN(variants))
 	case 9:
-		return one("UPDATE images SET variant_id = %d WHERE id = %d", r.IntN(variants), r.IntN(variants))
+		return fmt.Sprintf("UPDATE images SET variant_id = %d WHERE id = %d", r.IntN(variants), r.IntN(variants))
 	case 10:
-		return one("UPDATE variants SET price = price + 1 WHERE id %% 50 = %d", r.IntN(50))
+		return fmt.Sprintf("UPDATE variants SET price = price + 1 WHERE id %% 50 = %d", r.IntN(50))
 	case 11:
-		return one("INSERT INTO bundles VALUES (%d, NULL), (%d, %d)", r.IntN(products), r.IntN(products), r.IntN(products))
+		return fmt.Sprintf("INSERT INTO bundles VALUES (%d, NULL), (%d, %d)", r.IntN(products),
+			r.IntN(products), r.IntN(products))
 	case 12:
-		return one("DELETE FROM bundles WHERE first_id %% 10 = %d", r.IntN(10))
+		return fmt.Sprintf("DELETE FROM bundles WHERE first_id %% 10 = %d", r.IntN(10))
 	default:
 		id := 1_000_000 + n
-		return one("INSERT INTO variants VALUES (%d, %d, 7); INSERT INTO images VALUES (%[1]d, %[1]d)", id, r.IntN(products))
+		return fmt.Sprintf("INSERT INTO variants VALUES (%d, %d, 7); INSERT INTO images VALUES (%[1]d, %[1]d)",
+			id, r.IntN(products))
 	}
 }
 
@@ -88,13 +93,17 @@ func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testin
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
 			r := rand.New(rand.NewPCG(testSeed(t), 1))
+
 			p.exec(catalogue)
 			if name == "postgres" {
-				p.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE images REPLICA IDENTITY FULL; ALTER TABLE bundles REPLICA IDENTITY FULL")
+				p.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE images REPLICA IDENTITY FULL; " +
+					"ALTER TABLE bundles REPLICA IDENTITY FULL")
 			}
+
 			var rows strings.Builder
 			for id := range 600 {
-				fmt.Fprintf(&rows, "INSERT INTO variants VALUES (%d, %d, 5); INSERT INTO images VALUES (%[1]d, %[1]d);", id, id/3)
+				fmt.Fprintf(&rows, "INSERT INTO variants VALUES (%d, %d, 5); INSERT INTO images VALUES (%[1]d, %[1]d);",
+					id, id/3)
 				if id < 200 {
 					fmt.Fprintf(&rows, "INSERT INTO products VALUES (%d, 'product', %d);", id, id%10)
 				}
@@ -103,12 +112,13 @@ func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testin
 				}
 			}
 			p.exec(rows.String())
+
 			topic := devtest.Topic(t)
-			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-				strings.Replace(p.pipeline(fmt.Sprintf(catalogueRules, p.schema, topic)), "backfill: off", "backfill: all", 1))
-			n := site.start(t)
+			sandbox := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
+				withBackfill(p.pipeline(fmt.Sprintf(catalogueRules, p.schema, topic))))
+			n := sandbox.start(t)
 			documents := startMirrorOfView(t, p, "documents", -1, "products", topic)
-			site.awaitMirrors(t, documents)
+			sandbox.awaitMirrors(t, documents)
 
 			changes := envInt(t, "E2E_TOUCHES", 400)
 			var script []string // one transaction on Postgres, and one for each statement elsewhere
@@ -120,13 +130,13 @@ func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testin
 				}
 				if i%max(changes/4, 1) == changes/8 {
 					n.kill(t)
-					n = site.start(t)
+					n = sandbox.start(t)
 				}
 			}
-			site.awaitMirrors(t, documents)
+			sandbox.awaitMirrors(t, documents)
 
 			p.exec("TRUNCATE TABLE variants")
-			site.awaitMirrors(t, documents)
+			sandbox.awaitMirrors(t, documents)
 		})
 	}
 }
