@@ -14,15 +14,21 @@ import (
 )
 
 func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
-	for cause, want := range map[string]string{source.CauseInitialSnapshot: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
+	for cause, want := range map[string]string{
+		source.CauseInitialSnapshot: `"the initial load is complete" table=` + items + " rows=3\n",
+		"a lost slot":               "why=gap gaps=1\n",
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			w, one := newSimulation(3), gap(items)
-			one.Cause = cause
-			w.view.Gaps = []source.Gap{one}
+			w := newSimulation(3)
+			missed := gap(items)
+			missed.Cause = cause
+			w.view.Gaps = []source.Gap{missed}
+
 			var log strings.Builder
 			end := w.run(t, func(c *backfill.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-			w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) > 0 })
+			w.waitFor(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) > 0 })
 			end()
+
 			if !strings.HasSuffix(log.String(), want) {
 				t.Errorf("got %s, want %s", &log, want)
 			}
@@ -33,15 +39,17 @@ func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
 func TestBackfill_ContinuesAfterPageHitsSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
-		w.view.Gaps, w.large = []source.Gap{gap(items)}, 30
+		w.view.Gaps, w.pageLimit = []source.Gap{gap(items)}, 30
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) > 0 })
-		if err := w.complete(0); err != nil {
+		w.waitFor(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) > 0 })
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 		if w.discarded > 200 {
-			t.Errorf("%d rows were sent in vain, want only those of the first page", w.discarded)
+			t.Errorf("got %d discarded rows, want only those of the first page", w.discarded)
 		}
 	})
 }
@@ -51,20 +59,24 @@ func TestRunner_ResumesAfterFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
+
 		slow := func(c *backfill.Config) { c.Rate = 1000 }
 		for nodes := 0; len(w.View().Gaps) > 0; nodes++ {
 			if nodes > 10 {
-				t.Fatalf("after %d failovers, %d messages: %+v", nodes, w.publishedCount(), w.View())
+				t.Fatalf("got an open gap after %d failovers and %d messages, want it closed: %+v",
+					nodes, w.publishedCount(), w.View())
 			}
 			end := w.run(t, slow)
 			advance(5 * time.Second)
 			end()
 		}
-		if err := w.complete(0); err != nil {
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 		if w.publishedCount() > 27_000 {
-			t.Errorf("got %d messages for 20000 rows, want no more than a second of each node twice", w.publishedCount())
+			t.Errorf("got %d messages for 20000 rows, want no more than a second of each node twice",
+				w.publishedCount())
 		}
 	})
 }
@@ -74,12 +86,16 @@ func TestBackfill_PublishesNothingIfStoppedBeforeStart(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newSimulation(10)
 			w.view.Gaps = []source.Gap{gap(items)}
-			w.unsettle = time.Hour
+			w.openFor = time.Hour
+
 			defer w.run(t, nil)()
-			w.until(t, time.Hour, "it says what it waits for", func() bool { return len(w.view.Backfills) == 1 })
+			w.waitFor(t, time.Hour, "it says what it waits for", func() bool { return len(w.view.Backfills) == 1 })
 			w.setState(t, state)
-			if advance(3 * time.Hour); w.publishedCount() != 0 || len(w.View().Backfills) != 1 {
-				t.Errorf("got %d messages and %+v, want only the backfill that is %s", w.publishedCount(), w.View().Backfills, state)
+
+			advance(3 * time.Hour)
+			if w.publishedCount() != 0 || len(w.View().Backfills) != 1 {
+				t.Errorf("got %d messages and %+v, want only the backfill that is %s",
+					w.publishedCount(), w.View().Backfills, state)
 			}
 		})
 	}
@@ -91,10 +107,11 @@ func TestBackfill_FinishesEvenIfRowsAreInsertedFasterThanItsRateLimit(t *testing
 		const existing, growth = 2000, 600
 		w := newSimulation(existing)
 		w.view.Gaps = []source.Gap{gap(items)}
+
 		defer w.run(t, func(c *backfill.Config) { c.Rate = 500 })()
 		for second := 0; len(w.View().Gaps) > 0; second++ {
 			if second == 20 {
-				t.Fatalf("the gap is open after %d messages", w.publishedCount())
+				t.Fatalf("got an open gap after %d messages, want it closed", w.publishedCount())
 			}
 			advance(time.Second)
 			w.mu.Lock()
@@ -103,8 +120,9 @@ func TestBackfill_FinishesEvenIfRowsAreInsertedFasterThanItsRateLimit(t *testing
 			}
 			w.mu.Unlock()
 		}
+
 		w.tables[items] = w.tables[items][:existing]
-		if err := w.complete(0); err != nil {
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -114,24 +132,32 @@ func TestRunner_PausesAndCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
+
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 && len(w.messages) > 2000 })
+		w.waitFor(t, time.Minute, "the backfill has begun", func() bool {
+			return len(w.view.Backfills) == 1 && len(w.messages) > 2000
+		})
+
 		w.setState(t, backfill.Paused)
 		advance(3 * time.Second)
 		before := w.publishedCount()
 		advance(time.Minute)
 		if got := w.publishedCount(); got != before {
-			t.Errorf("got %d messages while it was paused", got-before)
+			t.Errorf("got %d messages while paused, want none", got-before)
 		}
+
 		w.setState(t, backfill.Running)
-		w.until(t, time.Minute, "it goes on", func() bool { return len(w.messages) > before+2000 })
+		w.waitFor(t, time.Minute, "it goes on", func() bool { return len(w.messages) > before+2000 })
+
 		w.setState(t, backfill.Canceled)
 		advance(3 * time.Second)
 		before = w.publishedCount()
 		advance(time.Minute)
-		if got := w.View(); w.publishedCount() != before || len(got.Gaps) != 1 || got.Backfills[0].State != backfill.Canceled {
-			t.Errorf("got %d more messages and %+v, want it to be over and the gap open", w.publishedCount()-before, got)
+		if got := w.View(); w.publishedCount() != before || len(got.Gaps) != 1 ||
+			got.Backfills[0].State != backfill.Canceled {
+			t.Errorf("got %d more messages and %+v, want none, a canceled backfill and an open gap",
+				w.publishedCount()-before, got)
 		}
 	})
 }
@@ -140,15 +166,18 @@ func TestBackfill_StartsOverFromFirstRowAfterTableIsAltered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
+
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) > 2000 })
+		w.waitFor(t, time.Minute, "the backfill has begun", func() bool { return len(w.messages) > 2000 })
+
 		w.mu.Lock()
 		w.columns = []string{"id", "name"}
 		from := len(w.messages)
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-		if err := w.complete(from); err != nil {
+
+		w.waitFor(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+		if err := w.checkAllRowsThenSweep(from); err != nil {
 			t.Errorf("after the table was altered: %v", err)
 		}
 	})
@@ -159,13 +188,15 @@ func TestBackfill_StartsOverFromFirstRowAfterTableIsAltered(t *testing.T) {
 func TestTouchBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
-		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
+		w.readErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
 		w.touch(t, "(category = 5)")
+
 		for range 2 {
 			end := w.run(t, nil)
 			advance(3 * time.Second)
 			end()
 		}
+
 		if all := w.View().Backfills; len(all) != 1 || all[0].Where != "(category = 5)" || all[0].Error != "" {
 			t.Errorf("got %+v, want the same condition", all)
 		}
@@ -179,23 +210,31 @@ func TestBackfill_FailedSweepDoesNotBlockOtherTables(t *testing.T) {
 		w.tables[lines] = []int64{1, 2}
 		w.view.Gaps = []source.Gap{gap(items), gap(lines)}
 		w.noSweep = true
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "the rows of both tables come", func() bool { return len(w.messages) >= 12 })
+		w.waitFor(t, time.Minute, "the rows of both tables come", func() bool { return len(w.messages) >= 12 })
+
 		w.mu.Lock()
 		w.noSweep = false
 		w.mu.Unlock()
-		w.until(t, time.Minute, "both gaps are closed", func() bool { return len(w.closed) == 2 })
+		w.waitFor(t, time.Minute, "both gaps are closed", func() bool { return len(w.closed) == 2 })
 	})
 }
 
 func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
-		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
-		end := w.run(t, refreshes(time.Hour))
+		w.readErr = &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "public.items may not be read",
+			Fix: "GRANT SELECT ON public.items TO cdc",
+		}
+
+		end := w.run(t, refreshEvery(time.Hour))
 		defer end()
-		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].Error == w.unread.Error() })
+		w.waitFor(t, time.Minute, "the reason is stored", func() bool {
+			return len(w.view.Backfills) == 1 && w.view.Backfills[0].Error == w.readErr.Error()
+		})
 	})
 }
 
@@ -204,28 +243,39 @@ func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 func TestBackfill_SchedulesDelayMessageOnlyForRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running}}, 1
+		w.lastID = 1
+		w.view.Backfills = []backfill.Backfill{{
+			ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+			State: backfill.Running,
+		}}
 		router, err := route.New("shop", []route.Rule{{Match: "public.*", Delay: time.Minute}}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		end := w.run(t, func(c *backfill.Config) { c.Router = router })
 		defer end()
-		w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
+		w.waitFor(t, time.Minute, "the backfill is done", func() bool {
+			return w.view.Backfills[0].State == backfill.Done
+		})
+
 		for _, m := range w.messages {
-			if delayMessage := m.Delay > 0; delayMessage != (string(m.Key) == recentKey) {
-				t.Errorf("row %s has a delay message: %t", m.Key, delayMessage)
+			if got, want := m.Delay > 0, string(m.Key) == recentKey; got != want {
+				t.Errorf("row %s: got a delay message: %t, want %t", m.Key, got, want)
 			}
 		}
+
 		w.mu.Lock()
 		w.tables[items] = []int64{7, 8}
 		w.mu.Unlock()
-		if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
-			t.Fatal(err)
-		}
-		w.until(t, time.Minute, "the second is done", func() bool { return w.view.Backfills[1].State == backfill.Done })
+		w.requestBackfill(t, items)
+		w.waitFor(t, time.Minute, "the second is done", func() bool {
+			return w.view.Backfills[1].State == backfill.Done
+		})
+
 		if last := w.messages[len(w.messages)-1]; string(last.Key) != recentKey || last.Sweep != 0 || last.Delay == 0 {
-			t.Errorf("got %+v last, want a message with a delay message after the sweep, which is about the same row", last)
+			t.Errorf("got %+v last, want a message with a delay message after the sweep, which is about the same row",
+				last)
 		}
 	})
 }
@@ -235,11 +285,13 @@ func TestBackfill_RereadsPageAfterPublishFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
-		w.refuse = 7
+		w.failEvery = 7
+
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 5000 })
 		defer end()
-		w.until(t, 10*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-		if err := w.complete(0); err != nil {
+		w.waitFor(t, 10*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 	})

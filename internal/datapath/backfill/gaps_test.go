@@ -23,17 +23,22 @@ func TestGap_ClosesAfterAllRowsAndSweepAreSent(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(rows)
 				w.view.Gaps = []source.Gap{gap(items), {Table: items, From: "10", Cause: "it still lasts"}}
+
 				end := w.run(t, nil)
 				defer end()
 				limit := time.Minute
 				if rows == 0 { // the sweep is postponed
 					limit = 2 * time.Hour
 				}
-				w.until(t, limit, "the gap is closed", func() bool { return len(w.closed) > 0 })
-				if err := w.complete(0); err != nil {
+				w.waitFor(t, limit, "the gap is closed", func() bool { return len(w.closed) > 0 })
+
+				if err := w.checkAllRowsThenSweep(0); err != nil {
 					t.Error(err)
 				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionSummary() || view.Backfills[0].Rows != int64(rows) {
+				view := w.View()
+				if len(view.Gaps) != 1 || view.Gaps[0].To != "" ||
+					len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionSummary() ||
+					view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
 				if want := max(rows, 1) + 1; w.publishedCount() > want {
@@ -48,17 +53,20 @@ func TestMissedChanges_BackfillWaitsForOpenTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
-		w.unsettle = time.Hour
+		w.openFor = time.Hour
+
 		end := w.run(t, nil)
 		defer end()
 		advance(59 * time.Minute)
 		if w.publishedCount() != 0 {
-			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.publishedCount())
+			t.Errorf("got %d messages, want none while a transaction of the gap may be open", w.publishedCount())
 		}
-		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "the backfill is waiting for a long-running transaction to end") {
+
+		if all := w.View().Backfills; len(all) != 1 ||
+			!strings.Contains(all[0].Error, "the backfill is waiting for a long-running transaction to end") {
 			t.Errorf("got %+v, want a backfill that says what it waits for", all)
 		}
-		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+		w.waitFor(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
 	})
 }
 
@@ -68,6 +76,7 @@ func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
 		w.connectErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "the password is refused", Fix: "correct it"}
+
 		end := w.run(t, nil)
 		advance(time.Minute)
 		if all := w.View().Backfills; len(all) != 1 || all[0].Error != w.connectErr.Error() {
@@ -75,10 +84,11 @@ func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing
 		}
 		end()
 
-		w.connectErr, w.unsettle = nil, time.Minute // a node that has the new password
+		w.connectErr, w.openFor = nil, time.Minute // a node that has the new password
 		defer w.run(t, nil)()
-		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-		if err := w.complete(0); err != nil || w.publishedCount() != 10+1 {
+		w.waitFor(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
+		if err := w.checkAllRowsThenSweep(0); err != nil || w.publishedCount() != 10+1 {
 			t.Errorf("got %d messages and %v, want each row once and the sweep", w.publishedCount(), err)
 		}
 	})
@@ -88,13 +98,15 @@ func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing
 func TestGapRepair_DoesNotReadUnpublishedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
-		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
+		w.view.Gaps, w.readErr = []source.Gap{gap(items)},
+			&kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
 		router, err := route.New("shop", []route.Rule{{Match: items, Unpublished: true}}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		defer w.run(t, func(c *backfill.Config) { c.Router = router })()
-		w.until(t, 5*time.Second, "the gap is closed", w.healed)
+		w.waitFor(t, 5*time.Second, "the gap is closed", w.gapsClosed)
 	})
 }
 
@@ -105,20 +117,22 @@ func TestAutoStartMode_SelectsWhichBackfillsStart(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(10)
 				w.view.Gaps = []source.Gap{gap(items), existing}
+
 				end := w.run(t, func(c *backfill.Config) { c.Mode = mode })
 				defer end()
 				advance(time.Minute)
 				if got := w.View().Gaps; len(got) != left {
 					t.Errorf("got the gaps %+v, want %d", got, left)
 				}
+
 				for _, table := range []string{items, lines} {
 					// In every mode, a backfill that an operator requests closes the gaps.
-					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
-						t.Fatal(err)
-					}
+					w.requestBackfill(t, table)
 				}
+
 				advance(time.Minute)
-				if got := w.View(); len(got.Gaps) != 0 || got.Backfills[0].State != backfill.Done || got.Backfills[1].State != backfill.Done {
+				if got := w.View(); len(got.Gaps) != 0 || got.Backfills[0].State != backfill.Done ||
+					got.Backfills[1].State != backfill.Done {
 					t.Errorf("got %+v, want no gap and two backfills that are done", got)
 				}
 			})
@@ -133,13 +147,16 @@ func TestAutomaticBackfill_IsRemovedWhenAutoStartIsTurnedOff(t *testing.T) {
 		run := func(mode backfill.AutoStartMode) (end func()) {
 			return w.run(t, func(c *backfill.Config) { c.Mode, c.Rate = mode, 1000 })
 		}
+
 		end := run(backfill.Gaps)
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 })
+		w.waitFor(t, time.Minute, "the backfill has begun", func() bool { return len(w.view.Backfills) == 1 })
 		end()
+
 		before := w.publishedCount()
 		end = run(backfill.Off)
 		defer end()
 		advance(time.Minute)
+
 		if got := w.View(); w.publishedCount() != before || len(got.Backfills) != 0 || len(got.Gaps) != 1 {
 			t.Errorf("got %d more messages and %+v, want no backfill and the gap", w.publishedCount()-before, got)
 		}
@@ -156,14 +173,17 @@ func TestMissedChanges_AreNotRepairedByPartialBackfill(t *testing.T) {
 			{ID: 2, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, For: "search"},
 		}
 		w.lastID = 2
+
 		end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
 		defer end()
-		w.until(t, time.Minute, "both are done", func() bool {
+		w.waitFor(t, time.Minute, "both are done", func() bool {
 			return w.view.Backfills[0].State == backfill.Done && w.view.Backfills[1].State == backfill.Done
 		})
+
 		if len(w.View().Gaps) != 1 {
-			t.Error("the gap was closed")
+			t.Error("got no single open gap, want the gap to stay open")
 		}
+
 		sweeps := map[string]int{}
 		for _, m := range w.messages {
 			if m.Sweep > 0 {
@@ -180,17 +200,24 @@ func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testi
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
-		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
+		w.readErr = &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "public.items may not be read",
+			Fix: "GRANT SELECT ON public.items TO cdc",
+		}
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 })
-		if got := w.View().Backfills[0]; got.Error != w.unread.Error() || got.State != backfill.Running {
+		w.waitFor(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 })
+		if got := w.View().Backfills[0]; got.Error != w.readErr.Error() || got.State != backfill.Running {
 			t.Errorf("got %+v, want the fault", got)
 		}
+
 		w.mu.Lock()
-		w.unread = nil
+		w.readErr = nil
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionSummary() })
+		w.waitFor(t, time.Minute, "the gap is closed after the GRANT", func() bool {
+			return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionSummary()
+		})
 	})
 }
 
@@ -201,11 +228,19 @@ func TestManualBackfill_KeepsGapIfOldTransactionIsOpen(t *testing.T) {
 		t.Run(open.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(10)
-				w.view.Gaps, w.unsettle = []source.Gap{gap(items)}, open
-				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running}}, 1
+				w.view.Gaps, w.openFor = []source.Gap{gap(items)}, open
+				w.lastID = 1
+				w.view.Backfills = []backfill.Backfill{{
+					ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+					State: backfill.Running,
+				}}
+
 				end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
 				defer end()
-				w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
+				w.waitFor(t, time.Minute, "the backfill is done", func() bool {
+					return w.view.Backfills[0].State == backfill.Done
+				})
+
 				if got := w.View().Gaps; len(got) != left {
 					t.Errorf("got the gaps %+v with a transaction that stays open for %s, want %d", got, open, left)
 				}

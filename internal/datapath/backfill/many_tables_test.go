@@ -109,7 +109,8 @@ func (w *manyTables) wantRowsBeforeSweeps(t *testing.T) {
 
 		since := slices.DeleteFunc(rows[m.Table], func(row kafkasync.Message) bool { return row.Seq <= m.Sweep })
 		ids := w.tables[m.Table]
-		swept[m.Table] = len(since) == len(ids) && (len(ids) == 0 || number(string(since[0].Key)) == ids[0] && since[1].Seq < m.Seq)
+		swept[m.Table] = len(since) == len(ids) &&
+			(len(ids) == 0 || number(string(since[0].Key)) == ids[0] && since[1].Seq < m.Seq)
 	}
 
 	for _, c := range w.view.Covered {
@@ -127,8 +128,9 @@ func TestManyTables_ShareTheFixedCosts(t *testing.T) {
 
 		end := w.start(t, func(c *backfill.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		defer end()
-		w.until(t, time.Minute, "the initial snapshot", w.healed)
+		w.waitFor(t, time.Minute, "the initial snapshot", w.gapsClosed)
 		end()
+
 		w.wantRowsBeforeSweeps(t)
 
 		for what, count := range map[string]struct{ got, most int }{
@@ -166,7 +168,7 @@ func TestManyTables_CloseNoGapWhoseMessagesWereRefused(t *testing.T) {
 		w.noSweep = false
 		w.mu.Unlock()
 
-		w.until(t, time.Minute, "the initial snapshot", w.healed)
+		w.waitFor(t, time.Minute, "the initial snapshot", w.gapsClosed)
 		end()
 		w.wantRowsBeforeSweeps(t)
 	})
@@ -176,22 +178,23 @@ func TestManyTables_CloseNoGapWhoseMessagesWereRefused(t *testing.T) {
 func TestManyTables_AreReadAgainAfterWaitingForSlowTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newManyTables(5)
-		w.takes = func(int) time.Duration {
+		w.readTime = func(int) time.Duration {
 			if w.reads() == 3 {
 				return 50 * time.Second
 			}
 			return 0
 		}
+
 		end := w.start(t, func(*backfill.Config) {})
 		defer end()
 
-		w.until(t, 10*time.Minute, "the initial snapshot", w.healed)
+		w.waitFor(t, 10*time.Minute, "the initial snapshot", w.gapsClosed)
 		end()
 		w.wantRowsBeforeSweeps(t)
 
 		for i, m := range w.messages {
 			if age := w.times[i].Sub(m.Committed); age > 5*time.Second {
-				t.Errorf("got a row of %s that was read %s earlier", m.Table, age)
+				t.Errorf("got a row of %s that was read %s earlier, want at most 5s", m.Table, age)
 			}
 		}
 	})
@@ -202,9 +205,9 @@ func TestManyTables_ObeyRateLimit(t *testing.T) {
 		w, began := newManyTables(1000), time.Now()
 		defer w.start(t, func(c *backfill.Config) { c.Rate = 200 })()
 
-		w.until(t, time.Minute, "the initial snapshot", w.healed)
+		w.waitFor(t, time.Minute, "the initial snapshot", w.gapsClosed)
 		if took := time.Since(began); took < 8*time.Second || took > 11*time.Second {
-			t.Errorf("got %s for 1800 rows at 200 a second", took)
+			t.Errorf("got %s for 1800 rows at 200 a second, want 8s to 11s", took)
 		}
 	})
 }

@@ -17,17 +17,28 @@ func TestPrune_KeepsFinishedManualBackfillsForAtLeastAMinute(t *testing.T) {
 		w := newSimulation(10)
 		w.refused = "no_such_column"
 		for id := uint64(1); id <= started; id++ {
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: id, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Where: "id < 5"})
+			w.view.Backfills = append(w.view.Backfills,
+				backfill.Backfill{
+					ID: id, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running,
+					Where: "id < 5",
+				})
 		}
 		w.view.Backfills[0].Where, w.lastID = w.refused, started
+
 		defer w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })()
-		w.until(t, time.Minute, "all have ended", func() bool {
-			return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool { return one.State == backfill.Running })
+		w.waitFor(t, time.Minute, "all have ended", func() bool {
+			return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
+				return one.State == backfill.Running
+			})
 		})
+
 		advance(5 * time.Second)
 		if got := w.View().Backfills; len(got) != started || got[0].State != backfill.Failed {
-			t.Errorf("got %d backfills, the first of them %+v, want all %d, and that it failed", len(got), got[0], started)
+			t.Errorf("got %d backfills, the first %+v, want all %d, the first failed", len(got), got[0], started)
 		}
-		w.until(t, 2*time.Minute, "the older ones are forgotten", func() bool { return len(w.view.Backfills) == kept })
+
+		w.waitFor(t, 2*time.Minute, "the older ones are forgotten", func() bool {
+			return len(w.view.Backfills) == kept
+		})
 	})
 }

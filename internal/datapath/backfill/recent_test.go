@@ -34,10 +34,13 @@ type recentSimulation struct {
 	scanErr  error
 }
 
-// newRecentSimulation has two tables with a gap from 3 to 9. Rows 5 and `rows` of each changed in the
-// gap, and row 6 before it.
+// newRecentSimulation has two tables with a gap from 3 to 9. Rows 5 and `rows` of each changed in
+// the gap, and row 6 before it.
 func newRecentSimulation(rows int) *recentSimulation {
-	w := &recentSimulation{simulation: newSimulation(rows), written: map[string]map[int64]int64{}, horizons: []source.Horizon{"1", "2", "8"}}
+	w := &recentSimulation{
+		simulation: newSimulation(rows), written: map[string]map[int64]int64{},
+		horizons: []source.Horizon{"1", "2", "8"},
+	}
 	w.tables[lines] = w.tables[items]
 	for _, table := range []string{items, lines} {
 		w.written[table] = map[int64]int64{5: 4, 6: 1, int64(rows): 5}
@@ -49,13 +52,14 @@ func newRecentSimulation(rows int) *recentSimulation {
 func (w *recentSimulation) start(t *testing.T, change func(*backfill.Config)) (end func()) {
 	t.Helper()
 	return w.run(t, func(c *backfill.Config) {
-		if c.Source, c.Horizons, c.Repository, c.Rate = w, w, w, 1000; change != nil {
+		c.Source, c.Horizons, c.Repository, c.Rate = w, w, w, 1000
+		if change != nil {
 			change(c)
 		}
 	})
 }
 
-func (w *recentSimulation) with(do func()) {
+func (w *recentSimulation) locked(do func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	do()
@@ -63,22 +67,22 @@ func (w *recentSimulation) with(do func()) {
 
 func (w *recentSimulation) View() backfill.View {
 	view := w.simulation.View()
-	w.with(func() { view.Checkpoint = w.view.Checkpoint })
+	w.locked(func() { view.Checkpoint = w.view.Checkpoint })
 	return view
 }
 
 func (w *recentSimulation) Horizons() (all []source.Horizon) {
-	w.with(func() { all = slices.Clone(w.horizons) })
+	w.locked(func() { all = slices.Clone(w.horizons) })
 	return all
 }
 
 func (w *recentSimulation) SaveHorizons(_ context.Context, _ string, all []source.Horizon) error {
-	w.with(func() { w.horizons = slices.Sorted(slices.Values(all)) })
+	w.locked(func() { w.horizons = slices.Sorted(slices.Values(all)) })
 	return nil
 }
 
 func (w *recentSimulation) CurrentHorizon() (h source.Horizon) {
-	w.with(func() { h = w.current })
+	w.locked(func() { h = w.current })
 	return h
 }
 
@@ -105,6 +109,7 @@ func (r recentReader) NextRecent(_ context.Context, page source.RecentPage, b *s
 	advance(scanTime)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	b.Reset()
 	r.w.scans++
 	ids, from := r.tables[page.Table], int(number(page.After))
@@ -115,7 +120,8 @@ func (r recentReader) NextRecent(_ context.Context, page source.RecentPage, b *s
 			r.read[strconv.FormatInt(id, 10)] = r.seq
 		}
 	}
-	return source.Progress{Read: len(b.Changes), More: end < len(ids), Last: strconv.Itoa(end), Took: scanTime}, r.w.scanErr
+	return source.Progress{Read: len(b.Changes), More: end < len(ids), Last: strconv.Itoa(end), Took: scanTime},
+		r.w.scanErr
 }
 
 // sent describes the messages from an index on, such as "items 5". The caller holds mu.
@@ -129,8 +135,8 @@ func (w *recentSimulation) sent(from int) (all []string) {
 // wantFirst waits for the first messages, and compares them in sorted order.
 func (w *recentSimulation) wantFirst(t *testing.T, want ...string) {
 	t.Helper()
-	w.until(t, time.Minute, "the first messages", func() bool { return len(w.messages) >= len(want) })
-	w.with(func() {
+	w.waitFor(t, time.Minute, "the first messages", func() bool { return len(w.messages) >= len(want) })
+	w.locked(func() {
 		if got := slices.Sorted(slices.Values(w.sent(0)[:len(want)])); !slices.Equal(got, want) {
 			t.Errorf("got %q first, want %q", got, want)
 		}
@@ -139,8 +145,8 @@ func (w *recentSimulation) wantFirst(t *testing.T, want ...string) {
 
 func (w *recentSimulation) wantRepaired(t *testing.T) {
 	t.Helper()
-	w.until(t, 24*time.Hour, "the repair", func() bool { return len(w.view.Gaps) == 0 })
-	if err := w.complete(0); err != nil {
+	w.waitFor(t, 24*time.Hour, "the repair", func() bool { return len(w.view.Gaps) == 0 })
+	if err := w.checkAllRowsThenSweep(0); err != nil {
 		t.Error(err)
 	}
 }
@@ -149,19 +155,24 @@ func TestRecent_ComesForAllTablesBeforeAnyWholeTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, began := newRecentSimulation(20_000), time.Now()
 		w.tables[lines], w.written[lines] = w.tables[lines][:10], map[int64]int64{5: 4}
+
 		defer w.start(t, nil)()
 		w.wantFirst(t, "items 20000", "items 5", "lines 5")
+
 		// At backfill_rate, the rows that were only read would take 20 s.
 		if took, least := time.Since(began), 4*19*scanTime; took < least || took > least+3*time.Second {
-			t.Errorf("the first stage took %s, want a little over %s, a quarter of which are queries", took, least)
+			t.Errorf("got %s for the first stage, want a little over %s, a quarter of it in queries", took, least)
 		}
 		if !slices.Contains(w.View().Gaps, gap(items)) {
 			t.Errorf("got the gaps %+v after the first stage, want that of items", w.View().Gaps)
 		}
+
 		w.wantRepaired(t)
 		for _, b := range w.View().Backfills {
 			if b.Table == items && (b.Rows != 20_000 || b.Recent.Rows != 2 || b.Took > 21*time.Second) {
-				t.Errorf("got %+v, want a summary that counts only the whole table for the delete guard and the cooldown", b)
+				t.Errorf("got %+v, "+
+					"want a summary that counts only the whole table for the delete guard and the cooldown",
+					b)
 			}
 		}
 	})
@@ -171,25 +182,30 @@ func TestRecent_ResumesAfterLeaderChangeAndObeysPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newRecentSimulation(50_000)
 		w.view.Gaps = w.view.Gaps[:1]
+
 		end := w.start(t, nil)
-		w.until(t, time.Minute, "half of the scan", func() bool { return w.scans >= 25 })
+		w.waitFor(t, time.Minute, "half of the scan", func() bool { return w.scans >= 25 })
 		end()
+
 		w.setState(t, backfill.Paused)
 		var held atomic.Bool
 		scans := w.scans
 		defer w.start(t, func(c *backfill.Config) { c.Held = func(*backfill.Backfill) bool { return held.Load() } })()
 		advance(time.Minute)
+
 		held.Store(true)
 		w.setState(t, backfill.Running)
 		advance(time.Minute)
-		w.with(func() {
+		w.locked(func() {
 			if w.scans != scans || w.pages != 0 {
 				t.Errorf("got %d scans and %d pages while paused or throttled, want none", w.scans-scans, w.pages)
 			}
 		})
+
 		held.Store(false)
 		w.wantFirst(t, "items 5", "items 50000")
 		w.wantRepaired(t)
+
 		if w.scans > 50+4 {
 			t.Errorf("got %d scans of 50 pages, want at most one turn repeated", w.scans)
 		}
@@ -208,6 +224,7 @@ func TestRecent_FallsBackToWholeTable(t *testing.T) {
 				w := newRecentSimulation(3000)
 				w.view.Gaps = w.view.Gaps[:1]
 				change(w)
+
 				defer w.start(t, nil)()
 				w.wantFirst(t, "items 1", "items 2")
 				w.wantRepaired(t)
@@ -221,13 +238,17 @@ func TestRecent_IsSkippedOnlyForTableThatIsStillSmall(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newRecentSimulation(rows)
 			w.view.Gaps = w.view.Gaps[:1]
-			w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 10}}, 1
+			w.lastID = 1
+			w.view.Backfills = []backfill.Backfill{{
+				ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
+				State: backfill.Done, Rows: 10,
+			}}
 			defer w.start(t, nil)()
 
 			w.wantFirst(t, want...)
 			w.wantRepaired(t)
-			if got := w.scans > 0; got != (rows > 10) {
-				t.Errorf("got %d scans for the recent ones of %d rows", w.scans, rows)
+			if got, want := w.scans > 0, rows > 10; got != want {
+				t.Errorf("%d rows: got %d scans for recent rows, want any: %t", rows, w.scans, want)
 			}
 		})
 	}
@@ -239,24 +260,32 @@ func TestRecent_WaitsNeitherForRunningRepairNorForCooldown(t *testing.T) {
 		w := newRecentSimulation(rows)
 		w.view.Gaps = w.view.Gaps[:1]
 		defer w.start(t, nil)()
+
 		miss := func(from, to source.Position, id int64) {
 			t.Helper()
 			sent := w.publishedCount()
-			w.with(func() {
-				w.horizons, w.written[items][id] = append(w.horizons, source.Horizon(from)), number(string(to))
+			w.locked(func() {
+				w.horizons = append(w.horizons, source.Horizon(from))
+				w.written[items][id] = number(string(to))
 				w.view.Gaps = append(w.view.Gaps, source.Gap{Table: items, From: from, To: to, Cause: "a test"})
 			})
-			w.until(t, 30*time.Second, "the missed row", func() bool { return slices.Contains(w.sent(sent), "items "+strconv.FormatInt(id, 10)) })
+			w.waitFor(t, 30*time.Second, "the missed row", func() bool {
+				return slices.Contains(w.sent(sent), "items "+strconv.FormatInt(id, 10))
+			})
 		}
-		w.until(t, time.Minute, "the whole table", func() bool { return len(w.messages) > 1000 })
+
+		w.waitFor(t, time.Minute, "the whole table", func() bool { return len(w.messages) > 1000 })
 		miss("10", "11", rows-1)
-		w.until(t, 2*time.Minute, "the first sweep", func() bool { return w.swept == 1 })
+
+		w.waitFor(t, 2*time.Minute, "the first sweep", func() bool { return w.swept == 1 })
 		miss("12", "13", rows-2)
+
 		sent := w.publishedCount()
 		advance(8 * time.Minute)
 		if got := w.publishedCount() - sent; got != 0 {
 			t.Errorf("got %d messages during the cooldown, want none", got)
 		}
+
 		w.wantRepaired(t)
 		if w.scans != 3*rows/scanRows {
 			t.Errorf("got %d scans, want %d: one of the table for each gap", w.scans, 3*rows/scanRows)
@@ -281,26 +310,34 @@ func TestRecent_ServesTouchesAndJoinsOfUnpublishedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, lookups := newRecentSimulation(100), &slowLookups{}
 		w.view.Gaps = w.view.Gaps[1:]
+
 		touch := route.TouchRule{Table: items, Columns: []route.Column{{Name: "id", Source: "id"}}}
-		router, err := route.New("shop", []route.Rule{{Match: lines, Unpublished: true, Touches: []route.TouchRule{touch}}, {Match: items}}, route.Encoding{})
+		router, err := route.New("shop", []route.Rule{
+			{Match: lines, Unpublished: true, Touches: []route.TouchRule{touch}}, {Match: items},
+		}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		table := source.Description{
-			Definition: source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, Forms: map[string]source.TextFormat{"id": source.FormInt},
+			Definition: source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}},
+			Forms:      map[string]source.TextFormat{"id": source.FormInt},
 		}
 		router.SetTableDefinitions(map[string]source.Description{items: table, lines: table})
+
 		change := func(c *backfill.Config) { c.Router, c.Dependents = router, lookups }
 		end := w.start(t, change)
 		w.wantFirst(t, "items 100", "items 5")
 		advance(time.Minute)
 		end() // the queued lookups are lost
+
 		if w.messages[0].Op != kafkasync.Updated || len(w.messages) != 2 {
 			t.Errorf("got %+v, want two updates", w.messages)
 		}
+
 		lookups.released.Store(true)
 		defer w.start(t, change)()
-		w.until(t, time.Minute, "the repair", func() bool { return len(w.view.Gaps) == 0 })
+		w.waitFor(t, time.Minute, "the repair", func() bool { return len(w.view.Gaps) == 0 })
 		if got := lookups.rows.Load(); got != 4 {
 			t.Errorf("got lookups of %d rows, want both rows from each leader", got)
 		}
@@ -312,6 +349,7 @@ func TestHorizons_AreKeptForCheckpointAndGaps(t *testing.T) {
 		w := newRecentSimulation(1)
 		w.view.Gaps[0].To, w.view.Gaps = "", w.view.Gaps[:1]
 		defer w.start(t, nil)()
+
 		for _, step := range []struct {
 			checkpoint source.Position
 			current    source.Horizon
@@ -321,7 +359,7 @@ func TestHorizons_AreKeptForCheckpointAndGaps(t *testing.T) {
 			{"9", "20", []source.Horizon{"10", "2", "8"}}, // the pipeline lags
 			{"15", "30", []source.Horizon{"10", "2", "30"}},
 		} {
-			w.with(func() { w.view.Checkpoint, w.current = step.checkpoint, step.current })
+			w.locked(func() { w.view.Checkpoint, w.current = step.checkpoint, step.current })
 			advance(2 * time.Second)
 			if got := w.Horizons(); !slices.Equal(got, step.want) {
 				t.Errorf("at %s: got the horizons %q, want %q", step.checkpoint, got, step.want)

@@ -34,17 +34,17 @@ type simulation struct {
 	tables     map[string][]int64           // ids, in order
 	last       *source.Table                // of the last row read; a new pointer means a new plan
 	columns    []string                     // of every table
-	unread     error                        // returned when a page of items is read
+	readErr    error                        // returned when a page of items is read
 	refused    string                       // a condition that the server rejects
 	refusal    error                        // the error for that condition
-	slow       func(p source.Page) bool     // reports whether a page times out; nil: none does
-	slowed     int                          // number of such pages
+	timesOut   func(p source.Page) bool     // reports whether a page times out; nil: none does
+	timeouts   int                          // number of such pages
 	shapes     map[string]string            // the table's columns, by the last key of each page
-	takes      func(rows int) time.Duration // time to read a page; nil: none
+	readTime   func(rows int) time.Duration // time to read a page; nil: none
 	search     time.Duration                // time to search all rows of a condition
-	large      int                          // rows per page if the rows are large; 0: no limit
+	pageLimit  int                          // rows per page if the rows are large; 0: no limit
 	discarded  int                          // rows sent past the end of a page, and discarded
-	unsettle   time.Duration                // how long transactions stay open
+	openFor    time.Duration                // how long transactions stay open
 	connectErr error                        // returned for a new connection
 	pages      int                          // number of pages that were read
 	searches   int                          // pages that needed a search
@@ -52,18 +52,18 @@ type simulation struct {
 	// read.
 	read map[string]int64
 
-	seq      int64
-	messages []kafkasync.Message
-	times    []time.Time // when each message arrived
-	swept    int         // number of the messages that are sweeps of items
-	behind   time.Duration
-	created  uint64        // rows that changes have created
-	refuse   int           // every n-th call of Publish fails; 0: none
-	calls    int           // number of calls of Publish
-	perRow   time.Duration // time to publish a row
-	noSweep  bool          // a sweep cannot be published yet
-	maxAge   time.Duration // rows that were read longer ago cannot be published; 0: no limit
-	early    error         // a row was read before its number was reserved
+	seq       int64
+	messages  []kafkasync.Message
+	times     []time.Time // when each message arrived
+	swept     int         // number of the messages that are sweeps of items
+	behind    time.Duration
+	created   uint64        // rows that changes have created
+	failEvery int           // every n-th call of Publish fails; 0: none
+	calls     int           // number of calls of Publish
+	perRow    time.Duration // time to publish a row
+	noSweep   bool          // a sweep cannot be published yet
+	maxAge    time.Duration // rows that were read longer ago cannot be published; 0: no limit
+	early     error         // a row was read before its number was reserved
 
 	view   backfill.View
 	lastID uint64
@@ -71,8 +71,12 @@ type simulation struct {
 }
 
 func newSimulation(rows int) *simulation {
-	w := &simulation{tables: map[string][]int64{}, read: map[string]int64{}, shapes: map[string]string{}, columns: []string{"id"}, seq: 1000}
+	w := &simulation{
+		tables: map[string][]int64{}, read: map[string]int64{}, shapes: map[string]string{},
+		columns: []string{"id"}, seq: 1000,
+	}
 	w.refusal = &kafkasync.Fault{Class: kafkasync.Stop, What: "the condition cannot be used"}
+
 	for i := range rows {
 		w.tables[items] = append(w.tables[items], int64(i+1))
 	}
@@ -91,18 +95,22 @@ func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func(
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cfg := backfill.Config{
-		Pipeline: "shop", Source: w, Router: router, Repository: w, Mode: backfill.All, Logger: slog.New(slog.DiscardHandler),
+		Pipeline: "shop", Source: w, Router: router, Repository: w, Mode: backfill.All,
+		Logger:  slog.New(slog.DiscardHandler),
 		Refresh: func(string) time.Duration { return 0 },
 		Again:   func(err error) bool { return errors.Is(err, errAgain) },
 	}
 	if change != nil {
 		change(&cfg)
 	}
+
 	runner, err := backfill.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- runner.Run(ctx, outlet{w}) }()
@@ -130,8 +138,9 @@ func (r reader) Close() error { return nil }
 
 func (r reader) AwaitOpenTransactions(ctx context.Context) error {
 	r.mu.Lock()
-	d := r.unsettle
+	d := r.openFor
 	r.mu.Unlock()
+
 	select {
 	case <-time.After(d):
 		return nil
@@ -141,30 +150,36 @@ func (r reader) AwaitOpenTransactions(ctx context.Context) error {
 }
 
 func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
-	if r.slow != nil && r.slow(page) {
+	if r.timesOut != nil && r.timesOut(page) {
 		advance(time.Minute)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.slowed++
+		r.timeouts++
 		return source.Progress{Last: page.After}, fmt.Errorf("reading: %w", context.DeadlineExceeded)
 	}
+
 	began := time.Now()
-	if r.takes != nil {
-		advance(r.takes(page.Limit))
+	if r.readTime != nil {
+		advance(r.readTime(page.Limit))
 	}
 	if page.Indexed {
 		advance(r.search)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pages++
 	if page.Indexed {
 		r.searches++
 	}
+
 	b.Reset()
-	p := source.Progress{Last: page.After, Shape: fmt.Sprint(r.columns), Total: int64(len(r.tables[page.Table])), Took: time.Since(began)}
-	if r.unread != nil && page.Table == items {
-		return p, r.unread
+	p := source.Progress{
+		Last: page.After, Shape: fmt.Sprint(r.columns), Total: int64(len(r.tables[page.Table])),
+		Took: time.Since(began),
+	}
+	if r.readErr != nil && page.Table == items {
+		return p, r.readErr
 	}
 	if page.Where != "" && page.Where == r.refused {
 		return p, r.refusal
@@ -172,10 +187,12 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 	if page.After != "" && r.shapes[page.After] != p.Shape {
 		return p, errors.New("the table has another key by now")
 	}
+
 	after := number(page.After) // 0 for the first page
 	first, _ := slices.BinarySearch(r.tables[page.Table], after+1)
 	for _, id := range r.tables[page.Table][first:] {
-		if p.More = r.large > 0 && p.Read == r.large; p.More || p.Read == page.Limit {
+		p.More = r.pageLimit > 0 && p.Read == r.pageLimit
+		if p.More || p.Read == page.Limit {
 			break
 		}
 		p.Read, p.Last = p.Read+1, strconv.FormatInt(id, 10)
@@ -183,11 +200,12 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 			continue
 		}
 		b.Changes = append(b.Changes, r.row(page.Table, id))
-		if r.large > 0 {
-			b.CopyToArena(make([]byte, source.MaxBatchBytes/r.large+1))
+		if r.pageLimit > 0 {
+			b.CopyToArena(make([]byte, source.MaxBatchBytes/r.pageLimit+1))
 		}
 		r.read[p.Last] = r.seq
 	}
+
 	if p.More {
 		r.discarded += min(page.Limit, len(r.tables[page.Table])) - p.Read
 	}
@@ -220,7 +238,8 @@ func (w *simulation) row(table string, id int64) source.Change {
 	}
 	return source.Change{
 		Table: w.last,
-		Op:    kafkasync.Refreshed, Committed: time.Now(), New: []source.Value{{Kind: source.Int, Bytes: strconv.AppendInt(nil, id, 10)}},
+		Op:    kafkasync.Refreshed, Committed: time.Now(),
+		New: []source.Value{{Kind: source.Int, Bytes: strconv.AppendInt(nil, id, 10)}},
 	}
 }
 
@@ -239,24 +258,30 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	o.mu.Lock()
 	took := time.Duration(len(messages)) * o.perRow
 	o.mu.Unlock()
 	advance(max(took, over))
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.calls++; o.refuse > 0 && o.calls%o.refuse == 0 {
+	o.calls++
+	if o.failEvery > 0 && o.calls%o.failEvery == 0 {
 		return errAgain
 	}
 	if o.noSweep && slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return m.Sweep > 0 }) {
 		return errAgain
 	}
-	if o.maxAge > 0 && slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return time.Since(m.Committed) > o.maxAge }) {
+	if o.maxAge > 0 &&
+		slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return time.Since(m.Committed) > o.maxAge }) {
 		return errAgain
 	}
+
 	for _, m := range messages {
 		if read, is := o.read[string(m.Key)]; is && m.Seq >= read {
-			o.early = fmt.Errorf("row %s was read before its number %d was reserved: a change from between would lose against it", m.Key, m.Seq)
+			o.early = fmt.Errorf("row %s was read before its number %d was reserved: "+
+				"a change from between would lose against it", m.Key, m.Seq)
 			return o.early
 		}
 		m.Key = slices.Clone(m.Key) // the page's memory is reused
@@ -291,12 +316,16 @@ func (w *simulation) CheckNodesSupportBackfills(context.Context, bool) error { r
 func (w *simulation) View() backfill.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return backfill.View{Backfills: slices.Clone(w.view.Backfills), Gaps: slices.Clone(w.view.Gaps), Covered: w.view.Covered}
+	return backfill.View{
+		Backfills: slices.Clone(w.view.Backfills), Gaps: slices.Clone(w.view.Gaps),
+		Covered: w.view.Covered,
+	}
 }
 
 func (w *simulation) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	at := slices.IndexFunc(w.view.Backfills, func(o backfill.Backfill) bool { return o.ID == one.ID })
 	switch {
 	case one.ID != 0 && (at < 0 || w.view.Backfills[at].Revision != one.Revision):
@@ -311,6 +340,7 @@ func (w *simulation) Save(_ context.Context, one backfill.Backfill, closed []sou
 		one.ID, one.Revision = w.lastID, 1
 		w.view.Backfills = append(w.view.Backfills, one)
 	}
+
 	w.closed = append(w.closed, closed...)
 	w.view.Gaps = slices.DeleteFunc(w.view.Gaps, func(g source.Gap) bool { return slices.Contains(closed, g) })
 	return one, nil
@@ -333,7 +363,8 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.QueueTouchBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
+	err := backfill.QueueTouchBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where})
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -351,8 +382,8 @@ func (w *simulation) setState(t *testing.T, state backfill.State) {
 // advance advances the bubble's virtual time.
 func advance(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 
-// until advances the bubble's virtual time until the condition holds.
-func (w *simulation) until(t *testing.T, limit time.Duration, what string, is func() bool) {
+// waitFor advances the bubble's virtual time until the condition holds.
+func (w *simulation) waitFor(t *testing.T, limit time.Duration, what string, is func() bool) {
 	t.Helper()
 	began := time.Now()
 	for end := began.Add(limit); ; advance(max(10*time.Millisecond, time.Since(began)/200)) {
@@ -369,24 +400,30 @@ func (w *simulation) until(t *testing.T, limit time.Duration, what string, is fu
 	}
 }
 
-// complete checks the messages of a backfill of all items, starting at index from. Every row must
-// be followed by a sweep whose sequence number was reserved before those of all rows.
-func (w *simulation) complete(from int) error {
+// checkAllRowsThenSweep checks the messages of a backfill of all items, starting at index from.
+// Every row must be followed by a sweep whose sequence number was reserved before those of all
+// rows.
+func (w *simulation) checkAllRowsThenSweep(from int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	sweep := slices.IndexFunc(w.messages[from:], func(m kafkasync.Message) bool { return m.Table == items && m.Sweep > 0 })
+
+	sweep := slices.IndexFunc(w.messages[from:], func(m kafkasync.Message) bool {
+		return m.Table == items && m.Sweep > 0
+	})
 	if sweep < 0 {
-		return fmt.Errorf("no sweep came behind %d messages", len(w.messages)-from)
+		return fmt.Errorf("got no sweep in %d messages, want one", len(w.messages)-from)
 	}
+
 	since := w.messages[from+sweep].Sweep
-	publishedCount := map[string]bool{}
+	published := map[string]bool{}
 	for _, m := range w.messages[from : from+sweep] {
 		if m.Seq > since {
-			publishedCount[string(m.Key)] = true
+			published[string(m.Key)] = true
 		}
 	}
+
 	for _, id := range w.tables[items] {
-		if !publishedCount[strconv.FormatInt(id, 10)] {
+		if !published[strconv.FormatInt(id, 10)] {
 			return fmt.Errorf("the sweep came, and row %d has not", id)
 		}
 	}

@@ -38,14 +38,17 @@ func (w *simulation) sweeps() int {
 	return w.swept
 }
 
-func (w *simulation) startBackfill(t *testing.T) {
+// requestBackfill starts a backfill of a whole table, as an operator would.
+func (w *simulation) requestBackfill(t *testing.T, table string) {
 	t.Helper()
-	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
+	one := backfill.Backfill{Table: table, Why: backfill.Requested, State: backfill.Running}
+	if _, err := w.Save(t.Context(), one, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
+// gapsClosed is a condition for waitFor, which holds mu.
+func (w *simulation) gapsClosed() bool { return len(w.view.Gaps) == 0 }
 
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.
@@ -61,40 +64,51 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 		"the last rows":  {rows - 99, rows, "public.items has shrunk from 12,000 to 100 rows; "},
 	} {
 		for end, change := range map[string]func(t *testing.T, w *simulation){
-			"a person orders a backfill": func(t *testing.T, w *simulation) { w.startBackfill(t) },
+			"a person orders a backfill": func(t *testing.T, w *simulation) { w.requestBackfill(t, items) },
 			"the rows come back":         func(_ *testing.T, w *simulation) { w.setRows(1, rows/2) },
 		} {
 			t.Run(name+", until "+end, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newSimulation(0)
-					w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: rows}}, 1
+					w.lastID = 1
+					w.view.Backfills = []backfill.Backfill{{
+						ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
+						State: backfill.Done, Rows: rows,
+					}}
 					w.setRows(left.from, left.to)
 					w.addGap("1", "the slot was lost")
+
 					for range 2 { // nodes
 						stop := w.run(t, nil)
 						advance(90 * time.Minute)
 						stop()
 					}
+
 					var waits backfill.Backfill
 					for _, one := range w.View().Backfills {
 						if one.State == backfill.Running {
 							waits = one
 						}
 					}
-					if w.sweeps() != 0 || w.healed() || !strings.HasPrefix(waits.Error, left.says) || !strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
+					if w.sweeps() != 0 || w.gapsClosed() || !strings.HasPrefix(waits.Error, left.says) ||
+						!strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
 						t.Fatalf("got %d sweeps and %+v, want none, and why", w.sweeps(), waits)
 					}
 					if got, maxWanted := w.publishedCount(), int(left.to-left.from+1)*4; got > maxWanted {
 						t.Errorf("got %d messages, want at most %d", got, maxWanted)
 					}
+
 					defer w.run(t, nil)()
 					change(t, w)
-					w.until(t, 5*time.Minute, "the gap is closed", w.healed)
-					if err := w.complete(0); err != nil {
+					w.waitFor(t, 5*time.Minute, "the gap is closed", w.gapsClosed)
+					if err := w.checkAllRowsThenSweep(0); err != nil {
 						t.Error(err)
 					}
-					w.until(t, time.Minute, "a single record is left", func() bool {
-						return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool { return one.State == backfill.Running })
+
+					w.waitFor(t, time.Minute, "a single record is left", func() bool {
+						return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
+							return one.State == backfill.Running
+						})
 					})
 				})
 			})
@@ -105,23 +119,29 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
-		defer w.run(t, refreshes(time.Hour))()
-		w.until(t, 3*time.Hour, "two rounds", func() bool { return w.swept == 2 })
+		defer w.run(t, refreshEvery(time.Hour))()
+
+		w.waitFor(t, 3*time.Hour, "two rounds", func() bool { return w.swept == 2 })
+
 		w.setRows(1, 49)
-		w.until(t, 3*time.Hour, "it waits", func() bool {
+		w.waitFor(t, 3*time.Hour, "it waits", func() bool {
 			return slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
 				return strings.HasPrefix(one.Error, "public.items has shrunk from 100 to 49 rows; ")
 			})
 		})
+
 		w.setRows(1, 50)
-		w.until(t, 10*time.Minute, "it ends", func() bool { return w.swept == 3 })
+		w.waitFor(t, 10*time.Minute, "it ends", func() bool { return w.swept == 3 })
 		if got := len(w.View().Backfills); got > 3 {
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
 		}
+
 		w.mu.Lock()
 		w.view.Covered = []source.Coverage{w.view.Covered[0].WithTableDropped(time.Now(), "5")}
 		w.mu.Unlock()
-		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionSummary() })
+		w.waitFor(t, time.Minute, "only the record of the dropped table is left", func() bool {
+			return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionSummary()
+		})
 	})
 }
 
@@ -132,6 +152,7 @@ func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
 				w.addGap("1", cause)
+
 				for range 4 {
 					if held == 0 {
 						break
@@ -140,11 +161,14 @@ func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 					advance(14 * time.Minute)
 					stop()
 				}
+
 				if one := w.View().Backfills; held > 0 && (w.sweeps() != 0 || len(one) != 1 || one[0].Error != "") {
-					t.Errorf("got %d sweeps and %+v, want that it waits, and nobody has to do anything", w.sweeps(), one)
+					t.Errorf("got %d sweeps and %+v, want none, and a backfill that waits without an error",
+						w.sweeps(), one)
 				}
+
 				defer w.run(t, nil)()
-				w.until(t, 6*time.Minute, "the gap is closed", w.healed)
+				w.waitFor(t, 6*time.Minute, "the gap is closed", w.gapsClosed)
 			})
 		})
 	}
@@ -155,10 +179,12 @@ func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
+
 		for n := range 7 {
 			w.addGap(source.Position(strconv.Itoa(n)), "a statement was logged without its rows")
 			advance(10 * time.Minute)
 		}
+
 		if got := w.sweeps(); got != 1 {
 			t.Errorf("got %d sweeps in 70 minutes, want one", got)
 		}
@@ -171,21 +197,27 @@ func TestSweep_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.CauseInitialSnapshot)
 		defer w.run(t, nil)()
-		w.until(t, time.Minute, "the first fill has ended", w.healed)
+		w.waitFor(t, time.Minute, "the first fill has ended", w.gapsClosed)
+
 		w.addGap("2", "the slot was lost")
-		if advance(59 * time.Minute); w.sweeps() != 1 {
+		advance(59 * time.Minute)
+		if w.sweeps() != 1 {
 			t.Errorf("got %d sweeps, want only that of the first fill", w.sweeps())
 		}
-		w.until(t, 2*time.Minute, "the gap is closed", w.healed)
+
+		w.waitFor(t, 2*time.Minute, "the gap is closed", w.gapsClosed)
 	})
 }
 
 func TestSweep_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
-	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
+	for name, loads := range map[string]time.Duration{
+		"for a while": 10 * time.Minute, "without an end": 3 * time.Hour,
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
 				w.addGap("1", source.CauseRecreated+" at 03:12")
+
 				began, ended := time.Now(), make(chan struct{})
 				go func() { // like loading a dump, whose rows are also in the WAL or binlog
 					defer close(ended)
@@ -197,14 +229,16 @@ func TestSweep_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
 						advance(50 * time.Second)
 					}
 				}()
+
 				end := w.run(t, nil)
 				advance(5 * time.Minute)
 				end()
 				defer w.run(t, nil)()
-				w.until(t, 2*time.Hour, "the gap is closed", w.healed)
+				w.waitFor(t, 2*time.Hour, "the gap is closed", w.gapsClosed)
+
 				maxWanted := min(loads+2*time.Minute, time.Hour+time.Minute)
 				if took := time.Since(began); took > maxWanted || took < min(loads, time.Hour) {
-					t.Errorf("the sweep came after %s, want at most %s, and none while rows came", took, maxWanted)
+					t.Errorf("got the sweep after %s, want it within %s, and not during the inserts", took, maxWanted)
 				}
 				<-ended
 			})
@@ -217,11 +251,14 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
+
 		w.addGap("0", source.CauseInitialSnapshot)
 		end := w.run(t, slow)
-		w.until(t, 2*time.Minute, "the first rows are sent", w.healed)
+		w.waitFor(t, 2*time.Minute, "the first rows are sent", w.gapsClosed)
+
 		w.addGap("1", "a statement was logged without its rows")
-		w.until(t, 2*time.Minute, "the first repair does not wait", w.healed)
+		w.waitFor(t, 2*time.Minute, "the first repair does not wait", w.gapsClosed)
+
 		for minute := range 60 {
 			w.addGap(source.Position(strconv.Itoa(minute+2)), "a statement was logged without its rows")
 			advance(time.Minute)
@@ -233,9 +270,10 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 		if got := w.sweeps(); got < 6 || got > 8 {
 			t.Errorf("got %d backfills in an hour, want one each eleven minutes", got)
 		}
+
 		before := w.sweeps()
-		w.startBackfill(t)
-		w.until(t, 2*time.Minute, "a person does not wait", func() bool { return w.swept > before })
+		w.requestBackfill(t, items)
+		w.waitFor(t, 2*time.Minute, "a person does not wait", func() bool { return w.swept > before })
 		end()
 	})
 }
@@ -245,13 +283,15 @@ func TestBackfill_KafkaOutageDoesNotDelayNextBackfill(t *testing.T) {
 		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
 		w.addGap("1", "the slot was lost")
+
 		defer w.run(t, nil)()
-		w.until(t, 2*time.Hour, "the first repair is done", w.healed)
+		w.waitFor(t, 2*time.Hour, "the first repair is done", w.gapsClosed)
+
 		w.mu.Lock()
 		w.perRow = 0
 		w.mu.Unlock()
 		w.addGap("2", "the slot was lost")
-		w.until(t, 2*time.Minute, "the second repair is done", w.healed)
+		w.waitFor(t, 2*time.Minute, "the second repair is done", w.gapsClosed)
 	})
 }
 
@@ -261,7 +301,8 @@ func TestBackfill_RunsAgainIfMoreChangesAreMissedWhileItIsRunning(t *testing.T) 
 		"another gap beside it": func(w *simulation) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.view.Gaps = append(slices.Clone(w.view.Gaps), source.Gap{Table: items, To: "2", Cause: "the slot was lost"})
+			w.view.Gaps = append(slices.Clone(w.view.Gaps),
+				source.Gap{Table: items, To: "2", Cause: "the slot was lost"})
 		},
 		"a gap in its place": func(w *simulation) { w.addGap("2", "the slot was lost") },
 	} {
@@ -269,17 +310,20 @@ func TestBackfill_RunsAgainIfMoreChangesAreMissedWhileItIsRunning(t *testing.T) 
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(5000)
 				w.addGap("1", "the slot was lost")
+
 				defer w.run(t, func(c *backfill.Config) { c.Rate = 1000 })()
-				w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) > 1000 })
+				w.waitFor(t, time.Minute, "the backfill has begun", func() bool { return len(w.messages) > 1000 })
+
 				addGap(w)
-				w.until(t, time.Minute, "it is done", func() bool { return w.swept == 1 })
+				w.waitFor(t, time.Minute, "the backfill is done", func() bool { return w.swept == 1 })
 				advance(time.Second)
 				from := w.publishedCount()
 				if left := w.View().Gaps; len(left) != 1 || left[0].To != "2" {
 					t.Fatalf("got the gaps %+v, want the second one", left)
 				}
-				w.until(t, 5*time.Minute, "the second is closed", w.healed)
-				if err := w.complete(from); err != nil || w.swept != 2 {
+
+				w.waitFor(t, 5*time.Minute, "the second is closed", w.gapsClosed)
+				if err := w.checkAllRowsThenSweep(from); err != nil || w.swept != 2 {
 					t.Errorf("got %d sweeps, %v; want all rows again", w.swept, err)
 				}
 			})
@@ -298,23 +342,37 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 			w.view.Covered = append(w.view.Covered, source.Coverage{Table: name})
 			for range 2 {
 				w.lastID++
-				w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: name, Why: backfill.Requested, State: backfill.Running})
+				w.view.Backfills = append(w.view.Backfills,
+					backfill.Backfill{
+						ID: w.lastID, Revision: 1, Table: name, Why: backfill.Requested,
+						State: backfill.Running,
+					})
 			}
 		}
+
 		for i := range uncovered {
 			w.lastID++
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i), Why: backfill.GapRepair, State: backfill.Done})
+			w.view.Backfills = append(w.view.Backfills,
+				backfill.Backfill{
+					ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i),
+					Why: backfill.GapRepair, State: backfill.Done,
+				})
 		}
+
 		defer w.run(t, nil)()
-		w.until(t, 5*time.Minute, "the others are forgotten", func() bool { return len(w.view.Backfills) <= kept+tables+20 })
+		w.waitFor(t, 5*time.Minute, "the others are forgotten", func() bool {
+			return len(w.view.Backfills) <= kept+tables+20
+		})
 		advance(time.Minute)
+
 		left := map[string]int64{}
 		for _, one := range w.View().Backfills {
 			left[one.Table] += one.Rows
 		}
+
 		for i := range tables {
 			if left["public.t"+strconv.Itoa(i)] == 0 {
-				t.Errorf("no record of table %d is left", i)
+				t.Errorf("got no record of table %d, want one", i)
 			}
 		}
 		if len(left) != kept+tables {
@@ -327,15 +385,26 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 func TestWaitingBackfill_RestartsIfMoreChangesAreMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 1000}}, 1
+		w.lastID = 1
+		w.view.Backfills = []backfill.Backfill{{
+			ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
+			State: backfill.Done, Rows: 1000,
+		}}
 		w.addGap("1", "the slot was lost")
+
 		defer w.run(t, nil)()
-		w.until(t, time.Minute, "the sweep waits", func() bool { return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != "" })
+		w.waitFor(t, time.Minute, "the sweep waits", func() bool {
+			return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != ""
+		})
+
 		w.addGap("2", "the slot was lost")
-		w.until(t, 2*time.Minute, "all rows come again", func() bool { return len(w.messages) == 200 })
+		w.waitFor(t, 2*time.Minute, "all rows come again", func() bool { return len(w.messages) == 200 })
 		advance(10 * time.Minute)
-		if got := w.View(); w.sweeps() != 0 || len(w.messages) != 200 || len(got.Backfills) != 2 || len(got.Backfills[1].Gaps) != 1 || got.Backfills[1].Gaps[0].To != "2" {
-			t.Errorf("got %d sweeps, %d messages and %+v, want the same backfill to wait again, for the second gap", w.sweeps(), len(w.messages), got)
+
+		if got := w.View(); w.sweeps() != 0 || len(w.messages) != 200 || len(got.Backfills) != 2 ||
+			len(got.Backfills[1].Gaps) != 1 || got.Backfills[1].Gaps[0].To != "2" {
+			t.Errorf("got %d sweeps, %d messages and %+v, want the same backfill to wait again, for the second gap",
+				w.sweeps(), len(w.messages), got)
 		}
 	})
 }

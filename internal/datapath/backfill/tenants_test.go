@@ -17,7 +17,7 @@ func TestTenants_SharePages(t *testing.T) {
 		const tenants = 600
 		w := newSimulation(0)
 		w.view.Covered = nil
-		w.takes = func(int) time.Duration { return 200 * time.Microsecond }
+		w.readTime = func(int) time.Duration { return 200 * time.Microsecond }
 
 		// Tenants have up to four rows, but every hundredth fills several pages.
 		var want []string
@@ -40,14 +40,17 @@ func TestTenants_SharePages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := backfill.Backfill{Table: "tenant_*.items", Tenants: &source.Tenants{Match: "tenant_*"}, Why: backfill.Requested, State: backfill.Running}
+		all := backfill.Backfill{
+			Table: "tenant_*.items", Tenants: &source.Tenants{Match: "tenant_*"},
+			Why: backfill.Requested, State: backfill.Running,
+		}
 		if _, err := w.Save(t.Context(), all, nil); err != nil {
 			t.Fatal(err)
 		}
 
 		end := w.run(t, func(c *backfill.Config) { c.Router = router })
 		defer end()
-		w.until(t, time.Minute, "the backfill", func() bool { return w.view.Backfills[0].State == backfill.Done })
+		w.waitFor(t, time.Minute, "the backfill", func() bool { return w.view.Backfills[0].State == backfill.Done })
 		end()
 
 		var got []string
@@ -56,7 +59,8 @@ func TestTenants_SharePages(t *testing.T) {
 				got = append(got, fmt.Sprintf("%s %s", m.Table, m.Key))
 			}
 		}
-		if got = got[:min(len(got), len(want))]; !slices.Equal(got, want) { // the sweep's row may follow
+		got = got[:min(len(got), len(want))]
+		if !slices.Equal(got, want) { // the sweep's row may follow
 			t.Errorf("got %d rows, want each of %d once and in order", len(got), len(want))
 		}
 		if w.calls > tenants/10 {

@@ -18,13 +18,16 @@ func TestBackfill_ObeysRateLimitAndSlowsDownWhileReplicationLags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
+
 		began := time.Now()
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
-		w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+		w.waitFor(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
 		if took := time.Since(began); took < 9*time.Second || took > 13*time.Second {
-			t.Errorf("10000 rows took %s at 1000 a second", took)
+			t.Errorf("got %s for 10000 rows at 1000 a second, want 9s to 13s", took)
 		}
+
 		w.mu.Lock()
 		w.behind, w.view.Gaps = time.Minute, []source.Gap{gap(lines), gap(items)}
 		before := w.pages
@@ -43,12 +46,14 @@ func TestThrottle_UsesLargePagesOnHighLatency(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(50_000)
 				w.view.Gaps = []source.Gap{gap(items)}
-				w.takes = func(int) time.Duration { return distance + time.Duration(w.pages%3)*distance/20 }
+				w.readTime = func(int) time.Duration { return distance + time.Duration(w.pages%3)*distance/20 }
+
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, 10*time.Second, "the gap is closed", func() bool { return len(w.closed) == 1 })
+				w.waitFor(t, 10*time.Second, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
 				if got := w.reads(); got > 30 {
-					t.Errorf("got %d pages for 50000 rows", got)
+					t.Errorf("got %d pages for 50000 rows, want at most 30", got)
 				}
 			})
 		})
@@ -62,15 +67,18 @@ func TestThrottle_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 				w := newSimulation(10_000)
 				w.view.Gaps = []source.Gap{gap(items)}
 				var sizes []int
-				w.takes = func(rows int) time.Duration {
+				w.readTime = func(rows int) time.Duration {
 					sizes = append(sizes, rows)
 					return distance + time.Duration(rows)*200*time.Microsecond
 				}
+
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+				w.waitFor(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
 				if maxSeen := slices.Max(sizes[5:]); maxSeen > 200 {
-					t.Errorf("got pages of up to %d rows, whose rows take %v, want about 20 ms", maxSeen, time.Duration(maxSeen)*200*time.Microsecond)
+					t.Errorf("got pages of up to %d rows, whose rows take %v, want about 20 ms",
+						maxSeen, time.Duration(maxSeen)*200*time.Microsecond)
 				}
 			})
 		})
@@ -83,18 +91,23 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(3000)
-				w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}
+				w.view.Backfills = []backfill.Backfill{{
+					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
+					Why: why, State: backfill.Running,
+				}}
 				const each = 5 * time.Second
-				w.takes = func(int) time.Duration { return each }
+				w.readTime = func(int) time.Duration { return each }
+
 				began := time.Now()
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, time.Hour, "the rows have come", func() bool { return len(w.messages) == 3000 })
+				w.waitFor(t, time.Hour, "the rows have come", func() bool { return len(w.messages) == 3000 })
+
 				if took, busy := time.Since(began), time.Duration(w.pages)*each; took < busy*3/2 {
-					t.Errorf("the database was busy for %s of %s", busy, took)
+					t.Errorf("got a database that was busy for %s of %s, want at most two thirds", busy, took)
 				}
 				if why == backfill.Touch && w.pages > 3 {
-					t.Errorf("the database has searched the rows %d times, want larger pages", w.pages)
+					t.Errorf("got %d queries, want at most 3 large pages", w.pages)
 				}
 			})
 		})
@@ -106,15 +119,17 @@ func TestThrottle_LimitsSlowTouchQueriesToHalfOfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
-		w.takes = func(int) time.Duration { return each }
+		w.readTime = func(int) time.Duration { return each }
+
 		end := w.run(t, nil)
 		defer end()
 		for range all / time.Second {
 			w.touch(t, "(category = 5)")
 			advance(time.Second)
 		}
+
 		if busy := time.Duration(w.reads()) * each; busy < all/4 || busy > all*2/3 {
-			t.Errorf("the database was busy for %s of %s, want about half of it", busy, all)
+			t.Errorf("got a database that was busy for %s of %s, want about half", busy, all)
 		}
 	})
 }
@@ -124,18 +139,21 @@ func TestRateLimit_LowLimitDoesNotStallBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(1500)
 		w.maxAge = 15 * time.Second
+
 		end := w.run(t, func(c *backfill.Config) {
-			refreshes(3 * time.Minute)(c)
+			refreshEvery(3 * time.Minute)(c)
 			c.Rate = 50
 		})
 		defer end()
-		w.until(t, 3*time.Minute, "the refresh has begun", func() bool { return len(w.messages) > 0 })
+		w.waitFor(t, 3*time.Minute, "the refresh has begun", func() bool { return len(w.messages) > 0 })
+
 		w.touch(t, "(category = 5)")
-		w.until(t, 3*time.Second, "a touched row comes", func() bool {
+		w.waitFor(t, 3*time.Second, "a touched row comes", func() bool {
 			return slices.ContainsFunc(w.messages, func(m kafkasync.Message) bool { return m.Op == kafkasync.Updated })
 		})
-		w.until(t, 5*time.Minute, "the refresh ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
-		if err := w.complete(0); err != nil {
+
+		w.waitFor(t, 5*time.Minute, "the refresh ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -146,14 +164,21 @@ func TestRateLimitedBackfill_DoesNotSlowOtherBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.tables[lines] = []int64{1001, 1002}
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Rate: 1}}, 1
+		w.lastID = 1
+		w.view.Backfills = []backfill.Backfill{{
+			ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+			State: backfill.Running, Rate: 1,
+		}}
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) >= 50 })
-		if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
-			t.Fatal(err)
-		}
-		w.until(t, 2*time.Second, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
+		w.waitFor(t, time.Minute, "the backfill has begun", func() bool { return len(w.messages) >= 50 })
+
+		w.requestBackfill(t, lines)
+		w.waitFor(t, 2*time.Second, "another table is sent meanwhile", func() bool {
+			return w.view.Backfills[1].State == backfill.Done
+		})
+
 		advance(time.Minute)
 		if got := w.publishedCount(); got < 100 || got > 160 {
 			t.Errorf("got %d messages, want about one a second after the first page", got)
@@ -161,7 +186,7 @@ func TestRateLimitedBackfill_DoesNotSlowOtherBackfills(t *testing.T) {
 	})
 }
 
-func refreshes(every time.Duration) func(*backfill.Config) {
+func refreshEvery(every time.Duration) func(*backfill.Config) {
 	return func(c *backfill.Config) {
 		c.Refresh = func(table string) time.Duration { return map[string]time.Duration{items: every}[table] }
 	}
@@ -171,20 +196,23 @@ func TestPeriodicBackfill_SpreadsPagesOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		const every = 7 * time.Hour
+
 		for range 7 { // nodes
-			end := w.run(t, refreshes(every))
+			end := w.run(t, refreshEvery(every))
 			advance(every / 7)
 			end()
 		}
-		end := w.run(t, refreshes(every))
+		end := w.run(t, refreshEvery(every))
 		advance(time.Minute)
 		end()
-		if err := w.complete(0); err != nil {
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 		if got := w.publishedCount(); got < 10_001 || got > 12_001 {
 			t.Errorf("got %d messages in one round, want each row once", got)
 		}
+
 		maxSeen := 0
 		for i, at := range w.times {
 			n := 0
@@ -206,14 +234,20 @@ func TestPeriodicBackfill_SpreadsPagesOverTheInterval(t *testing.T) {
 func TestPeriodicBackfill_ShorterIntervalAppliesImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Refresh, State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour)}}, 1
+		w.lastID = 1
+		w.view.Backfills = []backfill.Backfill{{
+			ID: 1, Revision: 1, Table: items, Why: backfill.Refresh,
+			State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour),
+		}}
+
 		for range 7 {
 			// A new run does not postpone the round that the previous run scheduled.
-			end := w.run(t, refreshes(time.Hour))
+			end := w.run(t, refreshEvery(time.Hour))
 			advance(10 * time.Minute)
 			end()
 		}
-		if err := w.complete(0); err != nil {
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -222,18 +256,20 @@ func TestPeriodicBackfill_ShorterIntervalAppliesImmediately(t *testing.T) {
 func TestPeriodicBackfill_CancelStopsOnlyCurrentRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(5000)
-		end := w.run(t, refreshes(time.Hour))
+		end := w.run(t, refreshEvery(time.Hour))
 		defer end()
-		w.until(t, time.Hour, "a round is under way", func() bool { return len(w.messages) > 2000 })
+		w.waitFor(t, time.Hour, "a round is under way", func() bool { return len(w.messages) > 2000 })
+
 		w.setState(t, backfill.Canceled)
 		advance(time.Second)
 		before := w.publishedCount()
 		advance(10 * time.Minute)
 		if got := w.publishedCount(); got != before || w.View().Backfills[0].State != backfill.Running {
-			t.Errorf("got %d more messages of the canceled round, and %+v", got-before, w.View().Backfills)
+			t.Errorf("got %d more messages and %+v, want none, and a running refresh", got-before, w.View().Backfills)
 		}
-		w.until(t, 2*time.Hour, "the next round ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
-		if err := w.complete(before); err != nil {
+
+		w.waitFor(t, 2*time.Hour, "the next round ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
+		if err := w.checkAllRowsThenSweep(before); err != nil {
 			t.Error(err)
 		}
 	})
@@ -243,16 +279,18 @@ func TestPage_ShrinksAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.view.Gaps = []source.Gap{gap(items)}
-		w.slow = func(p source.Page) bool { return p.Limit > 60 }
-		w.takes = func(rows int) time.Duration { return time.Duration(rows) * time.Second }
+		w.timesOut = func(p source.Page) bool { return p.Limit > 60 }
+		w.readTime = func(rows int) time.Duration { return time.Duration(rows) * time.Second }
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Hour, "the gap is closed", func() bool { return len(w.closed) == 1 })
-		if err := w.complete(0); err != nil {
+		w.waitFor(t, time.Hour, "the gap is closed", func() bool { return len(w.closed) == 1 })
+
+		if err := w.checkAllRowsThenSweep(0); err != nil {
 			t.Error(err)
 		}
-		if w.slowed != 1 {
-			t.Errorf("got %d pages that took too long, want none after the first", w.slowed)
+		if w.timeouts != 1 {
+			t.Errorf("got %d pages that took too long, want none after the first", w.timeouts)
 		}
 	})
 }
@@ -260,18 +298,24 @@ func TestPage_ShrinksAfterTimeout(t *testing.T) {
 func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
-		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Requested, State: backfill.Running}}
-		w.slow = func(source.Page) bool { return true }
+		w.view.Backfills = []backfill.Backfill{{
+			ID: 1, Revision: 1, Table: items, Where: "slow(id)",
+			Why: backfill.Requested, State: backfill.Running,
+		}}
+		w.timesOut = func(source.Page) bool { return true }
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, 10*time.Minute, "the reason is stored", func() bool {
-			return strings.Contains(w.view.Backfills[0].Error, "the backfill's query for 50 rows") && strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
+		w.waitFor(t, 10*time.Minute, "the reason is stored", func() bool {
+			return strings.Contains(w.view.Backfills[0].Error, "the backfill's query for 50 rows") &&
+				strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
 		})
+
 		advance(6 * time.Hour)
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.slowed > 15 {
-			t.Errorf("the server was busy with a page for %d minutes of 6 hours", w.slowed)
+		if w.timeouts > 15 {
+			t.Errorf("got %d minutes of timeouts in 6 hours, want at most 15", w.timeouts)
 		}
 	})
 }
@@ -283,22 +327,33 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
-				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
-				w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "no room for locks", Err: source.ErrExhausted}
+				w.lastID = 1
+				w.view.Backfills = []backfill.Backfill{{
+					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
+					Why: why, State: backfill.Running,
+				}}
+				w.readErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "no room for locks", Err: source.ErrExhausted}
+
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, time.Minute, "the reason is stored", func() bool { return strings.Contains(w.view.Backfills[0].Error, "no room for locks") })
+				w.waitFor(t, time.Minute, "the reason is stored", func() bool {
+					return strings.Contains(w.view.Backfills[0].Error, "no room for locks")
+				})
+
 				for range 6 * 6 {
 					advance(10 * time.Minute)
 					w.touch(t, "(category = 6)")
 				}
 				if got := w.reads(); got > 15 {
-					t.Errorf("got %d attempts in 6 hours", got)
+					t.Errorf("got %d attempts in 6 hours, want at most 15", got)
 				}
+
 				w.mu.Lock()
-				w.unread = nil
+				w.readErr = nil
 				w.mu.Unlock()
-				w.until(t, 2*time.Hour, "the rows come once it has room", func() bool { return len(w.messages) >= 200 })
+				w.waitFor(t, 2*time.Hour, "the rows come once it has room", func() bool {
+					return len(w.messages) >= 200
+				})
 			})
 		})
 	}
@@ -312,26 +367,37 @@ func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
 				w.tables[lines] = []int64{1001, 1002}
-				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
-				w.unread = errors.New("invalid page in block 7")
+				w.lastID = 1
+				w.view.Backfills = []backfill.Backfill{{
+					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
+					Why: why, State: backfill.Running,
+				}}
+				w.readErr = errors.New("invalid page in block 7")
+
 				end := w.run(t, nil)
 				defer end()
 				advance(2100 * time.Millisecond)
-				if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
-					t.Fatal(err)
-				}
-				w.until(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
-				w.until(t, time.Minute, "the reason is stored", func() bool {
-					return strings.Contains(w.view.Backfills[0].Error, "cannot read the first rows of public.items: invalid page in block 7")
+
+				w.requestBackfill(t, lines)
+				w.waitFor(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool {
+					return w.view.Backfills[1].State == backfill.Done
 				})
+				w.waitFor(t, time.Minute, "the reason is stored", func() bool {
+					return strings.Contains(w.view.Backfills[0].Error,
+						"cannot read the first rows of public.items: invalid page in block 7")
+				})
+
 				advance(6 * time.Hour)
 				if got := w.reads(); got > 30 {
-					t.Errorf("got %d attempts in 6 hours", got)
+					t.Errorf("got %d attempts in 6 hours, want at most 30", got)
 				}
+
 				w.mu.Lock()
-				w.unread = nil
+				w.readErr = nil
 				w.mu.Unlock()
-				w.until(t, 2*time.Hour, "the rows come once they can be read", func() bool { return len(w.messages) >= 200 })
+				w.waitFor(t, 2*time.Hour, "the rows come once they can be read", func() bool {
+					return len(w.messages) >= 200
+				})
 			})
 		})
 	}
@@ -341,32 +407,37 @@ func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 func TestBackfill_SendsWholeTableIfSelectingOnlyAffectedRowsTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
-		w.slow = func(p source.Page) bool { return p.Where != "" }
+		w.timesOut = func(p source.Page) bool { return p.Where != "" }
+
 		end := w.run(t, nil)
 		defer end()
 		for range 60 {
 			w.touch(t, "(category = 5)")
 			advance(time.Minute)
 		}
+
 		w.mu.Lock()
-		last, slowed := w.seq, w.slowed
+		last, slowed := w.seq, w.timeouts
 		w.mu.Unlock()
 		if slowed > 12 {
-			t.Errorf("the server has looked for touched rows for %d minutes of an hour", slowed)
+			t.Errorf("got %d minutes of timeouts in an hour, want at most 12", slowed)
 		}
+
 		w.touch(t, "(category = 5)")
-		w.until(t, 10*time.Minute, "all rows have come after the last touch", func() bool {
-			publishedCount := map[string]bool{}
+		w.waitFor(t, 10*time.Minute, "all rows have come after the last touch", func() bool {
+			published := map[string]bool{}
 			for _, m := range w.messages {
 				if m.Seq >= last {
-					publishedCount[string(m.Key)] = true
+					published[string(m.Key)] = true
 				}
 			}
-			return len(publishedCount) == 200
+			return len(published) == 200
 		})
+
 		advance(time.Second)
 		all := w.View().Backfills
-		if last := all[len(all)-1]; last.State != backfill.Failed || !strings.Contains(last.Error, "to fix: create an index on public.items") {
+		if last := all[len(all)-1]; last.State != backfill.Failed ||
+			!strings.Contains(last.Error, "to fix: create an index on public.items") {
 			t.Errorf("got %+v, want the index that helps", all)
 		}
 	})

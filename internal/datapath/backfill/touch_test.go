@@ -19,29 +19,34 @@ func TestTouchBackfill_ResendsRowsIfTriggeredAgainMidway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(2000)
 		w.perRow = time.Millisecond
+
 		w.touch(t, "(category = 5)")
 		w.touch(t, "(category = 5)")
 		if all := w.View().Backfills; len(all) != 1 || all[0].Where != "(category = 5)" {
 			t.Errorf("got %+v, want one backfill for two touches", all)
 		}
+
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "some rows have come", func() bool { return len(w.messages) > 500 })
+		w.waitFor(t, time.Minute, "some rows have come", func() bool { return len(w.messages) > 500 })
 		w.mu.Lock()
 		second := w.seq
 		w.mu.Unlock()
+
 		w.touch(t, "(category = 5)")
-		w.until(t, time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
-		publishedCount := map[string]bool{}
+		w.waitFor(t, time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
+
+		published := map[string]bool{}
 		for _, m := range w.messages {
 			if m.Op != kafkasync.Updated || m.Sweep != 0 {
-				t.Fatalf("got %+v, want it to be like an update", m)
+				t.Fatalf("got %+v, want an update", m)
 			}
-			publishedCount[string(m.Key)] = publishedCount[string(m.Key)] || m.Seq >= second
+			published[string(m.Key)] = published[string(m.Key)] || m.Seq >= second
 		}
+
 		for _, id := range w.tables[items] {
-			if !publishedCount[strconv.FormatInt(id, 10)] {
-				t.Fatalf("row %d has not come again since it was touched again", id)
+			if !published[strconv.FormatInt(id, 10)] {
+				t.Fatalf("got no message for row %d after the second touch, want one", id)
 			}
 		}
 	})
@@ -53,9 +58,10 @@ func TestTouchBackfill_StartsOnWakeSignalWithoutWaitingForNextPoll(t *testing.T)
 		end := w.run(t, func(c *backfill.Config) { c.Wake = wake })
 		defer end()
 		advance(10*time.Second + time.Millisecond) // just after a poll
+
 		w.touch(t, "(category = 5)")
 		wake <- struct{}{}
-		w.until(t, 100*time.Millisecond, "the rows were looked up", func() bool { return len(w.messages) == 3 })
+		w.waitFor(t, 100*time.Millisecond, "the rows were looked up", func() bool { return len(w.messages) == 3 })
 	})
 }
 
@@ -68,19 +74,22 @@ func TestTouchBackfill_FinishesEvenIfTriggeredAgainContinuously(t *testing.T) {
 				// Make the backfill take several turns.
 				end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 				defer end()
+
 				maxBackfills := 0
 				for range 30 { // 6 s
 					w.touch(t, where)
 					maxBackfills = max(maxBackfills, len(w.View().Backfills))
 					advance(200 * time.Millisecond)
 				}
+
 				if maxBackfills != 2 {
 					t.Errorf("got %d backfills at once, want one that runs and one that collects", maxBackfills)
 				}
+
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				if !slices.ContainsFunc(w.messages, func(m kafkasync.Message) bool { return string(m.Key) == "1500" }) {
-					t.Error("the last row has not come: the lookup begins again with each touch")
+					t.Error("got no message for the last row, want the backfill to finish despite the touches")
 				}
 			})
 		})
@@ -90,26 +99,36 @@ func TestTouchBackfill_FinishesEvenIfTriggeredAgainContinuously(t *testing.T) {
 // One value that the server cannot compare makes it reject the whole condition, including the parts
 // from other changes.
 func TestTouchBackfill_SendsWholeTableIfWhereClauseIsInvalid(t *testing.T) {
-	for name, refusal := range map[string]error{"refused": &kafkasync.Fault{Class: kafkasync.Stop, What: "no such column"}, "failing": errors.New("raised by a function")} {
+	for name, refusal := range map[string]error{
+		"refused": &kafkasync.Fault{Class: kafkasync.Stop, What: "no such column"},
+		"failing": errors.New("raised by a function"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(3)
 				w.refusal = refusal
 				end := w.run(t, nil)
 				defer end()
+
 				for n := 1; n <= 2; n++ {
 					w.mu.Lock()
 					w.refused = fmt.Sprintf("(category = 5) OR (category = 'x%d')", n)
 					w.mu.Unlock()
 					w.touch(t, w.refused)
-					w.until(t, 10*time.Second, "all rows have come", func() bool {
-						return len(w.messages) >= 3*n && w.view.Backfills[len(w.view.Backfills)-1].State == backfill.Failed
+					w.waitFor(t, 10*time.Second, "all rows have come", func() bool {
+						return len(w.messages) >= 3*n &&
+							w.view.Backfills[len(w.view.Backfills)-1].State == backfill.Failed
 					})
 				}
+
 				w.touch(t, "(category = 6)")
-				w.until(t, 2*time.Second, "the next touches are looked up", func() bool { return len(w.messages) >= 9 })
+				w.waitFor(t, 2*time.Second, "the next touches are looked up", func() bool {
+					return len(w.messages) >= 9
+				})
 				advance(time.Second)
-				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused || !strings.Contains(all[0].Error, "all rows of the table are resent") {
+
+				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused ||
+					!strings.Contains(all[0].Error, "all rows of the table are resent") {
 					t.Errorf("got %+v, want the last one that failed, with the reason", all)
 				}
 			})
@@ -121,11 +140,17 @@ func TestTouchBackfill_MissingPrivilegeIsNotReportedAsBadWhereClause(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.refused = "(id IN (SELECT item FROM tags))"
-		w.refusal = &kafkasync.Fault{Class: kafkasync.Wait, What: "the role may not read public.tags", Fix: "GRANT SELECT ON tags TO cdc;"}
+		w.refusal = &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the role may not read public.tags",
+			Fix: "GRANT SELECT ON tags TO cdc;",
+		}
 		defer w.run(t, nil)()
+
 		w.touch(t, w.refused)
 		advance(10 * time.Second)
-		if all := w.View().Backfills; w.publishedCount() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, ") failed: "+w.refusal.Error()) {
+
+		if all := w.View().Backfills; w.publishedCount() != 3 || len(all) != 1 ||
+			!strings.HasSuffix(all[0].Error, ") failed: "+w.refusal.Error()) {
 			t.Errorf("got %d messages and %+v, want all rows, and the GRANT", w.publishedCount(), all)
 		}
 	})
@@ -135,11 +160,14 @@ func TestTouchBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testing
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		for range 20 {
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touch, State: backfill.Canceled})
+			w.view.Backfills = append(w.view.Backfills,
+				backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touch, State: backfill.Canceled})
 		}
+
 		for n := range 20 {
 			w.touch(t, fmt.Sprintf("(category = %0*d)", 20<<10, n))
 		}
+
 		selected, all := 0, 0
 		for _, one := range w.View().Backfills {
 			switch {
@@ -159,13 +187,15 @@ func TestTouchBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testing
 func TestTouchBackfill_MergesNewRequestsWhileTableIsUnreadable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
-		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read"}
+		w.readErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read"}
 		end := w.run(t, nil)
 		defer end()
+
 		for range 30 {
 			w.touch(t, "")
 			advance(time.Second)
 		}
+
 		if all := w.View().Backfills; len(all) != 2 {
 			t.Errorf("got %d backfills, want the one that waits and one for the touches since then", len(all))
 		}
@@ -175,25 +205,31 @@ func TestTouchBackfill_MergesNewRequestsWhileTableIsUnreadable(t *testing.T) {
 // For each page, the database searches all remaining rows. Switching to a scan relieves a busy
 // server.
 func TestTouchBackfill_SwitchesToTableScanOnceIndexScansTakeTooLong(t *testing.T) {
-	for search, want := range map[time.Duration]int{40 * time.Second: 1, 4 * time.Second: 3, 10 * time.Millisecond: 11} {
+	for search, want := range map[time.Duration]int{
+		40 * time.Second: 1, 4 * time.Second: 3, 10 * time.Millisecond: 11,
+	} {
 		t.Run(search.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(60_000)
 				w.search = search
 				var walked []int
-				w.takes = func(rows int) time.Duration {
+				w.readTime = func(rows int) time.Duration {
 					if w.searches < want {
 						return 0
 					}
 					walked = append(walked, rows)
 					return time.Duration(rows) * 200 * time.Microsecond
 				}
+
 				w.touch(t, "(category = 5)")
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, 10*time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
+				w.waitFor(t, 10*time.Minute, "the rows were looked up", func() bool {
+					return len(w.view.Backfills) == 0
+				})
+
 				if w.searches != want {
-					t.Errorf("got %d searches with %d pages, want %d: they take no longer than a walk through the table, or than 10 s", w.searches, w.pages, want)
+					t.Errorf("got %d index scans in %d pages, want %d", w.searches, w.pages, want)
 				}
 				if len(walked) > 10 && slices.Max(walked[10:]) > 200 {
 					t.Errorf("got pages of %d rows, want small ones", walked)

@@ -22,12 +22,14 @@ func TestHandleDDL_StartsPassForMissedCascadeThatMatters(t *testing.T) {
 			r.start()
 
 			r.HandleDDL([]source.Alteration{{Table: variants, Cascaded: true, Commit: source.Commit{Pos: "x"}}})
-			if _, err := r.HandleMissedChanges(t.Context(), nil, []source.Gap{{Table: variants, Cause: source.CauseCascade}}); err != nil {
+			_, err := r.HandleMissedChanges(t.Context(), nil,
+				[]source.Gap{{Table: variants, Cause: source.CauseCascade}})
+			if err != nil {
 				t.Fatal(err)
 			}
-			r.pass(time.Minute)
+			r.advance(time.Minute)
 
-			r.has("passes", &r.passes, want...)
+			r.wantList("passes", &r.passes, want...)
 		})
 	}
 }
@@ -45,7 +47,8 @@ func TestWhyResultMayChangeUnnoticed_NeedsBothProcessesToFollowCascades(t *testi
 	} {
 		trace := &source.Trace{Volatile: c.volatile, Tables: []source.Dependency{{Cascades: c.ofStore}}}
 
-		if got := dependency.WhyResultMayChangeUnnoticed(trace, []dependency.Table{{CascadesFollowed: c.pipelineFollows}}); got != c.want {
+		got := dependency.WhyResultMayChangeUnnoticed(trace, []dependency.Table{{CascadesFollowed: c.pipelineFollows}})
+		if got != c.want {
 			t.Errorf("%+v: got %q, want %q", c, got, c.want)
 		}
 	}

@@ -15,10 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// rename changes a category in a transaction of its own, and lets the given time pass.
-func (r *trackerFixture) rename(id int, then time.Duration) {
-	r.change(tableOf(categories), kafkasync.Updated, fmt.Sprint(id, " 0 0 0"), fmt.Sprint(id, " 0 1 0"), fmt.Sprint(id, time.Now()))
-	r.pass(then)
+// renameCategory changes a category in a transaction of its own, and lets the given time pass.
+func (r *trackerFixture) renameCategory(id int, then time.Duration) {
+	r.change(tableOf(categories), kafkasync.Updated, fmt.Sprint(id, " 0 0 0"), fmt.Sprint(id, " 0 1 0"),
+		fmt.Sprint(id, time.Now()))
+	r.advance(then)
 }
 
 // deferRow overdraws the budget for over three minutes, and defers category 1.
@@ -26,11 +27,12 @@ func (r *trackerFixture) deferRow() {
 	r.t.Helper()
 	r.load.DocumentCost = 5500 * time.Millisecond
 	r.start()
+
 	for range 3 {
-		r.rename(1, time.Second)
+		r.renameCategory(1, time.Second)
 	}
-	r.has("messages", &r.sent, "101 for a", "101 for a")
-	r.with(func() { r.sent = nil })
+	r.wantList("messages", &r.sent, "101 for a", "101 for a")
+	r.locked(func() { r.sent = nil })
 }
 
 func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
@@ -38,22 +40,32 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 	for name, tt := range map[string]struct {
 		every  time.Duration
 		stores int
-	}{"the base": {200 * time.Millisecond, 1}, "ten times the rate": {20 * time.Millisecond, 1}, "20 stores": {200 * time.Millisecond, 20}} {
+	}{
+		"the base":           {200 * time.Millisecond, 1},
+		"ten times the rate": {20 * time.Millisecond, 1},
+		"20 stores":          {200 * time.Millisecond, 20},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.addGenerations(tt.stores - 1)
 				r.load.DocumentCost = cost / 2 // a delay message loads the document again
 				r.start()
+
 				for n := range int(lasts / tt.every) {
-					r.rename(n%rows, tt.every)
-					if _, age := r.Deferred("a"); age > time.Duration(tt.stores)*12*time.Second || r.OldestQueuedChangeAge() > 2*time.Second {
-						t.Fatalf("got rows that are %s stale and a checkpoint that is %s old, want both bounded", age, r.OldestQueuedChangeAge())
+					r.renameCategory(n%rows, tt.every)
+					if _, age := r.Deferred("a"); age > time.Duration(tt.stores)*12*time.Second ||
+						r.OldestQueuedChangeAge() > 2*time.Second {
+						t.Fatalf("got rows that are %s stale and a checkpoint that is %s old, want both bounded",
+							age, r.OldestQueuedChangeAge())
 					}
 				}
-				r.with(func() {
+
+				r.locked(func() {
 					// 5% of two minutes, a second of burst, and each store's last lookup.
-					if spent := time.Duration(len(r.sent)+len(r.delayed)-2*rows*tt.stores) * cost / 2; spent < 6*time.Second || spent > 7*time.Second+time.Duration(tt.stores)*rows*cost || len(r.passes) > 0 {
+					spent := time.Duration(len(r.sent)+len(r.delayed)-2*rows*tt.stores) * cost / 2
+					limit := 7*time.Second + time.Duration(tt.stores)*rows*cost
+					if spent < 6*time.Second || spent > limit || len(r.passes) > 0 {
 						t.Errorf("got repeats for %s and the passes %q, want about 7s and none", spent, r.passes)
 					}
 				})
@@ -68,28 +80,37 @@ func TestBusyRow_GetsDelayMessagesWithItsLastTurn(t *testing.T) {
 			r := newTrackerFixture(t)
 			r.load.DocumentCost = time.Second // a turn takes 20 seconds of the budget
 			r.start()
+
 			for n := range 295 {
-				if r.rename(1, time.Second); n%40 == 0 {
-					r.rename(2, 0)
+				r.renameCategory(1, time.Second)
+				if n%40 == 0 {
+					r.renameCategory(2, 0)
 				}
 			}
-			if r.pass(50 * time.Second); restart {
+
+			r.advance(50 * time.Second)
+			if restart {
 				r.stop()
 				r.start()
 			}
-			r.pass(10 * time.Minute)
+			r.advance(10 * time.Minute)
+
 			if _, age := r.Deferred("a"); age > 0 {
 				t.Errorf("got a row that is deferred for %s, want none", age)
 			}
 			r.stop()
+
 			skipped, lastDelayed := map[string]int{}, map[string]bool{}
 			for i, m := range r.sent {
-				if lastDelayed[m] = slices.Contains(r.delayed, i); !lastDelayed[m] {
+				lastDelayed[m] = slices.Contains(r.delayed, i)
+				if !lastDelayed[m] {
 					skipped[m]++
 				}
 			}
+
 			if skipped["101 for a"] < 3 || skipped["102 for a"] > 0 || !lastDelayed["101 for a"] {
-				t.Errorf("got the messages %q with delays at %v, want none only for the busy row's middle turns", r.sent, r.delayed)
+				t.Errorf("got the messages %q with delays at %v, want none only for the busy row's middle turns",
+					r.sent, r.delayed)
 			}
 		})
 	}
@@ -107,6 +128,7 @@ func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.addGenerations(1)
+
 				r.finds = map[string]int{}
 				for id := range rows {
 					r.finds[fmt.Sprint(products, " ", id)] = 1500
@@ -120,11 +142,13 @@ func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
 					return load
 				}
 				r.start()
+
 				for n := range 1200 {
-					r.rename(n%rows, time.Second/2)
+					r.renameCategory(n%rows, time.Second/2)
 					_, a := r.Deferred("a")
 					if _, t1 := r.Deferred("t1"); a > tt.staleA || t1 > tt.staleT1 {
-						t.Fatalf("got rows that are %s and %s stale, want at most %s and %s", a, t1, tt.staleA, tt.staleT1)
+						t.Fatalf("got rows that are %s and %s stale, want at most %s and %s",
+							a, t1, tt.staleA, tt.staleT1)
 					}
 				}
 			})
@@ -133,37 +157,52 @@ func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
 }
 
 func TestDeferredRow_IsNeverLost(t *testing.T) {
-	restart := func(r *trackerFixture) { r.stop(); r.start() }
-	fail := func(r *trackerFixture, err error) { r.with(func() { r.fails = err }); r.pass(5 * time.Minute) }
+	restart := func(r *trackerFixture) {
+		r.stop()
+		r.start()
+	}
+	fail := func(r *trackerFixture, err error) {
+		r.locked(func() { r.lookupErr = err })
+		r.advance(5 * time.Minute)
+	}
+	outage := func(r *trackerFixture) {
+		fail(r, errors.New("connection refused"))
+		fail(r, nil)
+	}
+
 	for name, tt := range map[string]struct {
 		then         func(*trackerFixture)
 		sent, passes int
 	}{
 		"it waits":       {func(*trackerFixture) {}, 1, 0},
 		"a restart":      {restart, 1, 0},
-		"an outage":      {func(r *trackerFixture) { fail(r, errors.New("connection refused")); fail(r, nil) }, 1, 0},
+		"an outage":      {outage, 1, 0},
 		"a failed query": {func(r *trackerFixture) { fail(r, source.ErrLookupFailed) }, 0, 1},
 		"a changed query": {func(r *trackerFixture) {
 			trace := shopTrace()
 			trace.Tables[0].Lookups[0].SQL = "another"
-			r.with(func() { r.generations[0].Trace = trace })
+			r.locked(func() { r.generations[0].Trace = trace })
 		}, 0, 1},
-		"a reindex": {func(r *trackerFixture) { r.with(func() { r.generations[0].Group = "b" }) }, 0, 0},
+		"a reindex": {func(r *trackerFixture) { r.locked(func() { r.generations[0].Group = "b" }) }, 0, 0},
 		"a change during its lookup": {func(r *trackerFixture) {
-			r.with(func() { r.takes = 10 * time.Second })
+			r.locked(func() { r.lookupTime = 10 * time.Second })
 			r.HasDeferredRows("a", time.Now(), true)
-			r.pass(time.Second)
-			r.rename(1, time.Second)
+			r.advance(time.Second)
+			r.renameCategory(1, time.Second)
 		}, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.deferRow()
+
 				tt.then(r)
-				r.pass(5 * time.Minute)
-				if r.stop(); len(r.sent) != tt.sent || len(r.passes) != tt.passes || r.saved != "" {
-					t.Errorf("got %q, the passes %q and %d saved bytes, want %d, %d and none", r.sent, r.passes, len(r.saved), tt.sent, tt.passes)
+				r.advance(5 * time.Minute)
+
+				r.stop()
+				if len(r.sent) != tt.sent || len(r.passes) != tt.passes || r.saved != "" {
+					t.Errorf("got %q, the passes %q and %d saved bytes, want %d, %d and none",
+						r.sent, r.passes, len(r.saved), tt.sent, tt.passes)
 				}
 			})
 		})
@@ -173,14 +212,18 @@ func TestDeferredRow_IsNeverLost(t *testing.T) {
 func TestDeferredRow_HoldsCheckpointOnlyUntilSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.saveTakes = 5 * time.Second
+		r.saveTime = 5 * time.Second
 		r.deferRow()
+
 		early := r.JobsDoneUpTo(r.LastQueuedJobID())
-		r.rename(2, 5*time.Second)
-		r.has("messages of a first change", &r.sent, "102 for a")
+		r.renameCategory(2, 5*time.Second)
+		r.wantList("messages of a first change", &r.sent, "102 for a")
+
 		want := dependency.Deferred{Rows: 1, Column: "name", Age: 6 * time.Second}
-		if got, _ := r.Deferred("a"); early || !r.JobsDoneUpTo(r.LastQueuedJobID()) || got[categories] != want || r.Usage("search", categories).Updates != 3 {
-			t.Errorf("got done early %t, %+v and %+v, want done once saved, %+v and 3 updates", early, got, r.Usage("search", categories), want)
+		if got, _ := r.Deferred("a"); early || !r.JobsDoneUpTo(r.LastQueuedJobID()) || got[categories] != want ||
+			r.Usage("search", categories).Updates != 3 {
+			t.Errorf("got done early %t, %+v and %+v, want done once saved, %+v and 3 updates",
+				early, got, r.Usage("search", categories), want)
 		}
 	})
 }
@@ -189,18 +232,21 @@ func TestDeferredRow_IsReleasedOnceByItsOwnStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.deferRow()
+
 		asked := time.Now()
 		if r.HasDeferredRows("b", asked, true) || !r.HasDeferredRows("a", asked, false) {
-			t.Error("the row does not belong to its store")
+			t.Error("got a deferred row for store b or none for store a, want one only for a")
 		}
-		r.pass(time.Second)
-		r.has("messages before the release", &r.sent)
+
+		r.advance(time.Second)
+		r.wantList("messages before the release", &r.sent)
+
 		for range 3 {
 			r.HasDeferredRows("a", asked, true)
-			r.pass(time.Second)
-			r.rename(1, time.Second)
+			r.advance(time.Second)
+			r.renameCategory(1, time.Second)
 		}
-		r.has("messages", &r.sent, "101 for a")
+		r.wantList("messages", &r.sent, "101 for a")
 	})
 }
 
@@ -210,25 +256,31 @@ func TestRepeats_WaitForStore(t *testing.T) {
 		oldNodes                 bool
 		documents, during, after int
 	}{
-		"no backlog":                 {documents: 1, during: 5, after: 5},
-		"a backlog":                  {load: dependency.StoreLoad{Backlog: 1}, documents: 1, during: 2, after: 3},
-		"a backlog beside old nodes": {load: dependency.StoreLoad{Backlog: 1}, oldNodes: true, documents: 1, during: 5, after: 5},
-		"a pause":                    {load: dependency.StoreLoad{Paused: true}, documents: 1, after: 1},
-		"a throttled edit":           {load: dependency.StoreLoad{Throttled: true}, documents: 1, during: 5, after: 5},
-		"a throttled large lookup":   {load: dependency.StoreLoad{Throttled: true}, documents: 1000, after: 1},
+		"no backlog": {documents: 1, during: 5, after: 5},
+		"a backlog":  {load: dependency.StoreLoad{Backlog: 1}, documents: 1, during: 2, after: 3},
+		"a backlog beside old nodes": {
+			load: dependency.StoreLoad{Backlog: 1}, oldNodes: true, documents: 1, during: 5, after: 5,
+		},
+		"a pause":                  {load: dependency.StoreLoad{Paused: true}, documents: 1, after: 1},
+		"a throttled edit":         {load: dependency.StoreLoad{Throttled: true}, documents: 1, during: 5, after: 5},
+		"a throttled large lookup": {load: dependency.StoreLoad{Throttled: true}, documents: 1000, after: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.load, r.oldNodes, r.finds = tt.load, tt.oldNodes, map[string]int{"1": tt.documents}
 				r.start()
+
 				for range 5 {
-					r.rename(1, 2*time.Second)
+					r.renameCategory(1, 2*time.Second)
 				}
+
 				var during int
-				r.with(func() { during, r.load = r.sends, dependency.StoreLoad{} })
-				r.pass(time.Second)
-				if r.stop(); during != tt.during || r.sends != tt.after {
+				r.locked(func() { during, r.load = r.sends, dependency.StoreLoad{} })
+				r.advance(time.Second)
+
+				r.stop()
+				if during != tt.during || r.sends != tt.after {
 					t.Errorf("got %d and then %d lookups, want %d and %d", during, r.sends, tt.during, tt.after)
 				}
 			})
@@ -241,11 +293,14 @@ func TestDeferredRows_OverflowRequestsPass(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.load.Paused = true
 		r.start()
+
 		for id := range 300 {
 			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprintf("%01000d 0 0 0", id), "x")
 		}
-		r.pass(5 * time.Second)
-		if r.stop(); !strings.Contains(fmt.Sprint(r.passes), "than can be deferred") || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+		r.advance(5 * time.Second)
+
+		r.stop()
+		if !strings.Contains(fmt.Sprint(r.passes), "than can be deferred") || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
 			t.Errorf("got the passes %q, want one for the overflow, and a free checkpoint", r.passes)
 		}
 	})
@@ -259,16 +314,22 @@ func TestDeferredRows_OfPausedStoreMakeRoomForOthers(t *testing.T) {
 			return dependency.StoreLoad{Paused: group == "t1", Backlog: 1}
 		}
 		r.start()
+
 		for id := range 260 { // leaves no room for another row
 			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprintf("%01000d 0 0 0", id), "x")
 		}
-		r.pass(5 * time.Second)
-		r.with(func() { r.sent = nil })
+		r.advance(5 * time.Second)
+
+		r.locked(func() { r.sent = nil })
 		r.change(tableOf(categories), kafkasync.Deleted, fmt.Sprintf("%01000d 0 0 0", 1), "", "y")
-		r.pass(5 * time.Second)
+		r.advance(5 * time.Second)
+
 		paused, _ := r.Deferred("t1")
-		if r.stop(); len(r.sent) != 1 || len(r.passes) != 1 || paused[categories].Rows > 1 {
-			t.Errorf("got %d messages, the passes %q and %+v, want the repeat's message, and a pass instead of the paused rows", len(r.sent), r.passes, paused)
+		r.stop()
+		if len(r.sent) != 1 || len(r.passes) != 1 || paused[categories].Rows > 1 {
+			t.Errorf("got %d messages, the passes %q and %+v, "+
+				"want the repeat's message, and a pass instead of the paused rows",
+				len(r.sent), r.passes, paused)
 		}
 	})
 }
@@ -276,14 +337,16 @@ func TestDeferredRows_OfPausedStoreMakeRoomForOthers(t *testing.T) {
 func TestDeferredRow_OfPausedStoreAwaitsVisibility(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.load.Paused, r.visible = true, time.Now().Add(20*time.Second)
+		r.load.Paused, r.visibleAt = true, time.Now().Add(20*time.Second)
 		r.start()
-		r.rename(1, 5*time.Second)
-		r.with(func() { r.load.Paused = false })
-		r.pass(10 * time.Second)
-		r.has("messages before the commit is visible", &r.sent)
-		r.pass(10 * time.Second)
-		r.has("messages", &r.sent, "101 for a")
+
+		r.renameCategory(1, 5*time.Second)
+		r.locked(func() { r.load.Paused = false })
+		r.advance(10 * time.Second)
+		r.wantList("messages before the commit is visible", &r.sent)
+
+		r.advance(10 * time.Second)
+		r.wantList("messages", &r.sent, "101 for a")
 	})
 }
 
@@ -295,12 +358,14 @@ func TestRepeats_DoNotWaitForDebtOfAnotherStore(t *testing.T) {
 			return dependency.StoreLoad{DocumentCost: map[string]time.Duration{"t1": time.Minute}[group]}
 		}
 		r.start()
+
 		for range 3 {
-			r.rename(1, time.Second)
+			r.renameCategory(1, time.Second)
 		}
-		r.with(func() { r.sent = nil })
-		r.rename(1, time.Millisecond)
-		r.has("messages", &r.sent, "101 for a")
+
+		r.locked(func() { r.sent = nil })
+		r.renameCategory(1, time.Millisecond)
+		r.wantList("messages", &r.sent, "101 for a")
 	})
 }
 
@@ -312,19 +377,22 @@ func TestRepeats_OfSmallRowDoNotWaitForLargeRow(t *testing.T) {
 				r.load, r.finds = load, map[string]int{"1": 20_000}
 				r.load.DocumentCost = time.Millisecond // a turn takes 800 seconds of the budget
 				r.start()
+
 				for range 300 {
-					r.rename(1, time.Second)
+					r.renameCategory(1, time.Second)
 				}
-				r.with(func() {
+				r.locked(func() {
 					if len(r.sent) != 40_000 {
-						t.Errorf("got %d messages for the large row, want those of its first change and one repeat", len(r.sent))
+						t.Errorf("got %d messages for the large row, want those of its first change and one repeat",
+							len(r.sent))
 					}
 					r.sent = nil
 				})
-				r.rename(2, time.Second)
-				r.rename(1, 0)
-				r.rename(2, time.Second)
-				r.has("messages", &r.sent, "102 for a", "102 for a")
+
+				r.renameCategory(2, time.Second)
+				r.renameCategory(1, 0)
+				r.renameCategory(2, time.Second)
+				r.wantList("messages", &r.sent, "102 for a", "102 for a")
 			})
 		})
 	}
@@ -336,14 +404,16 @@ func TestEdit_IsNoRepeatOfUpdateWithUnknownOldValues(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r, table := newTrackerFixture(t), withDefaultIdentity(categories)
 				r.deferRow()
+
 				for n, values := range []string{"2 0 0 0", "2 0 0 1", "2 0 1 1", "2 0 2 1"} { // touches, then edits
 					if vacuum && n >= 2 {
 						table = withDefaultIdentity(categories)
 					}
 					r.change(table, kafkasync.Updated, "", values, values)
-					r.pass(time.Second)
+					r.advance(time.Second)
 				}
-				r.has("messages of the first touch and the first edit", &r.sent, "102 for a", "102 for a")
+
+				r.wantList("messages of the first touch and the first edit", &r.sent, "102 for a", "102 for a")
 			})
 		})
 	}
@@ -354,18 +424,22 @@ func TestFirstTouches_StayWithinBudgetAndHoldUpNoEdit(t *testing.T) {
 		r, table := newTrackerFixture(t), withDefaultIdentity(categories)
 		r.load.DocumentCost = 2 * time.Second // a turn takes 80 seconds of the budget
 		r.start()
+
 		for id := range 20 {
 			r.change(tableOf(products), kafkasync.Updated, "", "1 0 0 1", fmt.Sprint(id))
 			r.change(table, kafkasync.Updated, "", fmt.Sprint(id, " 0 0 1"), fmt.Sprint(id))
-			r.pass(time.Second)
+			r.advance(time.Second)
 		}
+
 		for _, edit := range []string{"5 0 1 1", "5 0 2 1", "99 0 1 0"} {
 			r.change(table, kafkasync.Updated, "", edit, edit)
-			r.pass(time.Second)
+			r.advance(time.Second)
 		}
-		r.has("messages of one touch and all edits", &r.sent, "100 for a", "105 for a", "105 for a", "1099 for a")
-		r.pass(30 * time.Minute)
-		if r.stop(); len(r.sent) != 23 {
+		r.wantList("messages of one touch and all edits", &r.sent, "100 for a", "105 for a", "105 for a", "1099 for a")
+
+		r.advance(30 * time.Minute)
+		r.stop()
+		if len(r.sent) != 23 {
 			t.Errorf("got the messages %q, want one for each touch too", r.sent)
 		}
 	})
@@ -376,39 +450,47 @@ func TestRepeats_IncludeSkippedRowsAfterVacuum(t *testing.T) {
 		r, table := newTrackerFixture(t), withDefaultIdentity(categories)
 		r.load.DocumentCost = time.Minute
 		r.start()
+
 		update := func(id, name int) {
 			r.change(table, kafkasync.Updated, "", fmt.Sprint(id, " 0 ", name, " 0"), fmt.Sprint(time.Now()))
-			r.pass(time.Second)
+			r.advance(time.Second)
 		}
+
 		for n := range 300 {
 			update(n%3, 0)
 		}
-		r.with(func() { r.sent = nil })
+		r.locked(func() { r.sent = nil })
+
 		table = withDefaultIdentity(categories)
 		for id := range 3 {
 			update(id, 0)
 		}
-		r.has("messages within the budget", &r.sent, "100 for a")
+		r.wantList("messages within the budget", &r.sent, "100 for a")
+
 		update(2, 1)
-		r.has("messages after an edit", &r.sent, "100 for a", "102 for a")
+		r.wantList("messages after an edit", &r.sent, "100 for a", "102 for a")
 	})
 }
 
 func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.finds, r.sendTakes = map[string]int{"1": 20_000, "3": 20_000}, time.Second
+		r.finds, r.sendTime = map[string]int{"1": 20_000, "3": 20_000}, time.Second
 		r.start()
-		r.rename(1, time.Millisecond)
-		r.rename(3, time.Millisecond)
-		r.rename(2, 2*time.Second)
-		r.with(func() {
+
+		r.renameCategory(1, time.Millisecond)
+		r.renameCategory(3, time.Millisecond)
+		r.renameCategory(2, 2*time.Second)
+
+		r.locked(func() {
 			if !slices.Contains(r.sent, "102 for a") || len(r.sent) > 10_000 {
 				t.Errorf("got %d messages, want the edit's among the first", len(r.sent))
 			}
 		})
-		r.pass(30 * time.Second)
-		if r.stop(); len(r.sent) != 40_001 || len(r.passes) > 0 {
+
+		r.advance(30 * time.Second)
+		r.stop()
+		if len(r.sent) != 40_001 || len(r.passes) > 0 {
 			t.Errorf("got %d messages and the passes %q, want each message once", len(r.sent), r.passes)
 		}
 	})
@@ -417,15 +499,18 @@ func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 func TestQueue_EditDoesNotWaitForRepeatOfLargeLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.finds, r.takes = map[string]int{"1": 1000}, time.Second
+		r.finds, r.lookupTime = map[string]int{"1": 1000}, time.Second
 		r.start()
-		r.rename(1, 2*time.Second)
-		r.rename(1, time.Millisecond)
-		r.with(func() { r.takes = 0 })
-		r.rename(2, 10*time.Millisecond)
-		r.with(func() {
+
+		r.renameCategory(1, 2*time.Second)
+		r.renameCategory(1, time.Millisecond)
+		r.locked(func() { r.lookupTime = 0 })
+		r.renameCategory(2, 10*time.Millisecond)
+
+		r.locked(func() {
 			if len(r.batches) != 3 || len(r.sent) != 1001 {
-				t.Errorf("got %d lookups and %d messages, want the edit's message while the repeat's lookup runs", len(r.batches), len(r.sent))
+				t.Errorf("got %d lookups and %d messages, want the edit's message while the repeat's lookup runs",
+					len(r.batches), len(r.sent))
 			}
 		})
 	})
@@ -436,23 +521,28 @@ func TestRepeats_OfManyRowsAreDeferredDuringLargeLookup(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.finds = map[string]int{"1": 20_000}
 		r.start()
+
 		renameMany := func(each time.Duration) {
 			for id := range 500 {
-				r.rename(2+id, each)
+				r.renameCategory(2+id, each)
 			}
 		}
 		renameMany(time.Millisecond)
-		r.with(func() { r.sendTakes = 4 * time.Second })
-		r.rename(1, time.Millisecond)
-		r.with(func() { r.visible = time.Now().Add(time.Second) }) // the repeats collect in one job
+
+		r.locked(func() { r.sendTime = 4 * time.Second })
+		r.renameCategory(1, time.Millisecond)
+		r.locked(func() { r.visibleAt = time.Now().Add(time.Second) }) // the repeats collect in one job
 		renameMany(time.Millisecond)
-		r.pass(3 * time.Second)
+		r.advance(3 * time.Second)
+
 		if deferred, _ := r.Deferred("a"); deferred[categories].Rows < 499 {
 			t.Errorf("got %+v while the large lookup runs, want the repeats", deferred)
 		}
-		r.pass(time.Minute)
-		r.with(func() {
-			if n := len(slices.DeleteFunc(slices.Clone(r.sent), func(m string) bool { return m == "101 for a" })); n != 1000 {
+
+		r.advance(time.Minute)
+		r.locked(func() {
+			n := len(slices.DeleteFunc(slices.Clone(r.sent), func(m string) bool { return m == "101 for a" }))
+			if n != 1000 {
 				t.Errorf("got %d messages besides those of the large lookup, want 1,000", n)
 			}
 		})
@@ -462,12 +552,14 @@ func TestRepeats_OfManyRowsAreDeferredDuringLargeLookup(t *testing.T) {
 func TestRepeats_OfScanningLookupStayWithinBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.generations[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 2*time.Second
+		r.generations[0].Trace.Tables[0].Lookups[0].Scans, r.lookupTime = true, 2*time.Second
 		r.start()
+
 		for range 1200 {
-			r.rename(1, time.Second)
+			r.renameCategory(1, time.Second)
 		}
-		r.with(func() {
+
+		r.locked(func() {
 			if n := len(r.batches); n < 25 || n > 33 || len(r.passes) > 0 {
 				t.Errorf("got %d scans of 2s in 20 minutes and the passes %q, want about 30 and none", n, r.passes)
 			}

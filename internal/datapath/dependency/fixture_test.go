@@ -29,10 +29,19 @@ const (
 func shopTrace() *source.Trace {
 	reads := func(columns ...string) source.Reads { return source.Reads{Columns: columns} }
 	return &source.Trace{Fingerprint: "1", Key: []string{"id"}, Tables: []source.Dependency{
-		{Table: categories, Reads: reads("id", "name"), Lookups: []source.Lookup{{Reads: reads("id", "name"), Inputs: []string{"id"}, Equals: []string{"category"}}}},
+		{
+			Table: categories, Reads: reads("id", "name"),
+			Lookups: []source.Lookup{{
+				Reads: reads("id", "name"), Inputs: []string{"id"},
+				Equals: []string{"category"},
+			}},
+		},
 		{Table: products, Reads: reads("id", "name")},
 		{Table: settings, Reads: reads("name"), Untraced: "no condition joins it"},
-		{Table: variants, Reads: reads("name", "parent"), Lookups: []source.Lookup{{Reads: reads("name", "parent"), Inputs: []string{"parent"}, Direct: true}}},
+		{
+			Table: variants, Reads: reads("name", "parent"),
+			Lookups: []source.Lookup{{Reads: reads("name", "parent"), Inputs: []string{"parent"}, Direct: true}},
+		},
 	}}
 }
 
@@ -46,33 +55,33 @@ type trackerFixture struct {
 	ended   chan error
 	changed wait.Signal
 
-	mu          sync.Mutex
-	generations []dependency.Generation
-	covered     []source.Coverage
-	captured    []string
-	gaveUp      bool
-	passes      []string // the reason and the commit of each request
-	sent        []string // the key and the consumer of each message of a lookup
-	delayed     []int    // the indexes in sent of the messages that have a delay
-	batches     []int    // the rows of each lookup
-	visible     time.Time
-	takes       time.Duration // the duration of a lookup
-	fails       error
+	mu             sync.Mutex
+	generations    []dependency.Generation
+	covered        []source.Coverage
+	captured       []string
+	skippedChanges bool
+	passes         []string // the reason and the commit of each request
+	sent           []string // the key and the consumer of each message of a lookup
+	delayed        []int    // the indexes in sent of the messages that have a delay
+	batches        []int    // the rows of each lookup
+	visibleAt      time.Time
+	lookupTime     time.Duration // the duration of a lookup
+	lookupErr      error
 
 	described       int // calls of Describe
 	describedTables []string
 	sends           int // calls of Send
-	sendTakes       time.Duration
+	sendTime        time.Duration
 	lastSent        map[string]time.Time // by consumer
 	rejected        string               // the consumer whose messages Kafka rejects
 
-	stop      func() // ends the run, and waits for it
-	load      dependency.StoreLoad
-	loadOf    func(group string) dependency.StoreLoad // replaces load
-	finds     map[string]int                          // how many documents a row has, if not one; by id, or root table and id
-	saved     string
-	saveTakes time.Duration
-	oldNodes  bool
+	stop     func() // ends the run, and waits for it
+	load     dependency.StoreLoad
+	loadOf   func(group string) dependency.StoreLoad // replaces load
+	finds    map[string]int                          // documents per row, if not one; by id, or root table and id
+	saved    string
+	saveTime time.Duration
+	oldNodes bool
 
 	large largeLookups
 }
@@ -82,8 +91,12 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &trackerFixture{t: t, router: router, lastSent: map[string]time.Time{}}
-	r.generations = []dependency.Generation{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
+	r.generations = []dependency.Generation{{
+		Store: "search", Name: "a", Group: "a", Table: products, Started: true,
+		Trace: shopTrace(),
+	}}
 	r.newTracker(20_000, t.TempDir())
 	return r
 }
@@ -99,10 +112,15 @@ func (r *trackerFixture) newTracker(rate float64, tempDir string) {
 // start begins a run, which ends with the test.
 func (r *trackerFixture) start() {
 	ctx, cancel := context.WithCancel(r.t.Context())
-	r.stop = func() { cancel(); <-r.ended }
+	r.stop = func() {
+		cancel()
+		<-r.ended
+	}
+
 	if err := r.SelectTablesToCapture(ctx, r); err != nil {
 		r.t.Fatal(err)
 	}
+
 	r.BeginTracking(ctx)
 	ended := make(chan error, 1)
 	r.ended = ended
@@ -110,14 +128,15 @@ func (r *trackerFixture) start() {
 	synctest.Wait()
 }
 
-// with runs do under the lock of the rig.
-func (r *trackerFixture) with(do func()) {
+// locked runs do under the fixture's lock.
+func (r *trackerFixture) locked(do func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	do()
 }
 
-func (r *trackerFixture) pass(d time.Duration) {
+// advance lets simulated time pass, and waits until the tracker is idle.
+func (r *trackerFixture) advance(d time.Duration) {
 	r.changed.Broadcast() // the test may have edited the generations
 	wait.For(r.t.Context(), d)
 	synctest.Wait()
@@ -127,7 +146,8 @@ func (r *trackerFixture) pass(d time.Duration) {
 func row(text string) (values []source.Value) {
 	for word := range strings.FieldsSeq(text) {
 		v := source.Value{Kind: source.Int, Bytes: []byte(word)}
-		if kind, special := map[string]source.Kind{"-": source.Absent, "~": source.Null, "?": source.Undecoded}[word]; special {
+		kinds := map[string]source.Kind{"-": source.Absent, "~": source.Null, "?": source.Undecoded}
+		if kind, special := kinds[word]; special {
 			v = source.Value{Kind: kind}
 		}
 		values = append(values, v)
@@ -142,54 +162,67 @@ func tableOf(name string, oldUnknown ...string) *source.Table {
 // change passes a change to the tracker, and returns the keys and consumers of its direct messages.
 func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
 	r.buf.Reset()
-	for _, m := range r.AppendDocumentMessages(nil, &r.buf, &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}) {
+	change := &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}
+	for _, m := range r.AppendDocumentMessages(nil, &r.buf, change) {
 		direct = append(direct, string(m.Key)+" for "+m.For)
 	}
 	return direct
 }
 
 func (r *trackerFixture) Generations() (generations []dependency.Generation) {
-	r.with(func() { generations = slices.Clone(r.generations) })
+	r.locked(func() { generations = slices.Clone(r.generations) })
 	return generations
 }
 
-func (r *trackerFixture) RequestReconciliation(_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope) error {
-	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
+func (r *trackerFixture) RequestReconciliation(
+	_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope,
+) error {
+	r.locked(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
 	return nil
 }
 
 func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
-	r.with(func() { r.described++ })
+	r.locked(func() { r.described++ })
 	found := map[string]source.Description{}
 	for _, table := range tables {
-		r.with(func() { r.describedTables = append(r.describedTables, table) })
-		found[table] = source.Description{Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}
+		r.locked(func() { r.describedTables = append(r.describedTables, table) })
+		found[table] = source.Description{Definition: source.Definition{
+			Columns:    []string{"id", "name"},
+			PrimaryKey: []string{"id"},
+		}}
 	}
 	return found, nil
 }
 
 func (r *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) error {
 	var visible time.Time
-	r.with(func() { visible = r.visible })
+	r.locked(func() { visible = r.visibleAt })
 	wait.For(ctx, time.Until(visible))
 	return context.Cause(ctx)
 }
 
-func (r *trackerFixture) Find(ctx context.Context, root string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
+func (r *trackerFixture) Find(
+	ctx context.Context, root string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error,
+) (err error) {
 	var takes time.Duration
-	r.with(func() { r.batches, takes, err = append(r.batches, len(rows)), r.takes, r.fails })
+	r.locked(func() {
+		r.batches = append(r.batches, len(rows))
+		takes, err = r.lookupTime, r.lookupErr
+	})
+
 	if !wait.For(ctx, takes) {
 		return context.Cause(ctx)
 	}
 	if err != nil {
 		return err
 	}
+
 	var keys [][]source.Value
 	for _, one := range rows {
 		id := string(one[0].Bytes)
 		n := max(1, r.finds[id], r.finds[root+" "+id])
 		if len(keys)+n > source.MaxFoundKeys {
-			r.with(func() { r.large.attempts++ })
+			r.locked(func() { r.large.attempts++ })
 			return source.ErrLookupLarge
 		}
 		keys = append(keys, slices.Repeat([][]source.Value{row("10" + id)}, n)...)
@@ -198,20 +231,22 @@ func (r *trackerFixture) Find(ctx context.Context, root string, _ *source.Lookup
 }
 
 func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
-	if !wait.For(ctx, r.sendTakes) {
+	if !wait.For(ctx, r.sendTime) {
 		return context.Cause(ctx)
 	}
 	if slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return m.For == r.rejected }) {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "Kafka rejects the message"}
 	}
-	r.with(func() {
+
+	r.locked(func() {
 		r.sends++
 		for i, m := range messages {
 			messages[i].Seq = time.Now().UnixMicro()
 			if m.Delay > 0 {
 				r.delayed = append(r.delayed, len(r.sent))
 			}
-			r.sent, r.lastSent[m.For] = append(r.sent, string(m.Key)+" for "+m.For), time.Now()
+			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
+			r.lastSent[m.For] = time.Now()
 		}
 	})
 	return nil
@@ -222,7 +257,7 @@ func (r *trackerFixture) NewAffectedDocumentFinder(func() source.Position) sourc
 func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
 func (r *trackerFixture) Close(context.Context)                         {}
 func (r *trackerFixture) Position() source.Position                     { return "1" }
-func (r *trackerFixture) HasSkippedChanges() bool                       { return r.gaveUp }
+func (r *trackerFixture) HasSkippedChanges() bool                       { return r.skippedChanges }
 func (r *trackerFixture) LeaseEpoch() uint64                            { return 1 }
 func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
 func (r *trackerFixture) CapturedTables() []source.Coverage             { return r.covered }
@@ -233,8 +268,8 @@ func (r *trackerFixture) SaveQueryOnlyTables(_ context.Context, tables []string)
 	return nil
 }
 
-// has compares one of the fixture's lists with want.
-func (r *trackerFixture) has(what string, list *[]string, want ...string) {
+// wantList compares one of the fixture's lists with want.
+func (r *trackerFixture) wantList(what string, list *[]string, want ...string) {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -244,8 +279,9 @@ func (r *trackerFixture) has(what string, list *[]string, want ...string) {
 }
 
 func (r *trackerFixture) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
-	r.with(func() {
-		if load = r.load; r.loadOf != nil {
+	r.locked(func() {
+		load = r.load
+		if r.loadOf != nil {
 			load = r.loadOf(gen.Group)
 		}
 	})
@@ -256,8 +292,8 @@ func (r *trackerFixture) CanDefer(context.Context) bool { return !r.oldNodes }
 func (r *trackerFixture) DeferredRows() string          { return r.saved }
 
 func (r *trackerFixture) SaveDeferredRows(ctx context.Context, encoded string) error {
-	if wait.For(ctx, r.saveTakes) {
-		r.with(func() { r.saved = encoded })
+	if wait.For(ctx, r.saveTime) {
+		r.locked(func() { r.saved = encoded })
 	}
 	return context.Cause(ctx)
 }

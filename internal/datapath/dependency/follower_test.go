@@ -15,21 +15,26 @@ func TestHandleDDL_ReconcilesOnlyIndexesThatHaveStartedLoading(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.generations[0].Started = false
 		r.start()
+
 		alter := func(table, commit string) {
 			r.HandleDDL([]source.Alteration{{Table: table, Commit: source.Commit{Pos: commit}}})
 		}
+
 		alter(products, "before the start")
-		r.with(func() { r.generations[0].Started = true })
+		r.locked(func() { r.generations[0].Started = true })
 		alter("public.other", "unread")
-		r.pass(0)
+		r.advance(0)
+
 		alter(products, "x")
-		r.pass(0)
+		r.advance(0)
 		alter(variants, "y")
-		if r.pass(0); r.JobsDoneUpTo(r.LastQueuedJobID()) {
-			t.Error("the checkpoint may pass DDL whose request is not stored")
+		r.advance(0)
+		if r.JobsDoneUpTo(r.LastQueuedJobID()) {
+			t.Error("got a free checkpoint, want it held until the request for a pass is stored")
 		}
-		r.pass(2 * time.Second)
-		r.has("passes", &r.passes, products+" was altered or replaced @x", variants+" was altered or replaced @y")
+
+		r.advance(2 * time.Second)
+		r.wantList("passes", &r.passes, products+" was altered or replaced @x", variants+" was altered or replaced @y")
 	})
 }
 
@@ -52,9 +57,9 @@ func TestHandleDDL_ReconcilesOnlyForViewsAndFunctionsThatTheQueryUses(t *testing
 
 			c.ddl.Commit.Pos = "x"
 			r.HandleDDL([]source.Alteration{c.ddl})
-			r.pass(time.Minute)
+			r.advance(time.Minute)
 
-			r.has("passes", &r.passes, c.want...)
+			r.wantList("passes", &r.passes, c.want...)
 		})
 	}
 }
@@ -78,9 +83,9 @@ func TestHandleDDL_StartsNoPassForUnusedNewColumns(t *testing.T) {
 			r.start()
 
 			r.HandleDDL([]source.Alteration{{Table: variants, Added: c.added}})
-			r.pass(time.Minute)
+			r.advance(time.Minute)
 
-			r.with(func() {
+			r.locked(func() {
 				if len(r.passes) != c.passes {
 					t.Errorf("adding %q to %q: got the passes %q, want %d", c.added, c.used, r.passes, c.passes)
 				}
@@ -91,12 +96,20 @@ func TestHandleDDL_StartsNoPassForUnusedNewColumns(t *testing.T) {
 
 func TestTracker_HandlesUpdateWhoseOldAndNewRowsOnlyLookEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		touch := route.TouchRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
-		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
+		touch := route.TouchRule{
+			Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}},
+			Changed: []string{"name"},
+		}
+		update := &source.Change{
+			Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"),
+			New: row("1 7 0 0"), Concealed: true,
+		}
 		update.Table.PrimaryKey = []string{"id"}
-		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.TouchRule{touch}})
-		if _, err := touching.router.AppendTouchMessages(nil, &touching.buf, update); err != nil || len(touching.router.CombineTouchQueries(&touching.buf.TouchQueries)) != 1 {
-			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
+		touching := newTrackerFixture(t, route.Rule{Match: products},
+			route.Rule{Match: variants, Touches: []route.TouchRule{touch}})
+		if _, err := touching.router.AppendTouchMessages(nil, &touching.buf, update); err != nil ||
+			len(touching.router.CombineTouchQueries(&touching.buf.TouchQueries)) != 1 {
+			t.Errorf("got %v, want one touch query for a concealed update", err)
 		}
 
 		r := newTrackerFixture(t)
@@ -104,11 +117,12 @@ func TestTracker_HandlesUpdateWhoseOldAndNewRowsOnlyLookEqual(t *testing.T) {
 		if got := r.AppendDocumentMessages(nil, &r.buf, update); len(got) != 1 {
 			t.Errorf("got %d messages for a concealed update, want 1", len(got))
 		}
+
 		lossy := tableOf(variants)
 		lossy.Lossy = []string{"parent"}
 		direct := r.change(lossy, kafkasync.Created, "", "1 8 0 0", "x")
-		r.pass(0)
-		r.with(func() {
+		r.advance(0)
+		r.locked(func() {
 			if len(direct) > 0 || len(r.passes) != 1 {
 				t.Errorf("got the messages %q and the passes %q for a lossy input, want only a pass", direct, r.passes)
 			}
@@ -124,6 +138,7 @@ func TestTracker_RepublishesDocumentOnlyIfQueryMentionsUpdatedColumn(t *testing.
 				r.generations[0].Trace.Tables[i].Mentioned = mentioned
 			}
 			r.start()
+
 			if got := r.change(tableOf(variants), kafkasync.Updated, "1 7 0 0", "1 7 0 1", "x"); len(got) != want {
 				t.Errorf("with the mentioned columns %q: got the messages %q, want %d", mentioned, got, want)
 			}
@@ -138,6 +153,7 @@ func TestTracker_SkipsRowThatFailsFilterBeforeAndAfter(t *testing.T) {
 			r.generations[0].Trace.Tables[i].Filters = []source.Filter{{Column: "name", Values: []string{"5"}}}
 		}
 		r.start()
+
 		for _, c := range []struct {
 			op       kafkasync.Op
 			old, now string
@@ -157,13 +173,15 @@ func TestTracker_SkipsRowThatFailsFilterBeforeAndAfter(t *testing.T) {
 				t.Errorf("%q to %q: got the messages %q, want %d", c.old, c.now, got, c.want)
 			}
 		}
+
 		if got := r.change(tableOf(variants, "name"), kafkasync.Updated, "", "1 7 4 0", "x"); len(got) != 1 {
 			t.Errorf("got the messages %q without the old value, want one", got)
 		}
+
 		r.change(tableOf(settings), kafkasync.Created, "", "1 7 4 0", "x")
-		r.pass(0)
+		r.advance(0)
 		r.change(tableOf(settings), kafkasync.Truncated, "", "", "y")
-		r.pass(0)
-		r.has("passes", &r.passes, settings+" was truncated @y")
+		r.advance(0)
+		r.wantList("passes", &r.passes, settings+" was truncated @y")
 	})
 }

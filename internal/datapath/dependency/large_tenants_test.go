@@ -27,7 +27,10 @@ func categoriesOfTenants(tenants ...string) *source.Trace {
 	tables[0].Table = "t_*.categories"
 	tables[0].Lookups[0].SQL = `FROM "{tenant}".products`
 
-	return &source.Trace{Key: []string{"id"}, Tables: tables, Groups: []source.TenantGroup{{Tenants: tenants, Tables: tables}}}
+	return &source.Trace{
+		Key: []string{"id"}, Tables: tables,
+		Groups: []source.TenantGroup{{Tenants: tenants, Tables: tables}},
+	}
 }
 
 func newLargeTenantFixture(t *testing.T) *largeTenantFixture {
@@ -50,7 +53,11 @@ func (r *largeTenantFixture) start() {
 
 	ctx, cancel := context.WithCancel(r.t.Context())
 	ended := make(chan error, 1)
-	r.stop = func() { cancel(); <-ended }
+	r.stop = func() {
+		cancel()
+		<-ended
+	}
+
 	if err := r.SelectTablesToCapture(ctx, r); err != nil {
 		r.t.Fatal(err)
 	}
@@ -64,18 +71,21 @@ func (r *largeTenantFixture) NewAffectedDocumentFinder(func() source.Position) s
 	return r
 }
 
-func (r *largeTenantFixture) List(ctx context.Context, root string, l *source.Lookup, rows [][]source.Value, timeout time.Duration, add func([]source.Value) error) error {
-	r.with(func() { r.read = append(r.read, root+": "+l.SQL) })
+func (r *largeTenantFixture) List(
+	ctx context.Context, root string, l *source.Lookup, rows [][]source.Value,
+	timeout time.Duration, add func([]source.Value) error,
+) error {
+	r.locked(func() { r.read = append(r.read, root+": "+l.SQL) })
 	return r.trackerFixture.List(ctx, root, l, rows, timeout, add)
 }
 
 func (r *largeTenantFixture) Walk(ctx context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
-	r.with(func() { r.read = append(r.read, w.Table+": "+w.Lookup.SQL) })
+	r.locked(func() { r.read = append(r.read, w.Table+": "+w.Lookup.SQL) })
 	return r.trackerFixture.Walk(ctx, w)
 }
 
 func (r *largeTenantFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
-	r.with(func() {
+	r.locked(func() {
 		for i := range messages {
 			r.named[messages[i].Table]++
 		}
@@ -85,35 +95,35 @@ func (r *largeTenantFixture) Send(ctx context.Context, messages []kafkasync.Mess
 
 // join adds a tenant that also becomes the sample.
 func (r *largeTenantFixture) join() {
-	r.with(func() {
+	r.locked(func() {
 		r.generations[0].Trace = categoriesOfTenants("t_0", "t_a", "t_b")
 		r.generations[0].Sample = "t_0"
 	})
-	r.pass(time.Second)
+	r.advance(time.Second)
 
 	// This change requests a pass unless the tracker has learned of the tenant.
 	r.change(tableOf("t_0.categories"), kafkasync.Updated, "2 0 0 0", "2 0 1 0", "2")
-	r.pass(time.Second)
+	r.advance(time.Second)
 }
 
 func TestLargeLookup_OfTenantGoesOnWhenAnotherJoins(t *testing.T) {
 	for name, tt := range map[string]struct {
-		listTakes time.Duration
+		listTime  time.Duration
 		crashes   bool
 		wantLists int
 	}{
 		"listed":             {wantLists: 1},
-		"walked":             {listTakes: time.Hour, wantLists: 1},
+		"walked":             {listTime: time.Hour, wantLists: 1},
 		"and across a crash": {crashes: true, wantLists: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newLargeTenantFixture(t)
-				r.large.listTakes = tt.listTakes
+				r.large.listTime = tt.listTime
 				r.start()
 
 				r.change(tableOf("t_b.categories"), kafkasync.Updated, "1 0 0 0", "1 0 1 0", "1")
-				r.pass(2 * time.Minute)
+				r.advance(2 * time.Minute)
 				if sent := r.countSent(); sent == 0 || sent >= many {
 					t.Fatalf("got %d messages, want a part of %d", sent, many)
 				}
@@ -123,19 +133,21 @@ func TestLargeLookup_OfTenantGoesOnWhenAnotherJoins(t *testing.T) {
 					r.stop()
 					r.start()
 				}
-				r.pass(time.Hour)
+				r.advance(time.Hour)
 				r.stop()
 
 				keys := slices.Compact(slices.Sorted(slices.Values(r.sent)))
-				if want := map[string]int{"t_b.products": many, "t_0.products": 1}; !maps.Equal(r.named, want) || len(keys) != many+1 {
+				if want := map[string]int{"t_b.products": many, "t_0.products": 1}; !maps.Equal(r.named, want) ||
+					len(keys) != many+1 {
 					t.Errorf("got the messages %v with %d keys, want %v without a repeat", r.named, len(keys), want)
 				}
 				if r.large.lists != tt.wantLists || r.saved != "" {
-					t.Errorf("got %d listings and %d saved bytes, want %d and none", r.large.lists, len(r.saved), tt.wantLists)
+					t.Errorf("got %d listings and %d saved bytes, want %d and none",
+						r.large.lists, len(r.saved), tt.wantLists)
 				}
 
-				r.has("queries", new(slices.Compact(r.read)), `t_b.products: FROM "t_b".products`)
-				r.has("passes", &r.passes)
+				r.wantList("queries", new(slices.Compact(r.read)), `t_b.products: FROM "t_b".products`)
+				r.wantList("passes", &r.passes)
 			})
 		})
 	}

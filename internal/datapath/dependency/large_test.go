@@ -33,8 +33,8 @@ const (
 // 7000000, 7000001 and so on.
 type largeLookups struct {
 	attempts, lists, walks int // attempts counts the calls of Find that were large
-	listTakes              time.Duration
-	listFails              error // after the first key
+	listTime               time.Duration
+	listErr                error // after the first key
 	maxWalk                int   // a longer page times out; 0 for no limit
 	padding                int   // lengthens the listed keys
 }
@@ -44,9 +44,12 @@ func largeKey(category []source.Value, n int) string {
 }
 
 // List returns each row's keys backwards, and one of them twice.
-func (r *trackerFixture) List(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, timeout time.Duration, add func([]source.Value) error) error {
+func (r *trackerFixture) List(
+	ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value,
+	timeout time.Duration, add func([]source.Value) error,
+) error {
 	var db largeLookups
-	r.with(func() {
+	r.locked(func() {
 		r.large.lists++
 		db = r.large
 	})
@@ -57,13 +60,14 @@ func (r *trackerFixture) List(ctx context.Context, _ string, _ *source.Lookup, r
 			if err := add(row(largeKey(one, n%documents) + strings.Repeat("0", db.padding))); err != nil {
 				return err
 			}
-			if db.listFails != nil {
-				return db.listFails
+			if db.listErr != nil {
+				return db.listErr
 			}
 		}
 	}
 
-	if wait.For(ctx, min(db.listTakes, timeout)); db.listTakes > timeout {
+	wait.For(ctx, min(db.listTime, timeout))
+	if db.listTime > timeout {
 		return source.ErrLookupLarge
 	}
 	return context.Cause(ctx)
@@ -71,7 +75,7 @@ func (r *trackerFixture) List(ctx context.Context, _ string, _ *source.Lookup, r
 
 // Walk reads a table in which every other row is affected.
 func (r *trackerFixture) Walk(_ context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
-	r.with(func() { r.large.walks++ })
+	r.locked(func() { r.large.walks++ })
 	if r.large.maxWalk > 0 && w.Limit > r.large.maxWalk {
 		return nil, "", source.ErrLookupLarge
 	}
@@ -106,7 +110,7 @@ func (r *trackerFixture) crash() {
 }
 
 func (r *trackerFixture) countSent() (n int) {
-	r.with(func() { n = len(r.sent) })
+	r.locked(func() { n = len(r.sent) })
 	return n
 }
 
@@ -114,12 +118,13 @@ func (r *trackerFixture) countSent() (n int) {
 // and that nothing is left.
 func (r *trackerFixture) wantAllSentSince(from, maxMessages int) {
 	r.t.Helper()
-	r.pass(time.Hour)
+	r.advance(time.Hour)
 	r.stop()
 
 	keys := slices.Compact(slices.Sorted(slices.Values(r.sent[from:])))
 	if len(keys) != many || len(r.sent) > maxMessages || len(r.passes) > 0 || r.saved != "" {
-		r.t.Errorf("got %d documents, %d messages, the passes %q and %d saved bytes, want %d, at most %d, none and none",
+		r.t.Errorf("got %d documents, %d messages, the passes %q and %d saved bytes, "+
+			"want %d, at most %d, none and none",
 			len(keys), len(r.sent), r.passes, len(r.saved), many, maxMessages)
 	}
 }
@@ -128,7 +133,7 @@ func TestLargeLookup_HoldsNoCheckpointAndHasNoDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, slowRate)
 		r.start()
-		r.rename(1, 2*time.Second)
+		r.renameCategory(1, 2*time.Second)
 		asked := time.Now()
 
 		got, _ := r.Deferred("a")
@@ -138,36 +143,39 @@ func TestLargeLookup_HoldsNoCheckpointAndHasNoDeadline(t *testing.T) {
 		}
 
 		for range 4 {
-			r.pass(time.Minute)
-			if _, deferred := r.OldestWork(); !r.HasDeferredRows("a", asked, false) || deferred["a"].NextStep.Before(time.Now()) {
+			r.advance(time.Minute)
+			if _, deferred := r.OldestWork(); !r.HasDeferredRows("a", asked, false) ||
+				deferred["a"].NextStep.Before(time.Now()) {
 				t.Errorf("got %+v, want a row that a wait awaits, and that is on schedule", deferred)
 			}
 		}
 
 		r.wantAllSentSince(0, many)
-		if r.large.attempts != 1 || r.large.lists != 1 || len(r.delayed) != many || r.Usage("search", categories).Updates != many {
-			t.Errorf("got %+v and %d delay messages, want one attempt, one listing, and a delay for each", r.large, len(r.delayed))
+		if r.large.attempts != 1 || r.large.lists != 1 || len(r.delayed) != many ||
+			r.Usage("search", categories).Updates != many {
+			t.Errorf("got %+v and %d delay messages, want one attempt, one listing, and a delay for each",
+				r.large, len(r.delayed))
 		}
 	})
 }
 
 func TestLargeLookup_ResumesAfterCrash(t *testing.T) {
-	for name, listTakes := range map[string]time.Duration{"listed": 0, "walked": time.Hour} {
+	for name, listTime := range map[string]time.Duration{"listed": 0, "walked": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newLargeFixture(t, slowRate)
-				r.large.listTakes = listTakes
-				r.sendTakes = 45 * time.Second // so that a crash loses a page
+				r.large.listTime = listTime
+				r.sendTime = 45 * time.Second // so that a crash loses a page
 				r.start()
-				r.rename(1, 3*time.Minute+30*time.Second)
+				r.renameCategory(1, 3*time.Minute+30*time.Second)
 
 				r.crash()
-				r.pass(time.Minute)
-				r.with(func() { r.large.listTakes = time.Hour }) // a listed run goes on as a walk
+				r.advance(time.Minute)
+				r.locked(func() { r.large.listTime = time.Hour }) // a listed run goes on as a walk
 				r.crash()
 
 				r.wantAllSentSince(0, many)
-				if r.large.walks == 0 || listTakes > 0 && r.large.lists != 1 {
+				if r.large.walks == 0 || listTime > 0 && r.large.lists != 1 {
 					t.Errorf("got %+v, want a walk, and no listing after it has begun", r.large)
 				}
 			})
@@ -181,13 +189,14 @@ func TestLargeLookup_RunsOnceMoreAfterFurtherChanges(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newLargeFixture(t, slowRate)
 			r.start()
-			r.rename(1, 70*time.Second)
-			r.rename(1, 2*time.Minute+time.Second) // the next one is no repeat
+			r.renameCategory(1, 70*time.Second)
+			r.renameCategory(1, 2*time.Minute+time.Second) // the next one is no repeat
 
 			stale := r.countSent()
-			r.rename(1, 0)
-			if r.pass(crashAfter); !r.JobsDoneUpTo(r.LastQueuedJobID()) {
-				t.Fatal("the checkpoint is held")
+			r.renameCategory(1, 0)
+			r.advance(crashAfter)
+			if !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+				t.Fatal("got a held checkpoint, want it free")
 			}
 			r.crash()
 
@@ -203,10 +212,10 @@ func TestLargeLookup_RunsOnceMoreAfterFurtherChanges(t *testing.T) {
 func TestLargeLookup_ChangeDuringListingGetsAnotherRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, 0)
-		r.large.listTakes = 30 * time.Second
+		r.large.listTime = 30 * time.Second
 		r.start()
-		r.rename(1, time.Second)
-		r.rename(1, time.Second)
+		r.renameCategory(1, time.Second)
+		r.renameCategory(1, time.Second)
 
 		r.wantAllSentSince(many, 2*many)
 	})
@@ -218,7 +227,7 @@ func TestLargeLookup_SurvivesLeaderOfEarlierRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, slowRate)
 		r.start()
-		r.rename(1, 2*time.Minute)
+		r.renameCategory(1, 2*time.Minute)
 		r.stop()
 
 		var sets []struct {
@@ -230,8 +239,12 @@ func TestLargeLookup_SurvivesLeaderOfEarlierRelease(t *testing.T) {
 		var rewritten bytes.Buffer
 		in, err := gzip.NewReader(strings.NewReader(r.saved))
 		out := gzip.NewWriter(&rewritten)
-		if err != nil || errors.Join(json.NewDecoder(in).Decode(&sets), json.NewEncoder(out).Encode(sets), out.Close()) != nil {
-			t.Fatal("cannot rewrite the saved rows")
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = errors.Join(json.NewDecoder(in).Decode(&sets), json.NewEncoder(out).Encode(sets), out.Close())
+		if err != nil {
+			t.Fatalf("rewriting the saved rows: %v", err)
 		}
 
 		sent := len(r.sent)
@@ -256,19 +269,23 @@ func TestLargeLookup_WaitsForThrottlePauseAndStore(t *testing.T) {
 				r := newLargeFixture(t, 10_000)
 				r.finds["1"] = 50_000
 				r.start()
-				r.rename(1, 900*time.Millisecond)
+				r.renameCategory(1, 900*time.Millisecond)
 
-				r.with(func() { r.load = tt.load })
+				r.locked(func() { r.load = tt.load })
 				r.HasDeferredRows("a", time.Now(), true)
-				r.pass(10 * time.Minute)
-				if _, deferred := r.OldestWork(); r.countSent() > tt.maxSent || time.Since(deferred["a"].NextStep) < 5*time.Minute {
-					t.Errorf("got %d messages and %+v, want at most %d, and a run that is overdue", r.countSent(), deferred, tt.maxSent)
+				r.advance(10 * time.Minute)
+				if _, deferred := r.OldestWork(); r.countSent() > tt.maxSent ||
+					time.Since(deferred["a"].NextStep) < 5*time.Minute {
+					t.Errorf("got %d messages and %+v, want at most %d, and a run that is overdue",
+						r.countSent(), deferred, tt.maxSent)
 				}
 
-				r.with(func() { r.load = dependency.StoreLoad{} })
-				r.pass(time.Second)
-				if r.stop(); len(r.sent) != 50_000 || r.large.lists != 1 || len(r.passes) > 0 {
-					t.Errorf("got %d messages, %+v and the passes %q, want each message once from one listing", len(r.sent), r.large, r.passes)
+				r.locked(func() { r.load = dependency.StoreLoad{} })
+				r.advance(time.Second)
+				r.stop()
+				if len(r.sent) != 50_000 || r.large.lists != 1 || len(r.passes) > 0 {
+					t.Errorf("got %d messages, %+v and the passes %q, want each message once from one listing",
+						len(r.sent), r.large, r.passes)
 				}
 			})
 		})
@@ -284,13 +301,15 @@ func TestLargeLookup_OnlyRepeatsAreChargedToShare(t *testing.T) {
 		r.start()
 
 		for i, step := range []struct{ category, runs int }{{1, 1}, {1, 2}, {1, 2}, {2, 3}, {1, 3}} {
-			if r.rename(step.category, 5*time.Second); r.countSent() != step.runs*many {
+			r.renameCategory(step.category, 5*time.Second)
+			if r.countSent() != step.runs*many {
 				t.Fatalf("change %d: got %d messages, want those of %d runs", i, r.countSent(), step.runs)
 			}
 		}
 
 		r.HasDeferredRows("a", time.Now(), true)
-		if r.pass(time.Second); r.countSent() != 4*many {
+		r.advance(time.Second)
+		if r.countSent() != 4*many {
 			t.Errorf("got %d messages after a wait, want those of 4 runs", r.countSent())
 		}
 	})
@@ -301,20 +320,21 @@ func TestLargeLookup_HoldsUpNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, 10_000)
 		r.finds = map[string]int{"2": 100_000, "5": 21_000}
-		r.large.listTakes = 2 * time.Second
-		r.visible = time.Now().Add(time.Millisecond) // 1, 2 and 3 collect in one job
+		r.large.listTime = 2 * time.Second
+		r.visibleAt = time.Now().Add(time.Millisecond) // 1, 2 and 3 collect in one job
 		r.start()
-		r.rename(0, 0)
-		for id := 1; id <= 3; id++ {
-			r.rename(id, 0)
-		}
-		r.pass(100 * time.Millisecond)
-		r.rename(4, 0)
-		r.with(func() { slices.Sort(r.sent) })
-		r.has("messages of small rows", &r.sent, "100 for a", "101 for a", "103 for a", "104 for a")
 
-		r.rename(5, 9*time.Second)
-		r.with(func() {
+		r.renameCategory(0, 0)
+		for id := 1; id <= 3; id++ {
+			r.renameCategory(id, 0)
+		}
+		r.advance(100 * time.Millisecond)
+		r.renameCategory(4, 0)
+		r.locked(func() { slices.Sort(r.sent) })
+		r.wantList("messages of small rows", &r.sent, "100 for a", "101 for a", "103 for a", "104 for a")
+
+		r.renameCategory(5, 9*time.Second)
+		r.locked(func() {
 			if !slices.Contains(r.sent, "5020999 for a") || slices.Contains(r.sent, "2099999 for a") {
 				t.Errorf("got %d messages, want the smaller run to end first", len(r.sent))
 			}
@@ -328,9 +348,9 @@ func TestLargeLookup_ItsBacklogHoldsUpOnlyManyRepeats(t *testing.T) {
 		r.finds["2"] = 100
 		r.load.Backlog = 1
 		r.start()
-		r.rename(1, time.Second)
+		r.renameCategory(1, time.Second)
 		for range 10 {
-			r.rename(2, time.Second)
+			r.renameCategory(2, time.Second)
 		}
 
 		if got := r.countSent() - pageKeys; got != 400 {
@@ -342,9 +362,9 @@ func TestLargeLookup_ItsBacklogHoldsUpOnlyManyRepeats(t *testing.T) {
 func TestLargeLookup_WalksIfItCannotList(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	for name, prepare := range map[string]func(*trackerFixture){
-		"a timeout":     func(r *trackerFixture) { r.large.listTakes = time.Hour },
-		"interruptions": func(r *trackerFixture) { r.large.listFails = source.ErrLocked },
-		"slow pages":    func(r *trackerFixture) { r.large = largeLookups{listTakes: time.Hour, maxWalk: 700} },
+		"a timeout":     func(r *trackerFixture) { r.large.listTime = time.Hour },
+		"interruptions": func(r *trackerFixture) { r.large.listErr = source.ErrLocked },
+		"slow pages":    func(r *trackerFixture) { r.large = largeLookups{listTime: time.Hour, maxWalk: 700} },
 		"no disk": func(r *trackerFixture) {
 			r.large.padding = 500
 			r.newTracker(0, filepath.Join(r.t.TempDir(), "missing"))
@@ -355,9 +375,10 @@ func TestLargeLookup_WalksIfItCannotList(t *testing.T) {
 				r := newLargeFixture(t, 0)
 				prepare(r)
 				r.start()
-				r.rename(1, 0)
+				r.renameCategory(1, 0)
 
-				if r.wantAllSentSince(0, many); r.large.walks == 0 || r.large.lists > 3 {
+				r.wantAllSentSince(0, many)
+				if r.large.walks == 0 || r.large.lists > 3 {
 					t.Errorf("got %+v, want a walk after at most three listings", r.large)
 				}
 			})
@@ -370,10 +391,10 @@ func TestLargeLookup_RequestsPassIfItFails(t *testing.T) {
 	for name, tt := range map[string]struct {
 		before, during func(*trackerFixture)
 	}{
-		"a rejected query": {before: func(r *trackerFixture) { r.large.listFails = source.ErrLookupFailed }},
+		"a rejected query": {before: func(r *trackerFixture) { r.large.listErr = source.ErrLookupFailed }},
 		"a scan that times out": {before: func(r *trackerFixture) {
 			r.generations[0].Trace.Tables[0].Lookups[0].Scans = true
-			r.large.listTakes = time.Hour
+			r.large.listTime = time.Hour
 		}},
 		"rejected messages":                {before: func(r *trackerFixture) { r.rejected = "a" }},
 		"nodes that know no deferred rows": {before: func(r *trackerFixture) { r.oldNodes = true }},
@@ -389,13 +410,16 @@ func TestLargeLookup_RequestsPassIfItFails(t *testing.T) {
 					tt.before(r)
 				}
 				r.start()
-				if r.rename(1, 10*time.Second); tt.during != nil {
-					r.with(func() { tt.during(r) })
+				r.renameCategory(1, 10*time.Second)
+				if tt.during != nil {
+					r.locked(func() { tt.during(r) })
 				}
 
-				r.pass(2 * time.Minute)
-				if r.stop(); len(r.passes) != 1 || r.saved != "" || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
-					t.Errorf("got the passes %q and %d saved bytes, want one pass, and nothing left", r.passes, len(r.saved))
+				r.advance(2 * time.Minute)
+				r.stop()
+				if len(r.passes) != 1 || r.saved != "" || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+					t.Errorf("got the passes %q and %d saved bytes, want one pass, and nothing left",
+						r.passes, len(r.saved))
 				}
 			})
 		})
@@ -407,16 +431,18 @@ func TestLargeLookup_OfScanTakesAllRowsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, 0)
 		r.generations[0].Trace.Tables[0].Lookups[0].Scans = true
-		r.visible = time.Now().Add(time.Second)
+		r.visibleAt = time.Now().Add(time.Second)
 		r.start()
-		r.rename(0, 0)
+		r.renameCategory(0, 0)
 		for id := 1; id <= 50; id++ {
-			r.rename(id, 0)
+			r.renameCategory(id, 0)
 		}
 
-		r.pass(time.Minute)
-		if r.stop(); len(r.sent) != many+50 || len(r.batches)+r.large.lists != 3 {
-			t.Errorf("got %d messages from %v and %+v, want %d from three scans", len(r.sent), r.batches, r.large, many+50)
+		r.advance(time.Minute)
+		r.stop()
+		if len(r.sent) != many+50 || len(r.batches)+r.large.lists != 3 {
+			t.Errorf("got %d messages from %v and %+v, want %d from three scans",
+				len(r.sent), r.batches, r.large, many+50)
 		}
 	})
 }
@@ -435,9 +461,11 @@ func TestBulkChange_WithManyDocumentsNeedsNoPass(t *testing.T) {
 			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprintf("1%099d 0 0 0", id), "bulk")
 		}
 
-		r.pass(time.Hour)
-		if r.stop(); len(r.sent) != rows*documents || len(r.passes) > 0 || r.large.lists > 0 {
-			t.Errorf("got %d messages, %+v and the passes %q, want each message once, no run and no pass", len(r.sent), r.large, r.passes)
+		r.advance(time.Hour)
+		r.stop()
+		if len(r.sent) != rows*documents || len(r.passes) > 0 || r.large.lists > 0 {
+			t.Errorf("got %d messages, %+v and the passes %q, want each message once, no run and no pass",
+				len(r.sent), r.large, r.passes)
 		}
 	})
 }

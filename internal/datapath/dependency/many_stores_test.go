@@ -13,10 +13,11 @@ import (
 
 // addGenerations adds traced generations, each with its own root table.
 func (r *trackerFixture) addGenerations(n int) {
-	r.with(func() {
+	r.locked(func() {
 		for range n {
 			name := fmt.Sprint("t", len(r.generations))
-			r.generations = append(r.generations, dependency.Generation{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
+			r.generations = append(r.generations,
+				dependency.Generation{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
 		}
 	})
 }
@@ -26,11 +27,14 @@ func TestTracker_ReadsNewTableDefinitionsInOneCall(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.addGenerations(2)
 		r.start()
-		r.with(func() {
-			r.generations = append(r.generations, dependency.Generation{Group: "b", Table: "public.t1", Trace: shopTrace()})
+
+		r.locked(func() {
+			r.generations = append(r.generations,
+				dependency.Generation{Group: "b", Table: "public.t1", Trace: shopTrace()})
 		})
-		r.pass(time.Second)
-		r.has("described tables", &r.describedTables, products, "public.t1", "public.t2", "public.t1")
+		r.advance(time.Second)
+
+		r.wantList("described tables", &r.describedTables, products, "public.t1", "public.t2", "public.t1")
 		if r.described != 2 {
 			t.Errorf("got %d calls of Describe, want one at the start and one for the new fill", r.described)
 		}
@@ -46,19 +50,25 @@ func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.start()
-				r.with(func() {
+
+				r.locked(func() {
 					for i := range 5 {
-						r.generations = append(r.generations, dependency.Generation{Group: fmt.Sprint(i), Table: fmt.Sprint("public.t", i)})
+						r.generations = append(r.generations,
+							dependency.Generation{Group: fmt.Sprint(i), Table: fmt.Sprint("public.t", i)})
 					}
 				})
+
 				for i := range test.traced {
-					if r.pass(time.Second); len(r.ended) > 0 {
+					r.advance(time.Second)
+					if len(r.ended) > 0 {
 						t.Fatalf("got a restart with %d of 5 traces, want none while traces arrive", i)
 					}
-					r.with(func() { r.generations[1+i].Trace = shopTrace() })
+					r.locked(func() { r.generations[1+i].Trace = shopTrace() })
 				}
-				if r.pass(time.Duration(test.seconds-test.traced)*time.Second + 100*time.Millisecond); len(r.ended) == 0 {
-					t.Errorf("got no restart after %d s", test.seconds)
+
+				r.advance(time.Duration(test.seconds-test.traced)*time.Second + 100*time.Millisecond)
+				if len(r.ended) == 0 {
+					t.Errorf("got no restart after %d s, want one", test.seconds)
 				}
 			})
 		})
@@ -77,17 +87,21 @@ func TestTracker_BatchesMessagesOfSeveralStores(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.addGenerations(39)
-				r.sendTakes, r.rejected = 10*time.Millisecond, test.rejected
+				r.sendTime, r.rejected = 10*time.Millisecond, test.rejected
 				r.start()
+
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
 				mark := r.LastQueuedJobID()
-				if r.pass(time.Millisecond); r.JobsDoneUpTo(mark) {
-					t.Error("the checkpoint may advance before the messages are durable")
+				r.advance(time.Millisecond)
+				if r.JobsDoneUpTo(mark) {
+					t.Error("got a free checkpoint, want it held until the messages are durable")
 				}
-				r.pass(time.Second)
+
+				r.advance(time.Second)
 				sent := slices.Compact(slices.Sorted(slices.Values(r.sent)))
 				if !r.JobsDoneUpTo(mark) || len(sent) != test.sent || len(r.passes) != test.passes {
-					t.Errorf("got done %t, %d messages and the passes %q, want done, %d and %d", r.JobsDoneUpTo(mark), len(sent), r.passes, test.sent, test.passes)
+					t.Errorf("got done %t, %d messages and the passes %q, want done, %d and %d",
+						r.JobsDoneUpTo(mark), len(sent), r.passes, test.sent, test.passes)
 				}
 				if test.rejected == "" && r.sends > 2 {
 					t.Errorf("got %d publishes, want at most 2", r.sends)

@@ -2,7 +2,6 @@ package dependency_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,6 +20,7 @@ func withDefaultIdentity(name string) *source.Table {
 
 func TestMemory_SuppliesOldRow(t *testing.T) {
 	long := strings.Repeat("1", 2000)
+
 	// A step is OP|OLD|NEW with the columns id, parent, name and counter, or an event. want is what
 	// the last step causes.
 	for name, tt := range map[string]struct{ steps, want string }{
@@ -66,6 +66,7 @@ func TestMemory_SuppliesOldRow(t *testing.T) {
 func runSteps(t *testing.T, steps string) string {
 	r, table := newTrackerFixture(t), withDefaultIdentity(variants)
 	r.start()
+
 	var got []string
 	for n, step := range strings.Split(steps, "; ") {
 		switch parts := strings.Split(step, "|"); step {
@@ -75,11 +76,11 @@ func runSteps(t *testing.T, steps string) string {
 			r.stop()
 			r.start()
 		case "reindex":
-			r.with(func() { r.generations[0].Group = "b" })
+			r.locked(func() { r.generations[0].Group = "b" })
 		case "join":
 			trace := shopTrace()
 			trace.Tables[3].Lookups[0].Inputs = []string{"name"}
-			r.with(func() { r.generations[0].Trace = trace })
+			r.locked(func() { r.generations[0].Trace = trace })
 		case "gap":
 			if _, err := r.HandleMissedChanges(t.Context(), nil, []source.Gap{{Table: variants}}); err != nil {
 				t.Fatal(err)
@@ -91,8 +92,14 @@ func runSteps(t *testing.T, steps string) string {
 		default:
 			got = r.change(table, kafkasync.Op(step[0]), parts[1], parts[2], fmt.Sprint(n))
 		}
-		r.pass(2 * time.Second)
-		r.with(func() { got, r.passes = append(got, slices.Repeat([]string{"pass"}, min(1, len(r.passes)))...), nil })
+
+		r.advance(2 * time.Second)
+		r.locked(func() {
+			if len(r.passes) > 0 {
+				got = append(got, "pass")
+			}
+			r.passes = nil
+		})
 	}
 	return strings.ReplaceAll(strings.Join(got, " "), " for a", "")
 }

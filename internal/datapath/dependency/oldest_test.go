@@ -13,18 +13,21 @@ import (
 func TestLookup_StuckLookupHoldsUpOnlyItsOwnStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.generations = append(r.generations, dependency.Generation{Store: "cache", Name: "b", Group: "b", Table: products, Started: true, Trace: shopTrace()})
-		r.takes = 50 * time.Second
+		r.generations = append(r.generations, dependency.Generation{
+			Store: "cache", Name: "b", Group: "b", Table: products, Started: true, Trace: shopTrace(),
+		})
+		r.lookupTime = 50 * time.Second
 		r.start()
 
 		r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
-		r.pass(time.Second)
-		r.with(func() { r.takes = 0 })
-		r.pass(2 * time.Second)
+		r.advance(time.Second)
+		r.locked(func() { r.lookupTime = 0 })
+		r.advance(2 * time.Second)
 
-		r.has("messages", &r.sent, "101 for b")
+		r.wantList("messages", &r.sent, "101 for b")
 		if last := r.LastQueuedJobID(); !r.HasJobsUpTo("a", last) || r.HasJobsUpTo("b", last) {
-			t.Errorf("got jobs for a: %t, and for b: %t, want them only for a", r.HasJobsUpTo("a", last), r.HasJobsUpTo("b", last))
+			t.Errorf("got jobs for a: %t, and for b: %t, want them only for a",
+				r.HasJobsUpTo("a", last), r.HasJobsUpTo("b", last))
 		}
 	})
 }
@@ -36,11 +39,16 @@ func TestOldestWork_DeferredRowIsAsOldAsItsCommit(t *testing.T) {
 		r.start()
 
 		committed := time.Now().Add(-time.Hour)
-		r.AppendDocumentMessages(nil, &r.buf, &source.Change{Table: tableOf(categories), Op: kafkasync.Created, New: row("1 0 0 0"), Committed: committed})
-		r.pass(5 * time.Second)
+		change := &source.Change{
+			Table: tableOf(categories), Op: kafkasync.Created, New: row("1 0 0 0"),
+			Committed: committed,
+		}
+		r.AppendDocumentMessages(nil, &r.buf, change)
+		r.advance(5 * time.Second)
 
 		if lookups, deferred := r.OldestWork(); len(lookups) > 0 || !deferred["a"].Committed.Equal(committed) {
-			t.Errorf("got the lookups %v and the deferred rows %v, want only a row from %s", lookups, deferred, committed)
+			t.Errorf("got the lookups %v and the deferred rows %v, want only a row from %s",
+				lookups, deferred, committed)
 		}
 	})
 }

@@ -45,11 +45,12 @@ func TestTenants_UseLookupsOfTheirGroup(t *testing.T) {
 		var direct []string
 		for _, tenant := range []string{"t_a", "t_untraced", "t_new"} {
 			direct = append(direct, r.change(tableOf(tenant+".variants"), kafkasync.Created, "", "1 7 1 1", tenant)...)
-			r.pass(2 * time.Second)
+			r.advance(2 * time.Second)
 		}
 
-		r.has("messages", &direct, "7 for a")
-		r.has("passes", &r.passes, "t_untraced.variants has changed @t_untraced", "t_new.variants has changed @t_new")
+		r.wantList("messages", &direct, "7 for a")
+		r.wantList("passes", &r.passes, "t_untraced.variants has changed @t_untraced",
+			"t_new.variants has changed @t_new")
 	})
 }
 
@@ -60,17 +61,20 @@ func TestTenants_KeepRememberedRowsWhenAnotherJoins(t *testing.T) {
 		table.Identity = []string{"id"}
 		r.change(table, kafkasync.Created, "", "1 7 1 1", "1")
 
-		r.with(func() { r.generations[0].Trace = groupedTrace("t_a", "t_new") })
-		r.pass(time.Second)
+		r.locked(func() { r.generations[0].Trace = groupedTrace("t_a", "t_new") })
+		r.advance(time.Second)
 
 		direct := r.change(table, kafkasync.Deleted, "1 - - -", "", "2")
 		direct = append(direct, r.change(tableOf("t_new.variants"), kafkasync.Created, "", "1 8 1 1", "3")...)
-		r.has("messages", &direct, "7 for a", "8 for a")
+		r.wantList("messages", &direct, "7 for a", "8 for a")
 	})
 }
 
 func TestClassifyQueryTables_NamesTenantsWithoutLookup(t *testing.T) {
-	tables := dependency.ClassifyQueryTables(newTrackerFixture(t).router, "t_*.products", groupedTrace("t_a"), func(string) string { return "" })
+	router := newTrackerFixture(t).router
+	tables := dependency.ClassifyQueryTables(router, "t_*.products", groupedTrace("t_a"), func(string) string {
+		return ""
+	})
 	if got, want := tables[0].Reason, "only in the tenant t_untraced: no condition joins it"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

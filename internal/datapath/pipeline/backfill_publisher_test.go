@@ -21,9 +21,11 @@ import (
 // except for the change to slowRow.
 const pageTime, slowRow = time.Second, 99
 
-// withOutlet runs do while a pipeline streams. It returns the published messages in the order in
+// withPublisher runs do while a pipeline streams. It returns the published messages in the order in
 // which they became durable.
-func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher)) (published []kafkasync.Message) {
+func withPublisher(
+	t *testing.T, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher),
+) (published []kafkasync.Message) {
 	t.Helper()
 	var mu sync.Mutex
 	publish := sinkFunc(func(ctx context.Context, msgs []kafkasync.Message) error {
@@ -37,20 +39,24 @@ func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Backf
 				return err
 			}
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		published = append(published, msgs...)
 		return nil
 	})
-	withOutletOn(t, func() sink.Sink { return publish }, do)
+
+	withPublisherOn(t, func() sink.Sink { return publish }, do)
 	return published
 }
 
 // errOpenSink is the error for a sink for which open returns nil.
 var errOpenSink = errors.New("the certificate does not fit its key")
 
-// withOutletOn is like withOutlet with a custom sink. open is called for each connection.
-func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher)) {
+// withPublisherOn is like withPublisher with a custom sink. open is called for each connection.
+func withPublisherOn(
+	t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher),
+) {
 	t.Helper()
 	db, done := sourcetest.NewMemory(1, nil), make(chan struct{})
 	p, err := pipeline.New(pipeline.Config{
@@ -71,9 +77,11 @@ func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Me
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 	r.run(t, p)
 	<-done
+
 	if _, err := r.stop(); !errors.Is(err, errDone) {
 		t.Errorf("got %v, want the run to end when it is told to", err)
 	}
@@ -86,7 +94,8 @@ func sleep(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	for i, key := range keys {
 		page = append(page, kafkasync.Message{
-			Topic: sourcetest.Items, Table: sourcetest.Items, Key: []byte(key), Value: []byte(key), Op: kafkasync.Refreshed, Seq: first + int64(i), Committed: time.Now(),
+			Topic: sourcetest.Items, Table: sourcetest.Items, Key: []byte(key), Value: []byte(key),
+			Op: kafkasync.Refreshed, Seq: first + int64(i), Committed: time.Now(),
 		})
 	}
 	return page
@@ -94,18 +103,21 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 
 func TestBackfillPublisher_LaterChangeGetsHigherSequenceNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			first, err := out.ReserveSequenceNumbers(t.Context(), 3)
 			if err != nil {
 				t.Error(err)
 			}
+
 			page := rowsOf(first, "1", "2", "3")
 			db.Commit(insert(2)) // while the page is on its way
 			sleep(time.Second)
+
 			if err := out.Publish(t.Context(), page, 0); err != nil {
 				t.Error(err)
 			}
 		})
+
 		if len(published) != 4 || published[0].Op != kafkasync.Created || published[0].Seq <= published[3].Seq {
 			t.Errorf("got %+v, want the change first, and with the highest number", published)
 		}
@@ -114,10 +126,11 @@ func TestBackfillPublisher_LaterChangeGetsHigherSequenceNumber(t *testing.T) {
 
 func TestBackfillPublisher_DoesNotBlockChangeStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(2))
 			sleep(pageTime)
 			time.AfterFunc(pageTime/2, func() { db.Commit(insert(3)) })
+
 			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); err != nil {
 				t.Error(err)
 			}
@@ -148,19 +161,20 @@ func TestBackfillPublisher_PausesBetweenPartsIfLiveChangesAreWaiting(t *testing.
 				for i := range tt.rows {
 					page = append(page, "row "+strconv.Itoa(i))
 				}
-				published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+				published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 					db.Commit(insert(1)) // from then on it is known whether changes wait
 					sleep(time.Millisecond)
 					if tt.waits {
 						db.Commit(insert(slowRow))
 						sleep(time.Millisecond)
 					}
+
 					began := time.Now()
 					if err := out.Publish(t.Context(), rowsOf(2, page...), tt.over); err != nil {
 						t.Error(err)
 					}
 					if took := time.Since(began); took != tt.took {
-						t.Errorf("got it done in %s, want %s", took, tt.took)
+						t.Errorf("got a duration of %s, want %s", took, tt.took)
 					}
 				})
 				if got, want := keysOf(published), append([]string{"1"}, page...); !slices.Equal(got, want) {
@@ -173,7 +187,7 @@ func TestBackfillPublisher_PausesBetweenPartsIfLiveChangesAreWaiting(t *testing.
 
 func TestBackfillPublisher_PublishesAllRowsOfLargeFirstPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, slices.Repeat([]string{"7"}, 300)...), 0); err != nil {
 				t.Error(err)
 			}
@@ -187,10 +201,13 @@ func TestBackfillPublisher_PublishesAllRowsOfLargeFirstPage(t *testing.T) {
 // In a compacted topic, a row published after its tombstone would stay forever.
 func TestBackfillPublisher_TombstoneWaitsForRowsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(2))
 			sleep(pageTime)
-			time.AfterFunc(pageTime/2, func() { db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(2, "item 2")}}) })
+
+			time.AfterFunc(pageTime/2, func() {
+				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(2, "item 2")}})
+			})
 			if err := out.Publish(t.Context(), rowsOf(1, "2"), 0); err != nil {
 				t.Error(err)
 			}
@@ -220,6 +237,7 @@ func TestBackfillPublisher_PublishFailureEndsPipelineRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if err := p.Run(t.Context(), newFakeCluster(noCrash).grant()); !errors.Is(err, refused) {
 			t.Errorf("got %v, want the run to end with %v", err, refused)
 		}
@@ -243,13 +261,15 @@ func TestBackfillPublisher_RejectedRowDoesNotStopStreaming(t *testing.T) {
 			broken := false
 			return sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
 				// As a sink is after an error.
-				if broken = broken || string(msgs[0].Key) == "large"; broken {
+				broken = broken || string(msgs[0].Key) == "large"
+				if broken {
 					return tooLarge
 				}
 				return nil
 			})
 		}
-		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+
+		withPublisherOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, "large"), 0); !errors.Is(err, tooLarge) {
 				t.Errorf("got %v, want %v", err, tooLarge)
 			}
@@ -257,6 +277,7 @@ func TestBackfillPublisher_RejectedRowDoesNotStopStreaming(t *testing.T) {
 				t.Errorf("the next row: got %v", err)
 			}
 		})
+
 		if opened != 3 {
 			t.Errorf("got %d sinks, want a new one after the error", opened)
 		}
@@ -267,12 +288,14 @@ func TestBackfillPublisher_FailureToOpenSinkDoesNotStopStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := 0
 		open := func() sink.Sink {
-			if opened++; opened == 2 { // the first is that of the changes
+			opened++
+			if opened == 2 { // the first is that of the changes
 				return nil
 			}
 			return sinkFunc(func(context.Context, []kafkasync.Message) error { return nil })
 		}
-		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+
+		withPublisherOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); !errors.Is(err, errOpenSink) {
 				t.Errorf("got %v, want %v", err, errOpenSink)
 			}
@@ -286,36 +309,44 @@ func TestBackfillPublisher_FailureToOpenSinkDoesNotStopStreaming(t *testing.T) {
 // A row may appear in a table without a change event, as with ATTACH PARTITION.
 func TestBackfillPublisher_PublishesRowThatReappearsAfterDelete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			for _, id := range []int64{2, 3} {
 				db.Commit(insert(id))
-				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(id, fmt.Sprint("item ", id))}})
+				db.Commit(sourcetest.Tx{{
+					Kind: sourcetest.Delete,
+					Row:  sourcetest.ItemRow(id, fmt.Sprint("item ", id)),
+				}})
 			}
 			db.Commit(insert(3)) // the stream shows that row 3 exists again
 			sleep(time.Second)
+
 			if err := out.Publish(t.Context(), rowsOf(1, "3", "1"), 0); err != nil {
 				t.Error(err)
 			}
+
 			sweep := rowsOf(3, "3")
 			sweep[0].Sweep = 1
 			if err := out.Publish(t.Context(), sweep, 0); err != nil {
 				t.Error(err)
 			}
+
 			waited := time.Duration(0)
 			for errors.Is(out.Publish(t.Context(), rowsOf(4, "2"), 0), pipeline.ErrReadAgain) {
 				sleep(time.Second)
 				waited += time.Second
 			}
 			if waited < 15*time.Second || waited > time.Minute {
-				t.Errorf("row 2 was published after %s, want the time within which a delete may still be invisible", waited)
+				t.Errorf("got row 2 published after %s, want 15s to 1m, while a delete may be invisible", waited)
 			}
 		})
+
 		var rows []kafkasync.Message
 		for _, m := range published {
 			if m.Op == kafkasync.Refreshed {
 				rows = append(rows, m)
 			}
 		}
+
 		if got, want := keysOf(rows), []string{"3", "1", "3", "2"}; !slices.Equal(got, want) {
 			t.Errorf("got the rows %q, want %q", got, want)
 		}
@@ -324,22 +355,24 @@ func TestBackfillPublisher_PublishesRowThatReappearsAfterDelete(t *testing.T) {
 
 func TestIsRowAwaitingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
 				return out.IsRowAwaitingDelayMessage(&m)
 			}
+
 			db.Commit(insert(2))
 			sleep(time.Second)
 			if !changed("2") || changed("3") {
-				t.Error("after a change of row 2: want row 2 to be known as changed, and row 3 not")
+				t.Error("got row 2 unchanged or row 3 changed, want only row 2 to await a delay message")
 			}
+
 			for range 3 {
 				db.Commit(insert(5))
 				sleep(time.Minute)
 			}
 			if changed("2") {
-				t.Error("minutes after its change, row 2 is still taken for changed")
+				t.Error("got row 2 awaiting a delay message minutes after its change, want it forgotten")
 			}
 		})
 	})
@@ -349,27 +382,31 @@ func TestIsRowAwaitingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T)
 func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(2, "item 2")}}
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			publish := func(page []kafkasync.Message, want error) {
 				t.Helper()
 				if err := out.Publish(t.Context(), page, 0); !errors.Is(err, want) {
 					t.Errorf("got %v, want %v", err, want)
 				}
 			}
+
 			db.Commit(insert(2))
 			sleep(time.Second)
 			page, sweep, late := rowsOf(1, "1", "2", "3"), rowsOf(4, "2"), rowsOf(5, "4")
 			sweep[0].Sweep = 1
 			publish(rowsOf(1, "2"), nil) // the row was not deleted
+
 			db.Commit(deleted)
 			sleep(time.Second)
 			publish(page, nil)
 			publish(sweep, pipeline.ErrReadAgain) // the sweep needs another row
+
 			sleep(20 * time.Second)
 			// Tombstones from after its reading may be forgotten.
 			publish(late, pipeline.ErrReadAgain)
 			publish(rowsOf(6, "5"), nil)
 		})
+
 		var keys []string
 		for _, m := range published {
 			if m.Op == kafkasync.Refreshed {
@@ -385,7 +422,7 @@ func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 func TestReserveAfterChanges_WaitsForBatchInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seq int64
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+		published := withPublisher(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(slowRow))
 			sleep(time.Millisecond)
 			var err error
@@ -394,7 +431,8 @@ func TestReserveAfterChanges_WaitsForBatchInFlight(t *testing.T) {
 			}
 		})
 		if len(published) != 1 || published[0].Seq >= seq {
-			t.Errorf("got the number %d after the messages %+v, want it after the change with a lower number", seq, published)
+			t.Errorf("got the number %d after the messages %+v, want it after the change with a lower number",
+				seq, published)
 		}
 	})
 }

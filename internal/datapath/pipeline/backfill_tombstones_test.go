@@ -16,7 +16,8 @@ func TestRecentTombstones_ApplyToEveryTopicOfABatch(t *testing.T) {
 	g := newRecentTombstones()
 	g.add([]kafkasync.Message{{Topic: "b", Key: []byte("1")}}, read.Add(time.Second))
 
-	got, err := g.dropDeletedRows([]kafkasync.Message{row("a", "1"), row("b", "1"), row("b", "2"), row("c", "1")}, read.Add(2*time.Second))
+	got, err := g.dropDeletedRows([]kafkasync.Message{row("a", "1"), row("b", "1"), row("b", "2"), row("c", "1")},
+		read.Add(2*time.Second))
 	if err != nil || len(got) != 3 || string(got[1].Key) != "2" || got[2].Topic != "c" {
 		t.Errorf("got %+v and %v, want all rows but the deleted one", got, err)
 	}

@@ -36,13 +36,17 @@ func (e *endlessSource) Next(ctx context.Context, b *source.Batch) error {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
+
 	id := []byte("123456789")
 	now := time.Now()
 	for range min(benchBatch, e.left) {
 		row := b.AllocRow(1)
 		row[0] = source.Value{Kind: source.BigInt, Bytes: b.CopyToArena(id)}
-		b.Changes = append(b.Changes, source.Change{Table: e.table, Op: kafkasync.Updated, New: row, Committed: now, Place: "0/1"})
+		b.Changes = append(b.Changes, source.Change{
+			Table: e.table, Op: kafkasync.Updated, New: row, Committed: now, Place: "0/1",
+		})
 	}
+
 	e.left -= len(b.Changes)
 	b.Pos = "1"
 	return nil
@@ -53,7 +57,8 @@ type minimalRouter struct{ router }
 
 func (minimalRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	return append(dst, kafkasync.Message{
-		Topic: "items", Key: c.New[0].Bytes, Value: c.New[0].Bytes, Op: c.Op, Table: c.Table.Name, Committed: c.Committed, Pos: c.Place,
+		Topic: "items", Key: c.New[0].Bytes, Value: c.New[0].Bytes, Op: c.Op, Table: c.Table.Name,
+		Committed: c.Committed, Pos: c.Place,
 	}), nil
 }
 
@@ -72,17 +77,21 @@ func benchmarkRun(b *testing.B, router pipeline.Router) {
 	ctx, end := context.WithCancelCause(b.Context())
 	published := 0
 	out := sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
-		if published += len(msgs); published == b.N {
+		published += len(msgs)
+		if published == b.N {
 			end(errDone)
 		}
 		return nil
 	})
+
 	p, err := pipeline.New(pipeline.Config{
-		Name: "bench", Source: &endlessSource{table: table, left: b.N}, OpenSink: out.open, Router: router, Logger: discardLogger(),
+		Name: "bench", Source: &endlessSource{table: table, left: b.N}, OpenSink: out.open, Router: router,
+		Logger: discardLogger(),
 	})
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.ReportAllocs()
 	if err := p.Run(ctx, newFakeCluster(noCrash).grant()); !errors.Is(err, errDone) {
 		b.Fatal(err)

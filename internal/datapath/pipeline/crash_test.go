@@ -16,7 +16,7 @@ import (
 
 var (
 	errCrash = errors.New("the test has crashed the run")
-	errDone  = errors.New("the test is content")
+	errDone  = errors.New("the test has ended the run")
 )
 
 // crashMode is how a run is crashed at a crash point.
@@ -45,15 +45,18 @@ type crash struct {
 func (c *crash) point(name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.dead {
 		return errCrash
 	}
 	if name != c.at {
 		return nil
 	}
-	if c.n++; c.n != c.nth {
+	c.n++
+	if c.n != c.nth {
 		return nil
 	}
+
 	c.hit = true
 	switch c.mode {
 	case failing:
@@ -103,7 +106,11 @@ type crashFixture struct {
 
 func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 	txs := scenario()
-	w := &crashFixture{crash: c, ledger: newLedger(t, txs), cluster: newFakeCluster(c.point), written: make(chan struct{})}
+	w := &crashFixture{
+		crash: c, ledger: newLedger(t, txs), cluster: newFakeCluster(c.point),
+		written: make(chan struct{}),
+	}
+
 	var first sync.Once
 	w.db = sourcetest.NewMemory(3, func(p sourcetest.HookPoint) error {
 		switch p {
@@ -113,13 +120,14 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 			first.Do(func() { go w.write(t.Context(), txs) })
 			synctest.Wait()
 		case sourcetest.AfterConfirm:
-			w.ledger.covers("confirming", w.db, w.db.ConfirmedPosition())
+			w.ledger.checkPublishedBefore("confirming", w.db, w.db.ConfirmedPosition())
 			w.checkConfirmed()
 		default:
 		}
 		return c.point(string(p))
 	})
-	w.cluster.onCommits = func(p source.Position) { w.ledger.covers("committing", w.db, p) }
+
+	w.cluster.onCommits = func(p source.Position) { w.ledger.checkPublishedBefore("committing", w.db, p) }
 	return w
 }
 
@@ -145,7 +153,7 @@ func (w *crashFixture) checkConfirmed() {
 	if err != nil || err2 != nil || want > have {
 		w.ledger.mu.Lock()
 		defer w.ledger.mu.Unlock()
-		w.ledger.fault("confirmed %q while only %q is committed", confirmed, committed)
+		w.ledger.reportViolation("confirmed %q while only %q is committed", confirmed, committed)
 	}
 }
 
@@ -181,9 +189,11 @@ func (w *crashFixture) runOnce(t *testing.T) error {
 	defer cancel(nil)
 	w.crash.begin(cancel)
 	w.db.Disconnect() // closes the connections of a killed process
+
 	p := newPipeline(t, w.db, w.openSink)
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for range 1000 { // 20 s in the bubble
@@ -196,6 +206,7 @@ func (w *crashFixture) runOnce(t *testing.T) error {
 			}
 		}
 	}
+
 	cancel(errDone)
 	return fmt.Errorf("still running after 20 s: %w", <-ended)
 }
@@ -206,12 +217,14 @@ func crashAt(t *testing.T, m crashMode, point string, nth int) (hit bool) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &crash{mode: m, at: point, nth: nth}
 		w := newCrashFixture(t, c)
+
 		var err error
 		for runs := 0; runs < 3 && !w.finished(); runs++ {
 			if err = w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDone) {
 				t.Errorf("run %d: got the error %v, want that of the crash", runs+1, err)
 			}
 		}
+
 		if verdict := w.ledger.verdict(); verdict != "" {
 			t.Errorf("%s at %q, time %d: %s", m, point, nth, verdict)
 		} else if !w.finished() {
@@ -228,14 +241,16 @@ func crashAt(t *testing.T, m crashMode, point string, nth int) (hit bool) {
 // changes are published in the end, in order, and no position is ever ahead of Kafka.
 func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 	if crashAt(t, failing, "nowhere", 1) {
-		t.Error("the run without a crash has crashed")
+		t.Error("got a crash without a crash point, want none")
 	}
+
 	points := []string{"Publish, half"}
 	for _, call := range []string{
 		"Opening the sink", "Declare", "Cover", "Head", "Commit", "Open", "Next", "Use", "Raise", "Publish", "Confirm",
 	} {
 		points = append(points, call+", before", call+", after")
 	}
+
 	for _, m := range []crashMode{failing, ending, killing} {
 		for _, point := range points {
 			nth := 1

@@ -25,11 +25,13 @@ func TestPipeline_RegistersDelayedTopicAgainOnlyIfItWasRecreated(t *testing.T) {
 				t.Fatalf("got %d registrations, want %d", got, wantRegistrations)
 			}
 		}
+
 		publish(1)
 		first := w.cluster.pairs[0]
 		if first.Delay != time.Minute || first.ID == "" || !slices.Equal(first.Ends, []int64{0, 0}) {
 			t.Errorf("got %+v, want the topic's ID and its end offsets before the first message", first)
 		}
+
 		publish(1)
 		w.kafka.DropTopic(sourcetest.Items)
 		publish(2)
@@ -44,16 +46,19 @@ func TestPipeline_PublishesNothingIfRegisteringTopicInRaftFails(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{}
 		errQuorum := errors.New("no quorum")
+
 		cluster := newFakeCluster(func(name string) error {
 			if name == "Use, before" {
 				return errQuorum
 			}
 			return nil
 		})
+
 		p := newPipeline(t, db, func(ctx context.Context) (sink.Sink, error) { return topics.Open(ctx) })
 		ended := make(chan error, 1)
 		go func() { ended <- p.Run(t.Context(), cluster.grant()) }()
 		synctest.Wait()
+
 		db.Commit(insert(1))
 		if err := <-ended; !errors.Is(err, errQuorum) {
 			t.Errorf("got the error %v, want %v", err, errQuorum)

@@ -33,7 +33,9 @@ func (*storesWithoutJoin) Generations() []dependency.Generation {
 	}
 }
 
-func (s *storesWithoutJoin) RequestReconciliation(_ context.Context, gen *dependency.Generation, _ string, _ source.Commit, _ source.TenantScope) error {
+func (s *storesWithoutJoin) RequestReconciliation(
+	_ context.Context, gen *dependency.Generation, _ string, _ source.Commit, _ source.TenantScope,
+) error {
 	s.reconciled = append(s.reconciled, gen.Store)
 	return nil
 }
@@ -42,7 +44,9 @@ func (s *storesWithoutJoin) RequestReconciliation(_ context.Context, gen *depend
 // the pipeline so.
 type promotedSource struct{ source.Source }
 
-func (promotedSource) Open(ctx context.Context, from source.Position, state source.PipelineState) (source.Stream, error) {
+func (promotedSource) Open(
+	ctx context.Context, from source.Position, state source.PipelineState,
+) (source.Stream, error) {
 	if err := state.SaveCapturedTables(ctx, []source.Coverage{{Table: sourcetest.Items}}, nil); err != nil {
 		return nil, err
 	}

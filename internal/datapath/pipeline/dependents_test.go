@@ -32,7 +32,9 @@ func (s *slowLookups) HandleMissedChanges(context.Context, []source.Coverage, []
 
 func (s *slowLookups) ReconcileStores(context.Context, string) error { return nil }
 
-func (s *slowLookups) AppendDocumentMessages(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
+func (s *slowLookups) AppendDocumentMessages(
+	dst []kafkasync.Message, _ *route.Buffer, _ *source.Change,
+) []kafkasync.Message {
 	s.queued.Add(1)
 	return dst
 }
@@ -49,7 +51,9 @@ type ddlSource struct {
 	source.Stream
 }
 
-func (a ddlSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (_ source.Stream, err error) {
+func (a ddlSource) Open(
+	ctx context.Context, from source.Position, memory source.PipelineState,
+) (_ source.Stream, err error) {
 	a.Stream, err = a.Source.Open(ctx, from, memory)
 	return a, err
 }
@@ -66,23 +70,28 @@ func TestCheckpoint_WaitsAtDDLUntilReconciliationIsRequested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: ddlSource{Source: db}, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried,
+			Name: "shop", Source: ddlSource{Source: db}, OpenSink: sinkFunc(accept).open, Router: router{},
+			Carried:    carried,
 			Dependents: requests, Logger: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
+
 		before := db.EndPosition()
 		db.Commit(insert(1))
 		for stored, want := range []source.Position{before, db.EndPosition()} {
 			requests.done.Store(uint64(stored))
-			if sleep(pipelineTick); r.position() != want {
+			sleep(pipelineTick)
+			if r.position() != want {
 				t.Errorf("got the position %s after %d stored requests, want %s", r.position(), stored, want)
 			}
 		}
+
 		_, _ = r.stop()
 	})
 }
@@ -91,20 +100,24 @@ func TestCheckpoint_WaitsUntilAffectedDocumentsAreLookedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, lookups := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried, Dependents: lookups, Logger: discardLogger(),
+			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried,
+			Dependents: lookups, Logger: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
+
 		positions := []source.Position{db.EndPosition()}
 		for id := range int64(2) {
 			db.Commit(insert(id))
 			positions = append(positions, db.EndPosition())
 			sleep(pipelineTick)
 		}
+
 		for done, want := range positions[:2] {
 			lookups.done.Store(uint64(done))
 			sleep(pipelineTick)
@@ -112,18 +125,23 @@ func TestCheckpoint_WaitsUntilAffectedDocumentsAreLookedUp(t *testing.T) {
 				t.Errorf("got the position %s after %d lookups, want %s", r.position(), done, want)
 			}
 		}
+
 		if _, err := r.stop(); !errors.Is(err, errDone) || r.position() != positions[1] || len(r.cluster.gaps) > 0 {
-			t.Errorf("got %v at %s with the gaps %v, want an end before the open lookup, and no gap that the dependents took", err, r.position(), r.cluster.gaps)
+			t.Errorf("got %v at %s with the gaps %v, "+
+				"want an end before the open lookup, and no gap that the dependents took",
+				err, r.position(), r.cluster.gaps)
 		}
 
 		lookups.done.Store(3)
 		r.run(t, p)
 		sleep(pipelineTick)
-		if _, _ = r.stop(); lookups.queued.Load() != 3 || r.position() != positions[2] {
-			t.Errorf("got %d lookups and the position %s, want the open lookup again, and %s", lookups.queued.Load(), r.position(), positions[2])
+		_, _ = r.stop()
+		if lookups.queued.Load() != 3 || r.position() != positions[2] {
+			t.Errorf("got %d lookups and the position %s, want the open lookup again, and %s",
+				lookups.queued.Load(), r.position(), positions[2])
 		}
 		if !slices.Equal(lookups.remembered, []string{"public.order lines"}) {
-			t.Errorf("the second run has found the captured tables %q, want that of the first", lookups.remembered)
+			t.Errorf("got the captured tables %q in the second run, want those of the first", lookups.remembered)
 		}
 	})
 }

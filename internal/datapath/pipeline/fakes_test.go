@@ -86,12 +86,14 @@ func (l *fakeLease) apply(ctx context.Context, name string, change func()) error
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	l.c.mu.Lock()
 	fenced := l.epoch != l.c.epoch
 	if !fenced {
 		change()
 	}
 	l.c.mu.Unlock()
+
 	if fenced {
 		return errors.New("another lease has been granted")
 	}
@@ -101,7 +103,10 @@ func (l *fakeLease) apply(ctx context.Context, name string, change func()) error
 func (l *fakeLease) read() (c fakeCluster) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
-	return fakeCluster{position: l.c.position, declared: l.c.declared, ceiling: l.c.ceiling, covered: l.c.covered, commits: l.c.commits}
+	return fakeCluster{
+		position: l.c.position, declared: l.c.declared, ceiling: l.c.ceiling, covered: l.c.covered,
+		commits: l.c.commits,
+	}
 }
 
 func (l *fakeLease) Position() source.Position         { return l.read().position }
@@ -186,7 +191,9 @@ func (l *fakeLease) SaveTruncatedTables(ctx context.Context, tables []string) er
 func (c *fakeCluster) knows(m *kafkasync.Message) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return m.Delay == 0 || slices.ContainsFunc(c.pairs, func(p kafkasync.Pair) bool { return p.Topic == m.Topic && p.Delay == m.Delay })
+	return m.Delay == 0 || slices.ContainsFunc(c.pairs, func(p kafkasync.Pair) bool {
+		return p.Topic == m.Topic && p.Delay == m.Delay
+	})
 }
 
 // router makes one message of each change, and an additional tombstone of a delete.
@@ -202,14 +209,20 @@ func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Chang
 	if r.refuse != "" && c.Place == r.refuse {
 		return dst, errRefused
 	}
+
 	row := c.New
 	if row == nil {
 		row = c.Old
 	}
-	m := kafkasync.Message{Topic: c.Table.Name, Op: c.Op, Table: c.Table.Name, Committed: c.Committed, Pos: c.Place, Delay: time.Minute}
+
+	m := kafkasync.Message{
+		Topic: c.Table.Name, Op: c.Op, Table: c.Table.Name, Committed: c.Committed, Pos: c.Place,
+		Delay: time.Minute,
+	}
 	if row != nil {
 		m.Key, m.Value = row[0].Bytes, row[0].Bytes
 	}
+
 	dst = append(dst, m)
 	if c.Op == kafkasync.Deleted {
 		m.Value = nil
@@ -245,7 +258,10 @@ func (f sinkFunc) open(context.Context) (sink.Sink, error) { return f, nil }
 
 func newPipeline(t testing.TB, src source.Source, open func(context.Context) (sink.Sink, error)) *pipeline.Pipeline {
 	t.Helper()
-	p, err := pipeline.New(pipeline.Config{Name: "shop", Source: src, OpenSink: open, Router: router{}, Carried: carried, Logger: discardLogger()})
+	p, err := pipeline.New(pipeline.Config{
+		Name: "shop", Source: src, OpenSink: open, Router: router{},
+		Carried: carried, Logger: discardLogger(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,10 +16,10 @@ type ledger struct {
 	want  []entry
 	index map[string]int // index into want
 
-	mu    sync.Mutex
-	have  int   // length of the published prefix of want
-	last  int64 // newest seq
-	wrong string
+	mu        sync.Mutex
+	have      int   // length of the published prefix of want
+	last      int64 // newest seq
+	violation string
 }
 
 // entry is one message that must be published.
@@ -45,6 +45,7 @@ func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	for _, tx := range txs {
 		db.Commit(tx)
 	}
+
 	stream, err := db.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		t.Fatal(err)
@@ -53,6 +54,7 @@ func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	if err := stream.Next(t.Context(), &b); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range b.Changes {
 		msgs, err := router{}.Append(nil, nil, &b.Changes[i])
 		if err != nil {
@@ -70,47 +72,49 @@ func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	return l
 }
 
-// fault remembers the first violation.
-func (l *ledger) fault(format string, args ...any) {
-	if l.wrong == "" {
-		l.wrong = "ledger: " + fmt.Sprintf(format, args...)
+// reportViolation remembers the first violation.
+func (l *ledger) reportViolation(format string, args ...any) {
+	if l.violation == "" {
+		l.violation = "ledger: " + fmt.Sprintf(format, args...)
 	}
 }
 
 func (l *ledger) accept(msgs []kafkasync.Message, ceiling int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for i := range msgs {
 		m := &msgs[i]
 		id := identify(m)
 		at, known := l.index[id]
 		switch {
 		case !known:
-			l.fault("%q was published and never committed", id)
+			l.reportViolation("%q was published and never committed", id)
 		case at > l.have:
-			l.fault("%q was published before %q", id, l.want[l.have].id)
+			l.reportViolation("%q was published before %q", id, l.want[l.have].id)
 		case at == l.have:
 			l.have++
 		}
+
 		tombstone := m.Value == nil
 		if tombstone && m.Seq != l.last || !tombstone && m.Seq <= l.last || m.Seq >= ceiling {
-			l.fault("%q has seq %d after %d, under the ceiling %d", id, m.Seq, l.last, ceiling)
+			l.reportViolation("%q has seq %d after %d, under the ceiling %d", id, m.Seq, l.last, ceiling)
 		}
 		l.last = m.Seq
 	}
 }
 
-// covers checks that all changes before p are in Kafka.
-func (l *ledger) covers(what string, db *sourcetest.Memory, p source.Position) {
+// checkPublishedBefore checks that all changes before p are in Kafka.
+func (l *ledger) checkPublishedBefore(what string, db *sourcetest.Memory, p source.Position) {
 	n, err := db.CountChangesBefore(p)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.fault("%s %q: %v", what, p, err)
+		l.reportViolation("%s %q: %v", what, p, err)
 		return
 	}
 	if l.have < len(l.want) && n > l.want[l.have].change {
-		l.fault("%s %q, which covers %d changes, while %q is not in Kafka", what, p, n, l.want[l.have].id)
+		l.reportViolation("%s %q, which covers %d changes, while %q is not in Kafka", what, p, n, l.want[l.have].id)
 	}
 }
 
@@ -124,31 +128,43 @@ func (l *ledger) complete() bool {
 func (l *ledger) verdict() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.wrong == "" && l.have < len(l.want) {
-		return fmt.Sprintf("ledger: %d of %d messages were published; %q was lost", l.have, len(l.want), l.want[l.have].id)
+	if l.violation == "" && l.have < len(l.want) {
+		return fmt.Sprintf("ledger: %d of %d messages were published; %q was lost", l.have, len(l.want),
+			l.want[l.have].id)
 	}
-	return l.wrong
+	return l.violation
 }
 
-func TestMessageChecker_DetectsLostMessageAndPrematureCheckpoint(t *testing.T) {
+// twoInserts returns a database that has committed two inserts, and their transactions.
+func twoInserts() (*sourcetest.Memory, []sourcetest.Tx) {
 	txs := []sourcetest.Tx{insert(1), insert(2)}
 	db := sourcetest.NewMemory(10, nil)
 	for _, tx := range txs {
 		db.Commit(tx)
 	}
-	message := func(id string, seq int64) kafkasync.Message {
-		return kafkasync.Message{Table: sourcetest.Items, Op: kafkasync.Created, Key: []byte(id), Value: []byte(id), Pos: "m" + id, Seq: seq}
+	return db, txs
+}
+
+func insertMessage(id string, seq int64) kafkasync.Message {
+	return kafkasync.Message{
+		Table: sourcetest.Items, Op: kafkasync.Created, Key: []byte(id), Value: []byte(id),
+		Pos: "m" + id, Seq: seq,
 	}
+}
+
+func TestMessageChecker_DetectsLostMessageAndPrematureCheckpoint(t *testing.T) {
+	db, txs := twoInserts()
+
 	for name, use := range map[string]func(*ledger){
-		"a hole":  func(l *ledger) { l.accept([]kafkasync.Message{message("2", 1)}, 9) },
-		"unknown": func(l *ledger) { l.accept([]kafkasync.Message{message("3", 1)}, 9) },
-		"old seq": func(l *ledger) { l.accept([]kafkasync.Message{message("1", 5), message("2", 5)}, 9) },
-		"ceiling": func(l *ledger) { l.accept([]kafkasync.Message{message("1", 5), message("2", 9)}, 9) },
+		"a hole":  func(l *ledger) { l.accept([]kafkasync.Message{insertMessage("2", 1)}, 9) },
+		"unknown": func(l *ledger) { l.accept([]kafkasync.Message{insertMessage("3", 1)}, 9) },
+		"old seq": func(l *ledger) { l.accept([]kafkasync.Message{insertMessage("1", 5), insertMessage("2", 5)}, 9) },
+		"ceiling": func(l *ledger) { l.accept([]kafkasync.Message{insertMessage("1", 5), insertMessage("2", 9)}, 9) },
 		"early commit": func(l *ledger) {
-			l.accept([]kafkasync.Message{message("1", 1)}, 9)
-			l.covers("committing", db, db.EndPosition())
+			l.accept([]kafkasync.Message{insertMessage("1", 1)}, 9)
+			l.checkPublishedBefore("committing", db, db.EndPosition())
 		},
-		"incomplete": func(l *ledger) { l.accept([]kafkasync.Message{message("1", 1)}, 9) },
+		"incomplete": func(l *ledger) { l.accept([]kafkasync.Message{insertMessage("1", 1)}, 9) },
 	} {
 		l := newLedger(t, txs)
 		use(l)
@@ -156,22 +172,29 @@ func TestMessageChecker_DetectsLostMessageAndPrematureCheckpoint(t *testing.T) {
 			t.Errorf("%s: got no violation, want one", name)
 		}
 	}
+}
+
+func TestMessageChecker_AcceptsRepeatedMessage(t *testing.T) {
+	db, txs := twoInserts()
 	l := newLedger(t, txs)
-	l.accept([]kafkasync.Message{message("1", 1), message("1", 2), message("2", 3)}, 9)
-	l.covers("committing", db, db.EndPosition())
+
+	l.accept([]kafkasync.Message{insertMessage("1", 1), insertMessage("1", 2), insertMessage("2", 3)}, 9)
+	l.checkPublishedBefore("committing", db, db.EndPosition())
+
 	if got := l.verdict(); got != "" || !l.complete() {
 		t.Errorf("a repeat: got %q, want no violation", got)
 	}
 }
 
-// promised checks that the pairs of delayed messages are stored, so that delayers read their
-// topics.
-func (l *ledger) promised(msgs []kafkasync.Message, knows func(*kafkasync.Message) bool) {
+// checkPairsKnown checks that the pairs of delayed messages are stored, so that delayers read
+// their topics.
+func (l *ledger) checkPairsKnown(msgs []kafkasync.Message, knows func(*kafkasync.Message) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range msgs {
 		if !knows(&msgs[i]) {
-			l.fault("%s was published before the cluster knew that topic %s carries the delay %s", msgs[i].Value, msgs[i].Topic, msgs[i].Delay)
+			l.reportViolation("%s was published before the cluster knew that topic %s carries the delay %s",
+				msgs[i].Value, msgs[i].Topic, msgs[i].Delay)
 			return
 		}
 	}
@@ -196,15 +219,18 @@ func (s *ledgerSink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 	if err := s.point("Publish, before"); err != nil {
 		return err
 	}
-	s.ledger.promised(msgs, s.knows)
+
+	s.ledger.checkPairsKnown(msgs, s.knows)
 	if err := s.latency(ctx); err != nil {
 		return err
 	}
+
 	half := len(msgs) / 2
 	s.ledger.accept(msgs[:half], s.ceiling())
 	if err := s.point("Publish, half"); err != nil {
 		return err
 	}
+
 	s.ledger.accept(msgs[half:], s.ceiling())
 	return s.point("Publish, after")
 }

@@ -69,6 +69,7 @@ func (h *blockingSink) publish(ctx context.Context, msgs []kafkasync.Message) er
 		h.began = append(h.began, string(msgs[i].Key))
 	}
 	h.mu.Unlock()
+
 	select {
 	case err := <-h.release:
 		return err

@@ -31,6 +31,7 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, newPipeline(t, db, sinkFunc(h.publish).open))
 		synctest.Wait()
+
 		for id := range int64(5) {
 			db.Commit(insert(id))
 		}
@@ -38,6 +39,7 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 		if keys := h.keys(); read != 2 || !slices.Equal(keys, []string{"0"}) {
 			t.Fatalf("with a publish in flight: got %d batches read and %q published, want 2 and one", read, keys)
 		}
+
 		h.release <- nil
 		synctest.Wait()
 		if keys := h.keys(); read != 3 || !slices.Equal(keys, []string{"0", "1"}) {
@@ -46,6 +48,7 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 		if lag := r.p.Status().Snapshot(time.Now().Add(time.Minute)).LagSeconds; lag != 60 {
 			t.Errorf("a minute later: got a lag of %v s, want 60", lag)
 		}
+
 		r.end(errDone)
 		h.release <- nil // in flight when the lease ended
 		if err := <-r.ended; !errors.Is(err, errDone) {
@@ -55,7 +58,8 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 			t.Errorf("got %q published, want nothing begun after the lease ended", keys)
 		}
 		if got := r.position(); got != "memory:2" || db.ConfirmedPosition() != got {
-			t.Errorf("got %q committed and %q confirmed, want what was in flight, memory:2", got, db.ConfirmedPosition())
+			t.Errorf("got %q committed and %q confirmed, want what was in flight, memory:2",
+				got, db.ConfirmedPosition())
 		}
 	})
 }
@@ -79,25 +83,32 @@ func TestRun_PublishesPendingBatchesBeforeStop(t *testing.T) {
 			if p != sourcetest.AfterNext {
 				return nil
 			}
-			if read++; read == 3 {
+			read++
+			if read == 3 {
 				return stop
 			}
 			return nil
 		})
+
 		published := 0
-		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: db, Router: slowRouter{}, Logger: discardLogger(), OpenSink: sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
+		count := sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
 			published += len(msgs)
 			return nil
-		}).open})
+		})
+		p, err := pipeline.New(pipeline.Config{
+			Name: "shop", Source: db, Router: slowRouter{}, Logger: discardLogger(), OpenSink: count.open,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
 		for id := range int64(3) {
 			db.Commit(insert(id))
 		}
+
 		if err := <-r.ended; !errors.Is(err, stop) {
 			t.Errorf("got the error %v, want %v", err, stop)
 		}
@@ -112,9 +123,11 @@ func TestRun_AbandonsInFlightBatchAfterGracePeriod(t *testing.T) {
 		h := newBlockingSink()
 		r := start(t, h.publish)
 		head := r.position()
+
 		r.db.Commit(insert(1))
 		synctest.Wait()
 		took, err := r.stop()
+
 		if !errors.Is(err, errDone) || took != 5*time.Second {
 			t.Errorf("got the error %v after %v, want %v after 5s", err, took, errDone)
 		}
@@ -152,10 +165,12 @@ func TestRun_FinalCheckpointOutlastsStall(t *testing.T) {
 func TestRun_IdlePipelineCommitsNothingAndReturnsImmediatelyWhenCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, accept)
+
 		r.db.Commit(insert(1))
 		if err := after(t.Context(), time.Hour); err != nil {
 			t.Fatal(err)
 		}
+
 		if r.cluster.commits != 2 { // the head, and one change
 			t.Errorf("got %d commits in an hour with one change, want 2", r.cluster.commits)
 		}
@@ -163,6 +178,7 @@ func TestRun_IdlePipelineCommitsNothingAndReturnsImmediatelyWhenCanceled(t *test
 		if snapshot.State != pipeline.Streaming || snapshot.LagSeconds != 0 || snapshot.Position != "memory:1" {
 			t.Errorf("got %+v, want it streaming at memory:1 without lag", snapshot)
 		}
+
 		took, err := r.stop()
 		if !errors.Is(err, errDone) || took != 0 {
 			t.Errorf("got the error %v after %v, want %v at once", err, took, errDone)
@@ -179,15 +195,18 @@ func TestRun_EmptyBatchDoesNotMoveCheckpointPastUnacknowledgedBatch(t *testing.T
 		h := newBlockingSink()
 		r := start(t, h.publish)
 		head := r.position()
+
 		r.db.Commit(insert(1))
 		synctest.Wait()
 		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.InsertUncaptured, Row: sourcetest.ItemRow(1, "")}})
 		if err := after(t.Context(), time.Second); err != nil {
 			t.Fatal(err)
 		}
+
 		if got := r.position(); got != head {
 			t.Fatalf("got %q committed while the batch before is in flight, want %q", got, head)
 		}
+
 		h.release <- nil
 		if err := after(t.Context(), time.Second); err != nil {
 			t.Fatal(err)
@@ -195,6 +214,7 @@ func TestRun_EmptyBatchDoesNotMoveCheckpointPastUnacknowledgedBatch(t *testing.T
 		if got := r.position(); got != r.db.EndPosition() || len(h.keys()) != 1 {
 			t.Errorf("got %q committed and %q published, want %q and one message", got, h.keys(), r.db.EndPosition())
 		}
+
 		r.end(errDone)
 		<-r.ended
 	})
@@ -211,11 +231,13 @@ func TestRun_PublishesNothingAfterLeaseLoss(t *testing.T) {
 			}
 			return nil
 		})
+
 		r.run(t, newPipeline(t, r.db, sinkFunc(func(context.Context, []kafkasync.Message) error {
 			published++
 			return nil
 		}).open))
 		synctest.Wait()
+
 		r.db.Commit(insert(1))
 		if err := <-r.ended; !errors.Is(err, errDone) || published != 0 {
 			t.Errorf("got %d publishes and the error %v, want none and %v", published, err, errDone)
@@ -245,27 +267,33 @@ func TestRun_ReturnsFirstErrorOfSourceRouterSinkOrLease(t *testing.T) {
 				closed := 0
 				p, err := pipeline.New(pipeline.Config{
 					Name: "shop", Source: r.db, Router: tt.router, Logger: discardLogger(),
-					OpenSink: func(context.Context) (sink.Sink, error) { return &closeCountingSink{tt.publish, &closed}, nil },
+					OpenSink: func(context.Context) (sink.Sink, error) {
+						return &closeCountingSink{tt.publish, &closed}, nil
+					},
 				})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				r.run(t, p)
 				synctest.Wait()
 				if tt.disturb != nil {
 					tt.disturb(r)
 				}
+
 				r.db.Commit(insert(1))
 				synctest.Wait()
 				r.db.Commit(insert(2))
+
 				got := <-r.ended
 				if got == nil || errors.Is(got, context.Canceled) || tt.want != nil && !errors.Is(got, tt.want) {
 					t.Errorf("got the error %v, want %v", got, tt.want)
 				}
 				if closed != 1 {
-					t.Errorf("the sink was closed %d times, want once", closed)
+					t.Errorf("got %d calls of the sink's Close, want 1", closed)
 				}
-				if s := p.Status().Snapshot(time.Now()); s.State != pipeline.Waiting || fmt.Sprint(s.Err) != got.Error() {
+				if s := p.Status().Snapshot(time.Now()); s.State != pipeline.Waiting ||
+					fmt.Sprint(s.Err) != got.Error() {
 					t.Errorf("got state %s and error %v, want waiting and %q", s.State, s.Err, got)
 				}
 				// Positions that were acknowledged before the failure are still committed.
@@ -292,11 +320,13 @@ func TestRun_OpensSinkBeforePreparingSource(t *testing.T) {
 	away := errors.New("kafka is away")
 	db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 	p := newPipeline(t, db, func(context.Context) (sink.Sink, error) { return nil, away })
+
 	if err := p.Run(t.Context(), c.grant()); !errors.Is(err, away) {
 		t.Fatalf("got the error %v, want %v", err, away)
 	}
+
 	if db.ConfirmedPosition() != "" || c.declared {
-		t.Error("a Kafka that is away has left a slot behind, which holds the database's log")
+		t.Error("got a prepared source while Kafka is down, want no slot, which would retain WAL")
 	}
 }
 
@@ -304,7 +334,10 @@ func TestRun_ReturnsCancellationCauseIfCanceledWhileOpeningSink(t *testing.T) {
 	lost := errors.New("the lease is lost")
 	ctx, end := context.WithCancelCause(t.Context())
 	end(lost)
-	p := newPipeline(t, sourcetest.NewMemory(1, nil), func(ctx context.Context) (sink.Sink, error) { return nil, ctx.Err() })
+
+	p := newPipeline(t, sourcetest.NewMemory(1, nil), func(ctx context.Context) (sink.Sink, error) {
+		return nil, ctx.Err()
+	})
 	if err := p.Run(ctx, newFakeCluster(noCrash).grant()); !errors.Is(err, lost) {
 		t.Errorf("got the error %v, want %v", err, lost)
 	}
@@ -312,12 +345,14 @@ func TestRun_ReturnsCancellationCauseIfCanceledWhileOpeningSink(t *testing.T) {
 
 func TestNew_RejectsIncompleteConfig(t *testing.T) {
 	whole := pipeline.Config{
-		Name: "shop", Source: sourcetest.NewMemory(1, nil), OpenSink: sinkFunc(accept).open, Router: router{}, Logger: discardLogger(),
+		Name: "shop", Source: sourcetest.NewMemory(1, nil), OpenSink: sinkFunc(accept).open, Router: router{},
+		Logger: discardLogger(),
 	}
 	if _, err := pipeline.New(whole); err != nil {
 		t.Fatalf("got the error %v, want none", err)
 	}
-	for name, spoil := range map[string]func(*pipeline.Config){
+
+	for name, invalidate := range map[string]func(*pipeline.Config){
 		"name":     func(c *pipeline.Config) { c.Name = "" },
 		"source":   func(c *pipeline.Config) { c.Source = nil },
 		"sink":     func(c *pipeline.Config) { c.OpenSink = nil },
@@ -326,9 +361,9 @@ func TestNew_RejectsIncompleteConfig(t *testing.T) {
 		"interval": func(c *pipeline.Config) { c.CommitEvery = -1 },
 	} {
 		cfg := whole
-		spoil(&cfg)
+		invalidate(&cfg)
 		if _, err := pipeline.New(cfg); err == nil {
-			t.Errorf("a spoiled %s: got no error", name)
+			t.Errorf("invalid %s: got no error, want one", name)
 		}
 	}
 }
@@ -344,10 +379,12 @@ func TestRun_CommitsInitialPositionBeforeOpeningStream(t *testing.T) {
 		}
 		return nil
 	})
+
 	p := newPipeline(t, db, sinkFunc(accept).open)
 	if err := p.Run(t.Context(), c.grant()); !errors.Is(err, errRefused) {
 		t.Fatalf("got the error %v, want %v", err, errRefused)
 	}
+
 	if opened != "memory:0" || !c.declared {
 		t.Errorf("got %q committed when the source was opened, declared %t, want memory:0 and true", opened, c.declared)
 	}
@@ -367,10 +404,12 @@ func TestSequenceNumbers_StartAbovePreviousLeaderDespiteSlowerClock(t *testing.T
 			return nil
 		}).open))
 		synctest.Wait()
+
 		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.BulkInsert, Row: sourcetest.ItemRow(1, "many"), Count: 3}})
 		synctest.Wait()
 		r.end(errDone)
 		<-r.ended
+
 		if !slices.Equal(got, []int64{floor, floor + 1, floor + 2}) {
 			t.Errorf("got seq %d, want three from %d on", got, floor)
 		}

@@ -51,6 +51,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 		"a batch that is larger than the room":  {now, now + 40*second, 50 * second, now, now + 110*second},
 		"a ceiling that the clock has run past": {now - 90*second, now - 30*second, 1, now, now + 1 + 60*second},
 	}
+
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			first, raise := newSequenceAllocator(tt.floor).planNextRange(tt.n, tt.ceiling, time.UnixMicro(now))
@@ -64,6 +65,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 func TestMessageSequenceNumbers_KeepIncreasingWhenClockGoesBack(t *testing.T) {
 	s, c := newSequenceAllocator(1000), &fakeCeiling{}
 	var last int64
+
 	for _, micro := range []int64{5000, 4000, 5001, 90} {
 		msgs := messages(3)
 		if err := s.assignNumbers(t.Context(), c, msgs, time.UnixMicro(micro)); err != nil {
@@ -71,11 +73,13 @@ func TestMessageSequenceNumbers_KeepIncreasingWhenClockGoesBack(t *testing.T) {
 		}
 		for i := range msgs {
 			if msgs[i].Seq <= last || msgs[i].Seq < micro || msgs[i].Seq >= c.now {
-				t.Fatalf("at %d: got seq %d after %d under the ceiling %d", micro, msgs[i].Seq, last, c.now)
+				t.Fatalf("at %d: got seq %d after %d, want it higher, not behind the clock, and under the ceiling %d",
+					micro, msgs[i].Seq, last, c.now)
 			}
 			last = msgs[i].Seq
 		}
 	}
+
 	if len(c.raised) != 1 {
 		t.Errorf("got the ceilings %d, want one", c.raised)
 	}
@@ -85,6 +89,7 @@ func TestSequence_TombstoneGetsSameNumberAsItsDeleteMessage(t *testing.T) {
 	s, c := newSequenceAllocator(0), &fakeCeiling{}
 	msgs := messages(4)
 	msgs[1].Value = nil
+
 	if err := s.assignNumbers(t.Context(), c, msgs, time.UnixMicro(100)); err != nil {
 		t.Fatal(err)
 	}
@@ -98,11 +103,13 @@ func TestSequence_TombstoneGetsSameNumberAsItsDeleteMessage(t *testing.T) {
 func TestSequenceAllocator_FailsIfRaftReservationFailsOrNumbersOverflow(t *testing.T) {
 	lost := errors.New("no quorum")
 	msgs := messages(1)
-	if err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
+	err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100))
+	if !errors.Is(err, lost) {
 		t.Errorf("a ceiling that is not raised: got the error %v, want %v", err, lost)
 	}
+
 	far := time.UnixMicro(sequenceEnd)
-	err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{}, msgs, far)
+	err = newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{}, msgs, far)
 	if kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("a clock in the year %d: got the error %v, want a Fault of class stop", far.Year(), err)
 	}

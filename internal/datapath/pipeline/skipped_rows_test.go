@@ -19,7 +19,9 @@ const oddRowID, oddRowCause = 7, "NULL was found in the key"
 // oddRowRouter has no message for one row.
 type oddRowRouter struct{ router }
 
-func (r oddRowRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (r oddRowRouter) Append(
+	dst []kafkasync.Message, buf *route.Buffer, c *source.Change,
+) ([]kafkasync.Message, error) {
 	if string(c.New[0].Bytes) == "7" {
 		return dst, route.RowError{Fault: &kafkasync.Fault{Class: kafkasync.Stop, What: oddRowCause}}
 	}
@@ -46,7 +48,9 @@ func newOddRowPipeline(t *testing.T, db source.Source, skips bool) *pipeline.Pip
 func hasOddRowGap(c *fakeCluster) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.gaps, func(g source.Gap) bool { return g.Table == sourcetest.Items && g.Cause == oddRowCause })
+	return slices.ContainsFunc(c.gaps, func(g source.Gap) bool {
+		return g.Table == sourcetest.Items && g.Cause == oddRowCause
+	})
 }
 
 func TestOddRow_BecomesGapBeforeCheckpointPassesIt(t *testing.T) {
@@ -84,7 +88,8 @@ func TestOddRow_StopsPipelineWithoutAutomaticRecovery(t *testing.T) {
 		synctest.Wait()
 		db.Commit(insert(oddRowID))
 
-		if err := <-ended; kafkasync.ClassOf(err) != kafkasync.Stop || !errors.As(err, new(route.RowError)) || hasOddRowGap(c) {
+		if err := <-ended; kafkasync.ClassOf(err) != kafkasync.Stop || !errors.As(err, new(route.RowError)) ||
+			hasOddRowGap(c) {
 			t.Errorf("got %v and the gaps %+v, want a stop at the row, and no gap of it", err, c.gaps)
 		}
 	})

@@ -36,7 +36,11 @@ func TestLag_IncludesLagOfReplica(t *testing.T) {
 
 	want := func(seconds float64) {
 		t.Helper()
-		got := [3]float64{s.Snapshot(now).LagSeconds, s.SampleMetrics(now).LagSeconds, now.Sub(s.OldestUnpublished(now)).Seconds()}
+		got := [3]float64{
+			s.Snapshot(now).LagSeconds,
+			s.SampleMetrics(now).LagSeconds,
+			now.Sub(s.OldestUnpublished(now)).Seconds(),
+		}
 		if got != [3]float64{seconds, seconds, seconds} {
 			t.Errorf("got %v seconds in the status, the charts and the staleness, want %v", got, seconds)
 		}
@@ -58,9 +62,11 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		b.AllocRow(1) // gives the batch a size
 		return b
 	}
+
 	first, second, empty, more := batch(500, 10, 20), batch(0, 30), batch(0), batch(700, 40)
 	stream := &fakeWatched{bytes: -1}
 	var l lagTracker
+
 	steps := []struct {
 		name    string
 		do      func()
@@ -73,7 +79,10 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		{"and one without changes", func() { l.recordReadBatch(empty) }, 90, 32 + 32},
 		{"the first is published", func() { l.recordPublishedBatch(at(50)) }, 0, 32},
 		{"both are", func() { l.recordPublishedBatch(at(50)) }, 0, 0},
-		{"the server has more", func() { l.recordReadBatch(more); l.recordPublishedBatch(at(60)) }, 50, 700},
+		{"the server has more", func() {
+			l.recordReadBatch(more)
+			l.recordPublishedBatch(at(60))
+		}, 50, 700},
 		{"caught up but for one", func() { l.recordReadBatch(second) }, 70, 32},
 		{"that run ends, another begins", func() { l.resetOnPipelineStart(true, at(70)) }, 70, -1},
 		{"and another", func() { l.resetOnPipelineStart(true, at(75)) }, 70, -1},
@@ -81,12 +90,20 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
 		{"it reads", func() { l.recordReadBatch(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
-		{"it is published", func() { l.recordPublishedBatch(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
+		{"it is published", func() {
+			l.recordPublishedBatch(at(80))
+			*stream = fakeWatched{0, at(81)}
+		}, 0, 0},
 		{"the log is closed", func() { l.setStream(nil, at(82)) }, 18, -1},
 		{"another run cannot open it", func() { l.resetOnPipelineStart(true, at(90)) }, 18, -1},
 		{"another node had it meanwhile", func() { l.resetOnPipelineStart(false, at(95)) }, 5, -1},
-		{"its log was not read to the end", func() { l.setStream(stream, at(96)); *stream = fakeWatched{10, at(97)}; l.setStream(nil, at(99)) }, 3, -1},
+		{"its log was not read to the end", func() {
+			l.setStream(stream, at(96))
+			*stream = fakeWatched{10, at(97)}
+			l.setStream(nil, at(99))
+		}, 3, -1},
 	}
+
 	for _, step := range steps {
 		step.do()
 		if got := l.lagSeconds(at(100)); got != step.seconds {
@@ -96,6 +113,7 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 			t.Errorf("%s: got a lag of %d bytes, want %d", step.name, got, step.bytes)
 		}
 	}
+
 	l.recordReadBatch(second)
 	if got := l.lagSeconds(at(0)); got != 0 {
 		t.Errorf("a database with a clock ahead: got a lag of %v s, want 0", got)
@@ -105,9 +123,11 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 func TestStatus_ReportsNoPublishingProgressBeforeFirstBatchIsRead(t *testing.T) {
 	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
 	s.beginRun(7, "p", began)
+
 	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {
 		t.Errorf("got %v, want no time", got)
 	}
+
 	s.lag.recordReadBatch(&source.Batch{})
 	s.lag.recordPublishedBatch(began.Add(time.Minute))
 	s.beginRun(8, "p", began.Add(2*time.Minute))
@@ -121,24 +141,29 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	later := now.Add(time.Hour)
 	s := NewStatus("shop")
+
 	lag := func(want float64) {
 		t.Helper()
 		if got := s.Snapshot(later); got.LagSeconds != want || got.LagBytes > 0 {
 			t.Errorf("got a lag of %v s and %d bytes, want %v s", got.LagSeconds, got.LagBytes, want)
 		}
 	}
+
 	lag(-1)
 	s.beginRun(3, "at", now)
 	s.SetState(Waiting, errors.New("this node no longer leads the cluster"))
 	lag(3600)
+
 	s.ResetAfterLosingLeadership()
 	lag(-1)
 	if got := s.Snapshot(later); got.State != Starting || got.Err != nil {
 		t.Errorf("got %s, %q, want it to start with the next lease", got.State, got.Err)
 	}
+
 	s.beginRun(4, "at", now.Add(time.Minute))
 	s.beginRun(5, "at", now.Add(2*time.Minute)) // another run, after Postgres was away
 	lag(3600 - 60)
+
 	// Another node had the lease in between, without a call of ResetAfterLosingLeadership.
 	s.beginRun(7, "at", later.Add(-time.Second))
 	lag(1)
@@ -154,7 +179,14 @@ func TestStatus_CountsPublishedChangesAndMessages(t *testing.T) {
 		{Table: lines, Op: kafkasync.Created, Committed: now},
 		{Table: items, Op: kafkasync.Deleted, Committed: now},
 	}}
-	msgs := []kafkasync.Message{{Topic: "items"}, {Topic: "items"}, {Topic: "lines"}, {Topic: "items"}, {Topic: "items"}}
+	msgs := []kafkasync.Message{
+		{Topic: "items"},
+		{Topic: "items"},
+		{Topic: "lines"},
+		{Topic: "items"},
+		{Topic: "items"},
+	}
+
 	s.beginRun(7, "at", now)
 	s.recordReadBatch(b)
 	s.recordPublishedBatch(b, msgs, 3*time.Millisecond, now)
@@ -164,7 +196,8 @@ func TestStatus_CountsPublishedChangesAndMessages(t *testing.T) {
 
 	got := s.Snapshot(now)
 	for key, want := range map[TableOp]uint64{
-		{"public.items", kafkasync.Created}: 2, {"public.lines", kafkasync.Created}: 1, {"public.items", kafkasync.Deleted}: 1,
+		{"public.items", kafkasync.Created}: 2, {"public.lines", kafkasync.Created}: 1,
+		{"public.items", kafkasync.Deleted}: 1,
 	} {
 		if got.Changes[key] != want {
 			t.Errorf("changes of %v: got %d, want %d", key, got.Changes[key], want)
@@ -174,16 +207,19 @@ func TestStatus_CountsPublishedChangesAndMessages(t *testing.T) {
 		t.Errorf("got %v published, want 4 and 1", got.Published)
 	}
 	if got.PublishSeconds.Count != 1 || got.CommitToPublishSeconds.Count != 4 || got.CommitToPublishSeconds.Sum != 61 {
-		t.Errorf("got %+v and %+v, want one batch and four changes, 61 s in sum", got.PublishSeconds, got.CommitToPublishSeconds)
+		t.Errorf("got %+v and %+v, want one batch and four changes, 61 s in sum",
+			got.PublishSeconds, got.CommitToPublishSeconds)
 	}
-	if got.Name != "shop" || got.Epoch != 7 || got.Position != "further" || got.State != Waiting || got.Err.Error() != "away" ||
+	if got.Name != "shop" || got.Epoch != 7 || got.Position != "further" || got.State != Waiting ||
+		got.Err.Error() != "away" ||
 		got.Restarts["kafka"] != 1 {
-		t.Errorf("got %+v", got)
+		t.Errorf("got %+v, want shop in epoch 7, waiting at the checkpoint after one restart", got)
 	}
+
 	// A snapshot is a copy: later updates do not change it.
 	s.recordPublishedBatch(b, msgs, 0, now)
 	if got.Published["items"] != 4 || got.CommitToPublishSeconds.Counts[0] != 2 {
-		t.Error("a snapshot changed after it was taken")
+		t.Error("got a snapshot that changed with the status, want a copy")
 	}
 }
 
@@ -196,6 +232,7 @@ func TestStatus_ShowsWaitingWhileSinkIsStalled(t *testing.T) {
 		}
 		return string(got.State) + " " + got.Err.Error()
 	}
+
 	steps := []struct {
 		do   func()
 		want string
@@ -208,6 +245,7 @@ func TestStatus_ShowsWaitingWhileSinkIsStalled(t *testing.T) {
 		{func() { s.SetState(Stopped, errors.New("gone")) }, "stopped gone"},
 		{func() { s.SetStallError(errors.New("away")); s.setStarting() }, "starting gone"},
 	}
+
 	for i, step := range steps {
 		step.do()
 		if got := show(); got != step.want {
@@ -222,12 +260,16 @@ func TestStatus_CountsRowsOfTransactionThatSpansBatches(t *testing.T) {
 	batch := func(pos source.Position, places ...string) *source.Batch {
 		b := &source.Batch{Pos: pos}
 		for _, place := range places {
-			b.Changes = append(b.Changes, source.Change{Table: items, Op: kafkasync.Updated, Committed: now, Place: place})
+			b.Changes = append(b.Changes, source.Change{
+				Table: items, Op: kafkasync.Updated, Committed: now, Place: place,
+			})
 		}
 		return b
 	}
+
 	s := NewStatus("shop")
 	s.beginRun(1, "at", now)
+
 	for i, step := range []struct {
 		batch *source.Batch
 		want  uint64
@@ -245,6 +287,7 @@ func TestStatus_CountsRowsOfTransactionThatSpansBatches(t *testing.T) {
 			t.Errorf("step %d: got %d rows of the open transaction, want %d", i, got, step.want)
 		}
 	}
+
 	if got := s.SampleMetrics(now); got.Messages != 11 || got.LagSeconds != 0 {
 		t.Errorf("got %+v, want 11 messages and no lag", got)
 	}

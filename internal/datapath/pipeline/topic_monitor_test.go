@@ -45,7 +45,10 @@ func (s stallingSink) FetchTopics(ctx context.Context, names []string) ([]sink.T
 }
 
 func newTopicLossFixture(c *crash) *topicLossFixture {
-	return &topicLossFixture{db: sourcetest.NewMemory(10, nil), kafka: &sinktest.Memory{Partitions: 2}, cluster: newFakeCluster(c.point), crash: c, carried: carried}
+	return &topicLossFixture{
+		db: sourcetest.NewMemory(10, nil), kafka: &sinktest.Memory{Partitions: 2},
+		cluster: newFakeCluster(c.point), crash: c, carried: carried,
+	}
 }
 
 // run runs the pipeline until during has returned, or until it fails, and returns its error.
@@ -55,6 +58,7 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 	defer cancel(nil)
 	w.crash.begin(cancel)
 	w.db.Disconnect()
+
 	p, err := pipeline.New(pipeline.Config{
 		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: discardLogger(),
 		OnlyForStores: w.onlyForStores,
@@ -69,11 +73,13 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
 	w.wait(t, 5*time.Second) // it has checked its topics
 	during()
 	synctest.Wait()
+
 	select {
 	case err := <-ended:
 		return err
@@ -95,8 +101,8 @@ func (w *topicLossFixture) write(t *testing.T, n int) {
 	}
 }
 
-// lost returns the gaps caused by losses in Kafka.
-func (w *topicLossFixture) lost() (gaps []source.Gap) {
+// lossGaps returns the gaps caused by losses in Kafka.
+func (w *topicLossFixture) lossGaps() (gaps []source.Gap) {
 	for _, g := range w.cluster.gaps {
 		if g.Cause != source.CauseInitialSnapshot {
 			gaps = append(gaps, g)
@@ -108,45 +114,66 @@ func (w *topicLossFixture) lost() (gaps []source.Gap) {
 func TestTopicMonitor_RecordsMissedChangesIfKafkaLostMessages(t *testing.T) {
 	const items = sourcetest.Items
 	for name, tt := range map[string]struct {
-		lose  func(w *topicLossFixture, t *testing.T) // is called between two runs, or
-		while func(w *topicLossFixture, t *testing.T) // during the second one
-		to    string
+		betweenRuns     func(w *topicLossFixture, t *testing.T)
+		duringSecondRun func(w *topicLossFixture, t *testing.T)
+		to              string
 	}{
 		"a topic is recreated between two runs": {
-			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.DropTopic(items) }, to: "items-2",
+			betweenRuns: func(w *topicLossFixture, _ *testing.T) { w.kafka.DropTopic(items) }, to: "items-2",
 		},
 		"while nobody writes": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.DropTopic(items); w.wait(t, 2*time.Minute) }, to: "items-2",
+			duringSecondRun: func(w *topicLossFixture, t *testing.T) {
+				w.kafka.DropTopic(items)
+				w.wait(t, 2*time.Minute)
+			},
+			to: "items-2",
 		},
 		"while rows are published": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.DropTopic(items); w.write(t, 1) }, to: "items-2",
+			duringSecondRun: func(w *topicLossFixture, t *testing.T) {
+				w.kafka.DropTopic(items)
+				w.write(t, 1)
+			},
+			to: "items-2",
 		},
 		"a log is cut back between two runs": {
-			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.TruncateLog(items, 3) }, to: "0@3/",
+			betweenRuns: func(w *topicLossFixture, _ *testing.T) { w.kafka.TruncateLog(items, 3) }, to: "0@3/",
 		},
 		"a log is cut back while nobody writes": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.TruncateLog(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
+			duringSecondRun: func(w *topicLossFixture, t *testing.T) {
+				w.kafka.TruncateLog(items, 3)
+				w.wait(t, 2*time.Minute)
+			},
+			to: "0@3/",
 		},
 		"a log is cut back and grows again at once": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.TruncateLog(items, 3); w.write(t, 100) }, to: "0@",
+			duringSecondRun: func(w *topicLossFixture, t *testing.T) {
+				w.kafka.TruncateLog(items, 3)
+				w.write(t, 100)
+			},
+			to: "0@",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newTopicLossFixture(&crash{})
-				runs := []func(){func() { w.write(t, 20) }, func() {}, func() { w.write(t, 1) }, func() { w.write(t, 1) }}
-				if tt.while != nil {
-					runs[1] = func() { tt.while(w, t) }
+				runs := []func(){func() {
+					w.write(t, 20)
+				}, func() {}, func() { w.write(t, 1) }, func() { w.write(t, 1) }}
+				if tt.duringSecondRun != nil {
+					runs[1] = func() { tt.duringSecondRun(w, t) }
 				}
+
 				for i, during := range runs {
-					if i == 1 && tt.lose != nil {
-						tt.lose(w, t)
+					if i == 1 && tt.betweenRuns != nil {
+						tt.betweenRuns(w, t)
 					}
 					// The run may have ended by itself, and the next one goes on.
 					_ = w.run(t, during)
 				}
-				gaps := w.lost()
-				if len(gaps) != 1 || gaps[0].Table != items || gaps[0].From != "" || !strings.HasPrefix(string(gaps[0].To), tt.to) {
+
+				gaps := w.lossGaps()
+				if len(gaps) != 1 || gaps[0].Table != items || gaps[0].From != "" ||
+					!strings.HasPrefix(string(gaps[0].To), tt.to) {
 					t.Errorf("got %+v, want one gap of %s up to %s", gaps, items, tt.to)
 				}
 			})
@@ -158,6 +185,7 @@ func TestTopicMonitor_RetriesFirstCheckSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{})
 		w.stalls = 2
+
 		var stored []string
 		_ = w.run(t, func() {
 			w.write(t, 1)
@@ -165,11 +193,13 @@ func TestTopicMonitor_RetriesFirstCheckSoon(t *testing.T) {
 			synctest.Wait()
 			stored = w.cluster.topics
 		})
+
 		w.cluster.topics = stored // as after a crash, which saves no offsets
 		w.kafka.DropTopic(sourcetest.Items)
 		w.stalls = 1
-		if _ = w.run(t, func() {}); len(w.lost()) != 1 {
-			t.Errorf("got %+v, want one gap of the topic that was recreated", w.lost())
+		_ = w.run(t, func() {})
+		if len(w.lossGaps()) != 1 {
+			t.Errorf("got %+v, want one gap of the topic that was recreated", w.lossGaps())
 		}
 	})
 }
@@ -200,13 +230,15 @@ func TestTopicMonitor_RecordsNoMissedChangesIfTopicIsIntact(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newTopicLossFixture(&crash{})
+
 				for run := range 100 {
 					between(w, run)
 					if err := w.run(t, func() { w.write(t, run%3) }); !errors.Is(err, errDone) {
 						t.Fatalf("run %d: %v", run, err)
 					}
 				}
-				if gaps := w.lost(); len(gaps) > 0 {
+
+				if gaps := w.lossGaps(); len(gaps) > 0 {
 					t.Errorf("got %+v, want no gap", gaps)
 				}
 			})
@@ -216,22 +248,28 @@ func TestTopicMonitor_RecordsNoMissedChangesIfTopicIsIntact(t *testing.T) {
 
 func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) {
 	const items, lines = sourcetest.Items, sourcetest.Lines
+	both := map[string][]string{items: {items}, lines: {lines}}
+	onlyLines := map[string][]string{lines: {lines}}
+
 	for name, tt := range map[string]struct {
 		before, after map[string][]string
 		gap           bool
 	}{
-		"a new topic":               {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{"new": {items}, lines: {lines}}, true},
-		"the topic of another one":  {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {items, lines}}, true},
-		"it was not published":      {map[string][]string{lines: {lines}}, map[string][]string{items: {items}, lines: {lines}}, true},
-		"it is published no longer": {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {lines}}, false},
+		"a new topic":               {both, map[string][]string{"new": {items}, lines: {lines}}, true},
+		"the topic of another one":  {both, map[string][]string{lines: {items, lines}}, true},
+		"it was not published":      {onlyLines, both, true},
+		"it is published no longer": {both, onlyLines, false},
 	} {
-		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
+		for _, point := range []string{
+			"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after",
+		} {
 			t.Run(name+"/"+point, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := &crash{mode: killing, at: "later"}
 					w := newTopicLossFixture(c)
 					w.carried = func([]string) map[string][]string { return tt.before }
 					_ = w.run(t, func() {})
+
 					w.carried = func([]string) map[string][]string { return tt.after }
 					c.mu.Lock()
 					c.at, c.n, c.nth = point, 0, 1
@@ -239,13 +277,17 @@ func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) 
 					for range 2 {
 						_ = w.run(t, func() {})
 					}
-					gaps := slices.Compact(w.lost())
-					if tt.gap != (len(gaps) == 1 && gaps[0].Table == items && gaps[0].To != "") || !tt.gap && len(gaps) > 0 {
+
+					gaps := slices.Compact(w.lossGaps())
+					if tt.gap != (len(gaps) == 1 && gaps[0].Table == items && gaps[0].To != "") || !tt.gap &&
+						len(gaps) > 0 {
 						t.Errorf("got %+v, want a gap of %s: %t", gaps, items, tt.gap)
 					}
+
 					w.cluster.gaps = nil // a backfill has closed it
-					if _ = w.run(t, func() {}); len(w.lost()) > 0 {
-						t.Errorf("got %+v once more", w.lost())
+					_ = w.run(t, func() {})
+					if len(w.lossGaps()) > 0 {
+						t.Errorf("got %+v again, want no gap", w.lossGaps())
 					}
 				})
 			})
@@ -259,11 +301,15 @@ func TestTopicMonitor_GivingTableATopicTriggersOnlyABackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
 		w.stores = &slowLookups{} // it takes every gap that it is told of
-		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
+		w.carried = func([]string) map[string][]string {
+			return map[string][]string{sourcetest.Lines: {sourcetest.Lines}}
+		}
 		_ = w.run(t, func() {})
+
 		w.carried = carried
 		_ = w.run(t, func() {})
-		if gaps := w.lost(); len(gaps) != 1 || gaps[0].Table != sourcetest.Items {
+
+		if gaps := w.lossGaps(); len(gaps) != 1 || gaps[0].Table != sourcetest.Items {
 			t.Errorf("got %+v, want the gap of the new topic stored", gaps)
 		}
 	})
@@ -272,14 +318,16 @@ func TestTopicMonitor_GivingTableATopicTriggersOnlyABackfill(t *testing.T) {
 func TestTopicMonitor_RecordsNoGapForTopicThatOnlyANewStoreReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
-		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
+		w.carried = func([]string) map[string][]string {
+			return map[string][]string{sourcetest.Lines: {sourcetest.Lines}}
+		}
 		_ = w.run(t, func() {})
 
 		w.carried = carried
 		w.onlyForStores = func(table string) bool { return table == sourcetest.Items }
 		_ = w.run(t, func() {})
 
-		if gaps := w.lost(); len(gaps) > 0 {
+		if gaps := w.lossGaps(); len(gaps) > 0 {
 			t.Errorf("got %+v, want no gap, because the store loads all rows anyway", gaps)
 		}
 	})
@@ -288,11 +336,14 @@ func TestTopicMonitor_RecordsNoGapForTopicThatOnlyANewStoreReads(t *testing.T) {
 // The run that detects a loss is crashed at each of its calls to the cluster.
 func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 	for _, m := range []crashMode{failing, ending, killing} {
-		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
+		for _, point := range []string{
+			"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after",
+		} {
 			synctest.Test(t, func(t *testing.T) {
 				c := &crash{mode: m, at: "later"}
 				w := newTopicLossFixture(c)
 				_ = w.run(t, func() { w.write(t, 10) })
+
 				w.kafka.DropTopic(sourcetest.Items)
 				c.mu.Lock()
 				c.at, c.n, c.nth = point, 0, 1
@@ -300,9 +351,13 @@ func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 				for range 3 {
 					_ = w.run(t, func() { w.write(t, 1) })
 				}
-				hidden := !slices.ContainsFunc(w.lost(), func(g source.Gap) bool { return g.Table == sourcetest.Items && g.To == "items-2" })
+
+				hidden := !slices.ContainsFunc(w.lossGaps(), func(g source.Gap) bool {
+					return g.Table == sourcetest.Items && g.To == "items-2"
+				})
 				if hidden || c.hit != (point != "nowhere") {
-					t.Errorf("%s at %q (hit: %t): got the gaps %+v, want one of the topic that was recreated", m, point, c.hit, w.lost())
+					t.Errorf("%s at %q (hit: %t): got the gaps %+v, want one of the topic that was recreated",
+						m, point, c.hit, w.lossGaps())
 				}
 			})
 		}

@@ -22,9 +22,14 @@ const pipelineTick = time.Second
 // touchingRouter makes a change to an item touch its lines, which only a query can identify.
 type touchingRouter struct{ router }
 
-func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (r touchingRouter) Append(
+	dst []kafkasync.Message, buf *route.Buffer, c *source.Change,
+) ([]kafkasync.Message, error) {
 	if c.New != nil {
-		buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+		buf.TouchQueries.Add(route.TouchQuery{
+			Table: sourcetest.Lines,
+			Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes),
+		})
 	}
 	return r.router.Append(dst, buf, c)
 }
@@ -44,14 +49,17 @@ func (touchingRouter) CombineTouchQueries(l *route.TouchQuerySet) []route.TouchQ
 }
 
 func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testing.T) {
-	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
+	for name, refused := range map[string]error{
+		"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 				c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
-					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
+					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{},
+					Logger: discardLogger(),
 					QueueTouchQuery: func(_ context.Context, l route.TouchQuery) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
@@ -62,20 +70,24 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				r := &backgroundRun{db: db, cluster: c}
 				r.run(t, p)
 				synctest.Wait()
+
 				last := db.EndPosition()
 				c.gaps = nil // those of the rows that exist at the first start
 				c.onCommits = func(at source.Position) {
 					if at != last && len(stored)+len(c.gaps) == 0 {
-						t.Errorf("position %s is committed, and nothing is stored of the rows that its change touches", at)
+						t.Errorf("got a checkpoint at %s, want the touched rows stored first", at)
 					}
 				}
+
 				db.Commit(insert(7))
 				sleep(pipelineTick)
 				db.Commit(insert(8))
 				sleep(pipelineTick)
+
 				if r.position() != db.EndPosition() {
 					t.Errorf("got the position %s, want %s", r.position(), db.EndPosition())
 				}
@@ -83,9 +95,11 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 				if refused == nil && !slices.Equal(stored, want) {
 					t.Errorf("got the lookups %q, want %q", stored, want)
 				}
-				if refused != nil && (len(c.gaps) != 2 || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].To != db.EndPosition()) {
+				if refused != nil &&
+					(len(c.gaps) != 2 || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].To != db.EndPosition()) {
 					t.Errorf("got the gaps %+v, want one of the lines for each of the two changes", c.gaps)
 				}
+
 				if _, err := r.stop(); !errors.Is(err, errDone) {
 					t.Error(err)
 				}
@@ -98,7 +112,8 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 type gapSource struct{ *sourcetest.Memory }
 
 func (l gapSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
+	gaps := []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}
+	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), gaps); err != nil {
 		return nil, err
 	}
 	return l.Memory.Open(ctx, from, memory)
@@ -112,16 +127,24 @@ func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 		if _, err := db.PrepareFirstStart(t.Context(), c.grant()); err != nil {
 			t.Fatal(err)
 		}
-		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger()})
+
+		p, err := pipeline.New(pipeline.Config{
+			Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open,
+			Router: touchingRouter{}, Logger: discardLogger(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &backgroundRun{db: db, cluster: c}
 		r.run(t, p)
 		synctest.Wait()
-		if len(c.gaps) != 2 || c.gaps[0].Table != sourcetest.Items || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].From != "1" || c.gaps[1].To != "2" {
+
+		if len(c.gaps) != 2 || c.gaps[0].Table != sourcetest.Items || c.gaps[1].Table != sourcetest.Lines ||
+			c.gaps[1].From != "1" || c.gaps[1].To != "2" {
 			t.Errorf("got the gaps %+v, want that of the items, and the same of their lines", c.gaps)
 		}
+
 		if _, err := r.stop(); !errors.Is(err, errDone) {
 			t.Error(err)
 		}
@@ -152,16 +175,20 @@ func TestTouch_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &backgroundRun{db: db, cluster: c}
 		r.run(t, p)
 		synctest.Wait()
+
 		c.gaps = nil
 		db.Commit(insert(7))
 		sleep(pipelineTick)
 		synctest.Wait()
+
 		if asked != 1 || len(c.gaps) != 2 {
-			t.Errorf("asked %d times, and got the gaps %+v; want once, and a gap of each table", asked, c.gaps)
+			t.Errorf("got %d requests and the gaps %+v, want one request, and a gap of each table", asked, c.gaps)
 		}
+
 		if _, err := r.stop(); !errors.Is(err, errDone) {
 			t.Error(err)
 		}

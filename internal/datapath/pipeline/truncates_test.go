@@ -29,9 +29,12 @@ func TestTruncateLog_RemembersEachTableForTenMinutes(t *testing.T) {
 		store := &truncateStore{tables: []string{"earlier"}}
 		log := newTruncateLog(store)
 		go func() { _ = log.expire(t.Context()) }()
+
 		batch := &source.Batch{Changes: []source.Change{
-			{Table: &source.Table{Name: "again"}, Op: kafkasync.Truncated}, {Table: &source.Table{Name: "updated"}, Op: kafkasync.Updated},
+			{Table: &source.Table{Name: "again"}, Op: kafkasync.Truncated},
+			{Table: &source.Table{Name: "updated"}, Op: kafkasync.Updated},
 		}}
+
 		for _, want := range [][]string{{"again", "earlier"}, {"again", "earlier"}, {"again"}} {
 			err := log.record(t.Context(), batch)
 			log.mu.Lock() // expire writes the store
@@ -42,6 +45,7 @@ func TestTruncateLog_RemembersEachTableForTenMinutes(t *testing.T) {
 			wait.For(t.Context(), 7*time.Minute)
 			synctest.Wait()
 		}
+
 		if store.writes != 2 {
 			t.Errorf("got %d writes to Raft, want one for each change of the list", store.writes)
 		}

@@ -24,8 +24,12 @@ func workloads(t testing.TB) map[string]func() (*route.Router, []source.Change) 
 	id := func(i int) source.Value { return number(strconv.Itoa(1_000_000 + i)) }
 	products := table("products", "id", "id")
 	orders := table("orders", "id", "id")
-	lines := &source.Table{Name: "public.lines", Columns: []string{"order_id", "line"}, PrimaryKey: []string{"order_id", "line"}}
+	lines := &source.Table{
+		Name: "public.lines", Columns: []string{"order_id", "line"},
+		PrimaryKey: []string{"order_id", "line"},
+	}
 	titled := table("titled", "id", "id", "title")
+
 	return map[string]func() (*route.Router, []source.Change){
 		"id": func() (*route.Router, []source.Change) {
 			return router(t, route.Rule{Match: "public.*"}), fill(func(i int) *source.Change {
@@ -44,8 +48,12 @@ func workloads(t testing.TB) map[string]func() (*route.Router, []source.Change) 
 			})
 		},
 		"children that touch their parents": func() (*route.Router, []source.Change) {
-			r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
-			r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
+			r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}},
+				route.Rule{Match: "public.*"})
+			r.SetTableDefinitions(map[string]source.Description{
+				"public.products": described("id", "id:bigint"),
+				"public.variants": described("id", "id:bigint", "product_id:bigint"),
+			})
 			variants := table("variants", "id", "id", "product_id")
 			return r, fill(func(i int) *source.Change {
 				r := row(id(i), id(i/3))
@@ -73,6 +81,7 @@ func BenchmarkAppend(b *testing.B) {
 			r, changes := workload()
 			var buf route.Buffer
 			var msgs []kafkasync.Message
+
 			i := 0
 			b.ReportAllocs()
 			for b.Loop() {
@@ -96,6 +105,7 @@ func TestAppend_AllocatesNothingPerRow(t *testing.T) {
 			r, changes := workload()
 			var buf route.Buffer
 			var msgs []kafkasync.Message
+
 			allocs := testing.AllocsPerRun(10, func() {
 				// The first run, which is not counted, grows the buffers.
 				buf.Reset()
@@ -107,6 +117,7 @@ func TestAppend_AllocatesNothingPerRow(t *testing.T) {
 					}
 				}
 			})
+
 			if allocs != 0 {
 				t.Errorf("got %v allocations for %d changes, want none", allocs, len(changes))
 			}

@@ -13,42 +13,96 @@ import (
 
 func TestAppend_UnusableKeyOrValueStopsPipeline(t *testing.T) {
 	ids := table("a", "id", "id")
-	keyed := table("a", "id", "id", "sku", "v")
 	rule := route.Rule{Match: "public.*", Key: []string{"sku"}, Payload: column("id", "v")}
+	keyed := table("a", "id", "id", "sku", "v")
+	plain := route.Rule{Match: "public.*"}
+	one, x, empty := number("1"), text("x"), text("")
 	absent, null := source.Value{}, source.Value{Kind: source.Null}
 	const (
 		lacks  = `the WAL or binlog does not contain key column "sku" of a changed row of public.a`
 		isNull = `NULL was found in key column "sku" of a changed row of public.a`
 	)
+	contains := func(column, what string) string {
+		return `column "` + column + `" of a changed row of public.a contains ` + what
+	}
+
 	tests := []struct {
 		name    string
 		rule    route.Rule
 		change  *source.Change
 		problem string
 	}{
-		{"a key that is absent from both rows", rule, change(keyed, kafkasync.Updated, row(number("1"), absent, text("")), row(number("1"), absent, absent)), lacks},
-		{"a key that is absent without an old row", rule, change(keyed, kafkasync.Updated, row(number("1"), absent, text("")), nil), lacks},
-		{"a deleted row's key that is no part of the replica identity", rule, change(keyed, kafkasync.Deleted, nil, row(number("1"), absent, absent)), lacks},
-		{"a moved row's old key that is no part of the replica identity", rule, change(keyed, kafkasync.Updated, row(number("2"), text("x"), text("")), row(number("1"), absent, absent)), lacks},
-		{"NULL in a key", rule, change(keyed, kafkasync.Created, row(number("1"), null, text("")), nil), isNull},
-		{"NULL in the key before", rule, change(keyed, kafkasync.Updated, row(number("1"), text("x"), text("")), row(number("1"), null, text(""))), isNull},
-		{"NULL in the key afterwards", rule, change(keyed, kafkasync.Updated, row(number("1"), null, text("")), row(number("1"), text("x"), text(""))), isNull},
-		{"a NULL in a composite key", route.Rule{Match: "public.*", Key: []string{"id", "sku"}}, change(keyed, kafkasync.Created, row(number("1"), null, text("")), nil), isNull},
-		{"a key that is not UTF-8", rule, change(keyed, kafkasync.Created, row(number("1"), text("\xff"), text("")), nil), `column "sku" of a changed row of public.a contains text that is not UTF-8`},
-		{"a text that is not UTF-8", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), text("a\xc3(")), nil), `column "v" of a changed row of public.a contains text that is not UTF-8`},
-		{"an integer with a leading zero", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(number("007")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
-		{"two zeros", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "-00")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
-		{"an empty integer", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
-		{"a float that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(source.Float, "1.")), nil), `column "v" of a changed row of public.a contains a malformed floating-point number`},
-		{"a bool that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(source.Bool, "t")), nil), `column "v" of a changed row of public.a contains a bool that is neither true nor false`},
-		{"a kind that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(99, "t")), nil), `column "v" of a changed row of public.a contains a value of an unknown type`},
+		{
+			"a key that is absent from both rows", rule,
+			change(keyed, kafkasync.Updated, row(one, absent, empty), row(one, absent, absent)), lacks,
+		},
+		{
+			"a key that is absent without an old row", rule,
+			change(keyed, kafkasync.Updated, row(one, absent, empty), nil), lacks,
+		},
+		{
+			"a deleted row's key that is no part of the replica identity", rule,
+			change(keyed, kafkasync.Deleted, nil, row(one, absent, absent)), lacks,
+		},
+		{
+			"a moved row's old key that is no part of the replica identity", rule,
+			change(keyed, kafkasync.Updated, row(number("2"), x, empty), row(one, absent, absent)), lacks,
+		},
+		{"NULL in a key", rule, change(keyed, kafkasync.Created, row(one, null, empty), nil), isNull},
+		{
+			"NULL in the key before", rule, change(keyed, kafkasync.Updated, row(one, x, empty), row(one, null, empty)),
+			isNull,
+		},
+		{
+			"NULL in the key afterwards", rule,
+			change(keyed, kafkasync.Updated, row(one, null, empty), row(one, x, empty)), isNull,
+		},
+		{
+			"a NULL in a composite key",
+			route.Rule{Match: "public.*", Key: []string{"id", "sku"}},
+			change(keyed, kafkasync.Created, row(one, null, empty), nil), isNull,
+		},
+		{
+			"a key that is not UTF-8", rule, change(keyed, kafkasync.Created, row(one, text("\xff"), empty), nil),
+			contains("sku", "text that is not UTF-8"),
+		},
+		{
+			"a text that is not UTF-8", rule, change(keyed, kafkasync.Created, row(one, x, text("a\xc3(")), nil),
+			contains("v", "text that is not UTF-8"),
+		},
+		{
+			"an integer with a leading zero", plain, change(ids, kafkasync.Created, row(number("007")), nil),
+			contains("id", "a malformed integer"),
+		},
+		{
+			"two zeros", plain, change(ids, kafkasync.Created, row(value(source.Int, "-00")), nil),
+			contains("id", "a malformed integer"),
+		},
+		{
+			"an empty integer", plain, change(ids, kafkasync.Created, row(value(source.Int, "")), nil),
+			contains("id", "a malformed integer"),
+		},
+		{
+			"a float that is none", rule, change(keyed, kafkasync.Created, row(one, x, value(source.Float, "1.")), nil),
+			contains("v", "a malformed floating-point number"),
+		},
+		{
+			"a bool that is none", rule, change(keyed, kafkasync.Created, row(one, x, value(source.Bool, "t")), nil),
+			contains("v", "a bool that is neither true nor false"),
+		},
+		{
+			"a kind that is none", rule, change(keyed, kafkasync.Created, row(one, x, value(99, "t")), nil),
+			contains("v", "a value of an unknown type"),
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var buf route.Buffer
+
 			before := []kafkasync.Message{{Topic: "before"}}
 			got, err := router(t, tt.rule).Append(before, &buf, tt.change)
 			wantStop(t, err, tt.problem)
+
 			if len(got) != 1 || got[0].Topic != "before" {
 				t.Errorf("got %d messages after an error, want dst as it was", len(got))
 			}
@@ -60,13 +114,15 @@ func TestAppend_RejectsMalformedChanges(t *testing.T) {
 	ids := table("a", "id", "id")
 	one := row(number("1"))
 	for name, c := range map[string]*source.Change{
-		"created without a row":             change(ids, kafkasync.Created, nil, nil),
-		"created with too many columns":     change(ids, kafkasync.Created, row(number("1"), number("2")), nil),
-		"updated without a row":             change(ids, kafkasync.Updated, nil, one),
-		"updated with an old row of none":   change(ids, kafkasync.Updated, one, []source.Value{}),
-		"deleted without the old row":       change(ids, kafkasync.Deleted, one, nil),
-		"refreshed without a row":           change(ids, kafkasync.Refreshed, nil, one),
-		"of a table that no rule captures":  created(&source.Table{Name: "shop.a", Columns: []string{"id"}, PrimaryKey: []string{"id"}}, number("1")),
+		"created without a row":           change(ids, kafkasync.Created, nil, nil),
+		"created with too many columns":   change(ids, kafkasync.Created, row(number("1"), number("2")), nil),
+		"updated without a row":           change(ids, kafkasync.Updated, nil, one),
+		"updated with an old row of none": change(ids, kafkasync.Updated, one, []source.Value{}),
+		"deleted without the old row":     change(ids, kafkasync.Deleted, one, nil),
+		"refreshed without a row":         change(ids, kafkasync.Refreshed, nil, one),
+		"of a table that no rule captures": created(&source.Table{
+			Name: "shop.a", Columns: []string{"id"}, PrimaryKey: []string{"id"},
+		}, number("1")),
 		"of a table without the key column": created(table("b", "id", "other"), number("1")),
 	} {
 		var buf route.Buffer
@@ -80,6 +136,7 @@ func TestBuffer_KeepsMessagesValidWhileGrowing(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Tombstones: true})
 	ids := table("a", "id", "id")
 	var buf route.Buffer
+
 	for round := range 3 {
 		buf.Reset()
 		var msgs []kafkasync.Message
@@ -93,6 +150,7 @@ func TestBuffer_KeepsMessagesValidWhileGrowing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		at := 0
 		for i := range 5000 {
 			key := strconv.Itoa(i)
@@ -101,12 +159,14 @@ func TestBuffer_KeepsMessagesValidWhileGrowing(t *testing.T) {
 				want = append(want, "") // the tombstone
 			}
 			for _, value := range want {
-				if m := msgs[at]; string(m.Key) != key || string(m.Value) != value || (m.Value == nil) != (value == "") {
+				if m := msgs[at]; string(m.Key) != key || string(m.Value) != value ||
+					(m.Value == nil) != (value == "") {
 					t.Fatalf("round %d, message %d: got %s %s, want %s %s", round, at, m.Key, m.Value, key, value)
 				}
 				at++
 			}
 		}
+
 		if at != len(msgs) {
 			t.Errorf("got %d messages, want %d", len(msgs), at)
 		}
@@ -123,6 +183,7 @@ func TestBuffer_AppendingToOneMessageDoesNotOverwriteTheNext(t *testing.T) {
 	if msgs, err = r.Append(msgs, &buf, created(table("a", "id", "id"), number("2"))); err != nil {
 		t.Fatal(err)
 	}
+
 	_, _ = append(msgs[0].Key, "XXXX"...), append(msgs[0].Value, "XXXX"...)
 	if got := string(msgs[0].Value) + string(msgs[1].Key); got != `{"id":1}2` {
 		t.Errorf("got %s after appending to the first message's bytes, want no change", got)
@@ -145,6 +206,7 @@ func TestRouter_BuildsMessagesFromNewColumnsAfterSchemaChange(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Payload: column("id", "title")})
 	before := table("a", "id", "id", "title")
 	after := &source.Table{Name: "public.a", Columns: []string{"title", "id"}, PrimaryKey: []string{"title"}}
+
 	var buf route.Buffer
 	var msgs []kafkasync.Message
 	for _, c := range []*source.Change{
@@ -156,6 +218,7 @@ func TestRouter_BuildsMessagesFromNewColumnsAfterSchemaChange(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	var got strings.Builder
 	for _, m := range msgs {
 		got.WriteString(string(m.Key) + " " + string(m.Value) + "\n")
@@ -184,6 +247,7 @@ func TestBuffer_ReusedWithAnotherRouterAppliesThatRoutersRules(t *testing.T) {
 func TestRouter_IsSafeForConcurrentUse(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var all sync.WaitGroup
+
 	for i := range 4 {
 		all.Go(func() {
 			var buf route.Buffer
@@ -201,5 +265,6 @@ func TestRouter_IsSafeForConcurrentUse(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 }

@@ -19,6 +19,7 @@ func TestRouter_ListsDelayOfEachTopicPattern(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []route.DelayRule{{"products", time.Minute}, {"shop.public.order_*", time.Hour}, {"all", time.Hour}}
 	if got := r.DelayRules(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

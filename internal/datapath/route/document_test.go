@@ -33,6 +33,7 @@ func TestAppendDocument_WritesOneLineOfJSON(t *testing.T) {
 		if c.boolean {
 			booleans = []string{"other", "v"}
 		}
+
 		fields := []source.Field{{Name: "v", As: c.as, Value: source.Value{Kind: c.kind, Bytes: []byte(c.text)}}}
 		got, err := route.AppendDocument([]byte("\n"), fields, route.Encoding{BigintAsString: true}, booleans)
 		if want := "\n" + `{"v":` + c.want + `}`; err != nil || string(got) != want {
@@ -46,6 +47,7 @@ func TestParseKey_InvertsAppendKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kinds := []source.Kind{source.Text, source.BigInt, source.Binary, source.Int}
 	for key, readable := range map[string]bool{
 		`["a,\"]\\\u0001","-7","AP8=",1]`: true,
@@ -61,7 +63,7 @@ func TestParseKey_InvertsAppendKey(t *testing.T) {
 	} {
 		values, err := router.ParseKey(new(source.Batch), key, kinds)
 		if (err == nil) != readable {
-			t.Errorf("%s: got %v, want that it can be read: %v", key, err, readable)
+			t.Errorf("%s: got %v, want it parsed: %v", key, err, readable)
 		}
 		if again, _ := router.AppendKey(nil, values); readable && string(again) != key {
 			t.Errorf("got %s, want %s", again, key)
@@ -81,7 +83,10 @@ func TestDocumentFields_AcceptsOnlyObjects(t *testing.T) {
 	const noObject = "column doc is not a JSON object"
 	for _, c := range [][2]string{
 		{" { }\n", "{}"},
-		{"{\"on\": 1, \"a\\n\": [1.50,\n9007199254740993], \"b\": null}", `{"a\n":[1.50, 9007199254740993],"b":null,"on":true}`},
+		{
+			"{\"on\": 1, \"a\\n\": [1.50,\n9007199254740993], \"b\": null}",
+			`{"a\n":[1.50, 9007199254740993],"b":null,"on":true}`,
+		},
 		{"{\"a\": \"\xff\"}", "UTF-8"},
 		{"null", noObject},
 		{"[{}]", noObject},
@@ -94,7 +99,9 @@ func TestDocumentFields_AcceptsOnlyObjects(t *testing.T) {
 			t.Errorf("%q: got %s and %v, want %s", c[0], got, err, c[1])
 		}
 	}
-	if _, err := wholeDocument(source.Value{Kind: source.Null}); !strings.Contains(fmt.Sprint(err), "WHERE doc IS NOT NULL") {
+
+	_, err := wholeDocument(source.Value{Kind: source.Null})
+	if !strings.Contains(fmt.Sprint(err), "WHERE doc IS NOT NULL") {
 		t.Errorf("got %v for NULL, want the advice to filter", err)
 	}
 }

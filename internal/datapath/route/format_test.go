@@ -20,10 +20,13 @@ func TestKeyFormat_ExpandsPlaceholders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		router, err := route.New("shop", []route.Rule{{Match: "public.*", Topic: "events", Key: key, KeyFormat: format}}, route.Encoding{BigintAsString: true})
+		router, err := route.New("shop", []route.Rule{{
+			Match: "public.*", Topic: "events", Key: key, KeyFormat: format,
+		}}, route.Encoding{BigintAsString: true})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := router.Append(nil, new(route.Buffer), &source.Change{Table: table, Op: kafkasync.Created, New: row})
 		if err != nil || len(got) != 1 || string(got[0].Key) != want || string(got[0].Value) != `{"id":"42"}` {
 			t.Errorf("%s: got %+v, %v, want the key %s and the usual value", format, got, err, want)

@@ -16,17 +16,23 @@ import (
 // FuzzValue puts arbitrary bytes of any kind into the key and the payload. They must either be
 // rejected, or decode to exactly the same bytes.
 func FuzzValue(f *testing.F) {
-	for _, s := range []string{"", "0", "-0", "42", "007", "1e5", "-1.5E+3", "NaN", "true", "a\"b\\c\n\x00\x7f", "\xff", "\u2028 日本 🍵", "1.", "--1", "\ufffd"} {
+	for _, s := range []string{
+		"", "0", "-0", "42", "007", "1e5", "-1.5E+3", "NaN", "true", "a\"b\\c\n\x00\x7f", "\xff", "\u2028 日本 🍵", "1.",
+		"--1", "\ufffd",
+	} {
 		for kind := source.Null; kind <= source.Binary+1; kind++ {
 			f.Add(uint8(kind), []byte(s), kind%2 == 0)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, kind uint8, raw []byte, strict bool) {
 		enc := route.Encoding{BigintAsString: strict, BinaryAsBase64: strict}
-		r, err := route.New("p", []route.Rule{{Match: "public.*", Key: []string{"v"}, Payload: column("v", "again=v")}}, enc)
+		r, err := route.New("p", []route.Rule{{Match: "public.*", Key: []string{"v"}, Payload: column("v", "again=v")}},
+			enc)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		v := source.Value{Kind: source.Kind(kind), Bytes: raw}
 		var buf route.Buffer
 		msgs, err := r.Append(nil, &buf, created(table("a", "", "v"), v))
@@ -39,19 +45,23 @@ func FuzzValue(f *testing.F) {
 			}
 			return
 		}
+
 		decoder := json.NewDecoder(bytes.NewReader(msgs[0].Value))
 		decoder.UseNumber()
 		var got map[string]any
 		if err := decoder.Decode(&got); err != nil {
 			t.Fatalf("got %s, want JSON: %v", msgs[0].Value, err)
 		}
+
 		if len(got) != 2 || got["v"] != got["again"] {
 			t.Errorf("got %s, want the value twice", msgs[0].Value)
 		}
+
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, msgs[0].Value); err != nil || !bytes.Equal(compact.Bytes(), msgs[0].Value) {
 			t.Errorf("got %s, want compact JSON (%v)", msgs[0].Value, err)
 		}
+
 		if want := decodedValue(v, enc); got["v"] != want {
 			t.Errorf("got %v (%T), want %v", got["v"], got["v"], want)
 		}

@@ -53,6 +53,7 @@ func TestMatch_ComparesSchemaAndTableSeparately(t *testing.T) {
 		{`public."Order"`, "public.order", false},
 		{`public."Order`, `public."Order`, true},
 	}
+
 	for _, tt := range tests {
 		r := router(t, route.Rule{Match: tt.pattern, Topic: "one"})
 		if got := r.Captures(tt.table); got != tt.want {
@@ -70,12 +71,14 @@ func TestMatch_RequiresExactNameForSystemSchemas(t *testing.T) {
 			t.Errorf("%s matches mysql.user: got %v, want %v", pattern, got, want)
 		}
 	}
-	r := router(t, route.Rule{Match: "*.*", Spares: spares}, route.Rule{Match: "sys.*", Topic: "server", Spares: spares})
+
+	r := router(t, route.Rule{Match: "*.*", Spares: spares},
+		route.Rule{Match: "sys.*", Topic: "server", Spares: spares})
 	if rule, ok := r.Rule("sys.sys_config"); !ok || rule.Topic != "server" {
 		t.Errorf("got the rule %+v %v for a table behind a wildcard, want the one that names its schema", rule, ok)
 	}
 	if !r.Captures("shop.user") {
-		t.Error("a schema of the application is not captured")
+		t.Error("got shop.user not captured, want it captured")
 	}
 }
 
@@ -113,10 +116,15 @@ func TestMatch_HandlesDotInTableName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []route.Topic{{Name: "c.d", Tables: []string{`"a.b"."c.d"`}, Truncates: true}, {Name: "public-v1.orders", Tables: []string{`public."v1.orders"`}, Truncates: true}}
+
+	want := []route.Topic{
+		{Name: "c.d", Tables: []string{`"a.b"."c.d"`}, Truncates: true},
+		{Name: "public-v1.orders", Tables: []string{`public."v1.orders"`}, Truncates: true},
+	}
 	if !reflect.DeepEqual(topics, want) {
 		t.Errorf("got %+v, want %+v", topics, want)
 	}
+
 	if missing := r.MissingNamedTables([]string{`public."v1.orders"`}); missing != nil {
 		t.Errorf("got %q missing, want none", missing)
 	}
@@ -153,14 +161,17 @@ func FuzzMatch(f *testing.F) {
 	f.Add("é*.?", "éa.\xff")
 	f.Fuzz(func(t *testing.T, pattern, table string) {
 		quoted := strings.ContainsAny(pattern+table, "\"`")
-		if route.ValidateTablePattern(pattern) != nil || len(pattern) > 100 || len(table) > 1000 || quoted || strings.Count(table, ".") > 1 {
+		if route.ValidateTablePattern(pattern) != nil || len(pattern) > 100 || len(table) > 1000 || quoted ||
+			strings.Count(table, ".") > 1 {
 			return // the expression below does not handle quotes
 		}
+
 		// An invalid UTF-8 byte counts as one character, which a regular expression cannot express.
 		pattern, table = strings.ToValidUTF8(pattern, "?"), strings.ToValidUTF8(table, "x")
 		same := regexp.QuoteMeta(pattern)
 		same = strings.NewReplacer(`\*`, `[^.]*`, `\?`, `[^.]`).Replace(same)
 		want := regexp.MustCompile(`(?s)\A` + same + `\z`).MatchString(table)
+
 		got := router(t, route.Rule{Match: pattern, Topic: "one"}).Captures(table)
 		if got != want {
 			t.Errorf("%q matches %q: got %v, want %v", pattern, table, got, want)

@@ -34,7 +34,8 @@ func TestIdentifyingColumns_IncludePrimaryKeyUnlessRuleReplacesIt(t *testing.T) 
 }
 
 func TestNoticePolicy_TableWithoutRuleGetsNoNotice(t *testing.T) {
-	router, err := route.New("shop", []route.Rule{{Match: "public.sales", Notices: source.ResendOnNotice}}, route.Encoding{})
+	router, err := route.New("shop", []route.Rule{{Match: "public.sales", Notices: source.ResendOnNotice}},
+		route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +44,9 @@ func TestNoticePolicy_TableWithoutRuleGetsNoNotice(t *testing.T) {
 		Roots: []string{"public.sales", "public.products"},
 	})
 
-	for table, want := range map[string]source.NoticePolicy{"public.sales": source.ResendOnNotice, "public.products": source.OmitNotices} {
+	for table, want := range map[string]source.NoticePolicy{
+		"public.sales": source.ResendOnNotice, "public.products": source.OmitNotices,
+	} {
 		if got := router.NoticePolicy(table); got != want {
 			t.Errorf("%s: got the policy %d, want %d", table, got, want)
 		}

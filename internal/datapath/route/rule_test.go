@@ -28,9 +28,10 @@ func TestRule_FirstMatchWins(t *testing.T) {
 		{"public.orders", "{table}", true, true},
 		{"shop.orders", "", false, false},
 	}
+
 	for _, tt := range tests {
 		if got := r.Captures(tt.table); got != tt.captured {
-			t.Errorf("%s: captured %v, want %v", tt.table, got, tt.captured)
+			t.Errorf("%s: got captured %v, want %v", tt.table, got, tt.captured)
 		}
 		rule, known := r.Rule(tt.table)
 		if known != tt.known || known && tt.captured && rule.Topic != tt.topic {
@@ -74,15 +75,27 @@ func TestRouter_SelectsTableColumnsNeededForMessageKeyAndValue(t *testing.T) {
 		{"primary key", route.Rule{}, []string{"tenant", "line"}, []string{"tenant", "line"}, ""},
 		{"key instead of a primary key", route.Rule{Key: []string{"sku"}}, nil, []string{"sku"}, ""},
 		{"key beside a primary key", route.Rule{Key: []string{"sku"}}, []string{"line"}, []string{"line", "sku"}, ""},
-		{"payload", route.Rule{Payload: column("name=title", "line")}, []string{"tenant", "line"}, []string{"title", "line", "tenant"}, ""},
+		{
+			"payload",
+			route.Rule{Payload: column("name=title", "line")},
+			[]string{"tenant", "line"},
+			[]string{"title", "line", "tenant"},
+			"",
+		},
 		{"a column twice", route.Rule{Payload: column("line", "number=line")}, []string{"line"}, []string{"line"}, ""},
-		{"no key", route.Rule{Payload: column("line")}, nil, nil, "public.lines has no primary key, and its rule in the config file (match: public.*) specifies no key columns"},
+		{
+			"no key",
+			route.Rule{Payload: column("line")},
+			nil, nil,
+			"public.lines has no primary key, and its rule in the config file (match: public.*) specifies no key columns",
+		},
 		{
 			"missing columns",
 			route.Rule{Payload: column("line", "a=titel", "b=titel"), Key: []string{"SKU"}},
 			nil, nil, `public.lines has no column "titel" or "SKU", which its table rule (match: public.*) refers to`,
 		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.rule.Match = "public.*"
@@ -96,8 +109,9 @@ func TestRouter_SelectsTableColumnsNeededForMessageKeyAndValue(t *testing.T) {
 }
 
 func TestColumns_FailsForTableThatNoRuleMatches(t *testing.T) {
-	if _, err := router(t, route.Rule{Match: "public.a"}).WantedColumns("public.b", []string{"id"}, []string{"id"}); err == nil {
-		t.Error("got no error")
+	_, err := router(t, route.Rule{Match: "public.a"}).WantedColumns("public.b", []string{"id"}, []string{"id"})
+	if err == nil {
+		t.Error("got no error, want one")
 	}
 }
 
@@ -111,12 +125,14 @@ func wantStop(t *testing.T, err error, what string) {
 		}
 		return
 	}
+
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) {
 		t.Errorf("got %v, want the fault %q", err, what)
 		return
 	}
 	if fault.What != what || fault.Class != kafkasync.Stop || fault.Fix == "" {
-		t.Errorf("got %q of class %s with the fix %q, want %q of class stop with a fix", fault.What, fault.Class, fault.Fix, what)
+		t.Errorf("got %q of class %s with the fix %q, want %q of class stop with a fix",
+			fault.What, fault.Class, fault.Fix, what)
 	}
 }

@@ -11,6 +11,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// sharedTopic returns the error text for two tables that get the same topic by accident.
+func sharedTopic(topic, first, second string) string {
+	return "topic " + topic + " would be shared by " + first + " and " + second +
+		", but tables can share a topic only if both table rules name the topic explicitly"
+}
+
 func TestTopics_ListsTopicsOfGivenTablesAndOfTablesNamedInRules(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.log", Skip: true},
@@ -19,13 +25,20 @@ func TestTopics_ListsTopicsOfGivenTablesAndOfTablesNamedInRules(t *testing.T) {
 		route.Rule{Match: "public.old_*", Tombstones: true, Truncate: route.SkipTruncate},
 		route.Rule{Match: "public.*", Topic: "{pipeline}.{table}"},
 	)
-	got, err := r.Topics([]string{"public.orders", "public.log", "other.orders", "public.old_orders", "public.products"})
+	got, err := r.Topics([]string{
+		"public.orders", "public.log", "other.orders", "public.old_orders",
+		"public.products",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []route.Topic{
 		{Name: "old_orders", Tables: []string{"public.old_orders"}, Tombstones: true},
-		{Name: "search", Tables: []string{"public.articles", "public.products"}, Delay: time.Hour, Truncates: true, Named: true},
+		{
+			Name: "search", Tables: []string{"public.articles", "public.products"}, Delay: time.Hour, Truncates: true,
+			Named: true,
+		},
 		{Name: "shop.orders", Tables: []string{"public.orders"}, Truncates: true},
 	}
 	if !reflect.DeepEqual(got, want) {
@@ -37,16 +50,18 @@ func TestTopics_ReportsAllProblemsAtOnce(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	got, err := r.Topics([]string{"a.x", "b.x", "a.größe", "a.fine"})
 	if err == nil {
-		t.Fatal("got no error")
+		t.Fatal("got no error, want two problems")
 	}
+
 	for _, want := range []string{
-		"topic x would be shared by a.x and b.x, but tables can share a topic only if both table rules name the topic explicitly",
+		sharedTopic("x", "a.x", "b.x"),
 		`the topic of a.größe would be "größe", which is not a valid Kafka topic name`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want also %q", err, want)
 		}
 	}
+
 	if len(got) != 2 || got[0].Name != "fine" || got[1].Name != "x" {
 		t.Errorf("got %+v, want the topics fine and x", got)
 	}
@@ -57,7 +72,8 @@ func TestTopic_IsReservedForFirstTableThatClaimsIt(t *testing.T) {
 	for _, tables := range [][]string{{"b.y", "a.x", "a.y", "c.x", "c.y"}, {"a.y", "a.x", "b.y", "c.x", "c.y"}} {
 		got := r.TablesWithUnusableTopic(tables)
 		if len(got) != 2 || got["a.x"] == nil || got[tables[2]] == nil && got["b.y"] == nil {
-			t.Errorf("got %v refused, want a.x, whose topic a rule gives to c.x by name, and the second of a.y and b.y", got)
+			t.Errorf("got %v refused, want a.x, whose topic a rule gives to c.x by name, and the second of a.y and b.y",
+				got)
 		}
 		if got[tables[0]] != nil {
 			t.Errorf("got %v refused, want %s, which comes first, to keep its topic", got, tables[0])
@@ -70,6 +86,7 @@ func TestRouter_LookingUpTopicNameDoesNotReserveTopicForThatTable(t *testing.T) 
 	if _, err := r.Topics([]string{"shop.products"}); err != nil {
 		t.Fatal(err)
 	}
+
 	var buf route.Buffer
 	if _, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1"))); err != nil {
 		t.Errorf("got %v after asking about another table with the same topic, want no error", err)
@@ -77,7 +94,7 @@ func TestRouter_LookingUpTopicNameDoesNotReserveTopicForThatTable(t *testing.T) 
 }
 
 func TestRouter_TwoTablesMayShareTopicOnlyIfBothRulesNameItExplicitly(t *testing.T) {
-	const accident = "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly"
+	accident := sharedTopic("products", "public.products", "shop.products")
 	tests := []struct {
 		name    string
 		rules   []route.Rule
@@ -87,16 +104,22 @@ func TestRouter_TwoTablesMayShareTopicOnlyIfBothRulesNameItExplicitly(t *testing
 		{"a template that keeps them apart", []route.Rule{{Match: "*.*", Topic: "{schema}.{table}"}}, ""},
 		{"two templates", []route.Rule{{Match: "public.*"}, {Match: "shop.*"}}, accident},
 		{"one of them names it", []route.Rule{{Match: "public.*", Topic: "products"}, {Match: "shop.*"}}, accident},
-		{"both name it", []route.Rule{{Match: "public.*", Topic: "products"}, {Match: "shop.*", Topic: "products"}}, ""},
+		{
+			"both name it",
+			[]route.Rule{{Match: "public.*", Topic: "products"}, {Match: "shop.*", Topic: "products"}},
+			"",
+		},
 		{"one rule names it for both", []route.Rule{{Match: "*.*", Topic: "products"}}, ""},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := router(t, tt.rules...)
 			var buf route.Buffer
 			var err error
 			for _, name := range []string{"public.products", "shop.products"} {
-				c := created(&source.Table{Name: name, Columns: []string{"id"}, PrimaryKey: []string{"id"}}, number("1"))
+				c := created(&source.Table{Name: name, Columns: []string{"id"}, PrimaryKey: []string{"id"}},
+					number("1"))
 				if _, err = r.Append(nil, &buf, c); err != nil {
 					break
 				}
@@ -107,7 +130,8 @@ func TestRouter_TwoTablesMayShareTopicOnlyIfBothRulesNameItExplicitly(t *testing
 }
 
 func TestTopic_CannotBeSharedIfTombstonesAreEnabled(t *testing.T) {
-	const what = "topic products would be shared by public.products and shop.products, but a table with tombstones needs its own topic"
+	const what = "topic products would be shared by public.products and shop.products, " +
+		"but a table with tombstones needs its own topic"
 	_, err := route.New("p", []route.Rule{
 		{Match: "public.products", Topic: "products"},
 		{Match: "shop.products", Topic: "products", Tombstones: true},
@@ -121,12 +145,13 @@ func TestTopic_CannotBeSharedIfTombstonesAreEnabled(t *testing.T) {
 
 func TestNew_FailsIfTwoRulesWithoutWildcardsMapToSameTopic(t *testing.T) {
 	_, err := route.New("p", []route.Rule{{Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
-	wantStop(t, err, "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, err, sharedTopic("products", "public.products", "shop.products"))
 
 	_, err = route.New("p", []route.Rule{{Match: "public.größe"}}, route.Encoding{})
 	wantStop(t, err, `the topic of public.größe would be "größe", which is not a valid Kafka topic name`)
 
-	_, err = route.New("p", []route.Rule{{Match: "*.*"}, {Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
+	_, err = route.New("p", []route.Rule{{Match: "*.*"}, {Match: "public.products"}, {Match: "shop.products"}},
+		route.Encoding{})
 	wantStop(t, err, "") // the first rule matches all of them
 }
 
@@ -134,7 +159,7 @@ func TestTopic_IsReservedForExplicitlyNamedTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.products"}, route.Rule{Match: "*.*"})
 	var buf route.Buffer
 	_, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1")))
-	wantStop(t, err, "topic products would be shared by shop.products and public.products, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, err, sharedTopic("products", "shop.products", "public.products"))
 }
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
@@ -144,6 +169,7 @@ func TestWantedColumns_DoesNotReserveTopic(t *testing.T) {
 	if _, err := r.WantedColumns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)
 	}
+
 	var buf route.Buffer
 	if _, err := r.Append(nil, &buf, created(table("events", "id", "id"), number("1"))); err != nil {
 		t.Errorf("got %v, want no error", err)
@@ -155,6 +181,7 @@ func TestTopic_InvalidNameIsRejectedEarly(t *testing.T) {
 	const what = `the topic of public.größe would be "größe", which is not a valid Kafka topic name`
 	_, err := r.WantedColumns("public.größe", []string{"id"}, []string{"id"})
 	wantStop(t, err, what)
+
 	var buf route.Buffer
 	_, err = r.Append(nil, &buf, created(table("größe", "id", "id"), number("1")))
 	wantStop(t, err, what)
@@ -176,6 +203,7 @@ func TestRouter_RoutingSameTableTwiceCausesNoTopicConflict(t *testing.T) {
 func TestTopic_FollowsARenamedTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	var covered []string
+
 	routed := func(tables ...string) error {
 		var buf route.Buffer
 		for _, name := range tables {
@@ -190,6 +218,7 @@ func TestTopic_FollowsARenamedTable(t *testing.T) {
 		}
 		return nil
 	}
+
 	r.ResetTopicReservations(func() []string { return covered })
 	for _, covered = range [][]string{{"public.products"}, {"archive.products"}} {
 		// Before and after the rename is noticed.
@@ -197,8 +226,10 @@ func TestTopic_FollowsARenamedTable(t *testing.T) {
 			t.Errorf("with %q covered: got %v, want no error", covered, err)
 		}
 	}
+
 	covered = []string{"archive.products", "public.products"}
-	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, routed("public.products", "archive.products"),
+		sharedTopic("products", "public.products", "archive.products"))
 }
 
 func TestResetTopicReservations_LetsRenamedTableUseTopicOfItsOldName(t *testing.T) {
@@ -210,6 +241,7 @@ func TestResetTopicReservations_LetsRenamedTableUseTopicOfItsOldName(t *testing.
 			t.Errorf("got %v, want %s to have its topic", err, table)
 		}
 	}
-	wantStop(t, r.ClaimTopic("shop.orders"), "topic orders would be shared by archive.orders and shop.orders, but tables can share a topic only if both table rules name the topic explicitly")
-	wantStop(t, r.ClaimTopic("archive.items"), "topic items would be shared by shop.items and archive.items, but tables can share a topic only if both table rules name the topic explicitly")
+
+	wantStop(t, r.ClaimTopic("shop.orders"), sharedTopic("orders", "archive.orders", "shop.orders"))
+	wantStop(t, r.ClaimTopic("archive.items"), sharedTopic("items", "shop.items", "archive.items"))
 }

@@ -36,15 +36,17 @@ func TestRegistry_RejectsLogicalTypeChangeUnlessCompatibilityIsNone(t *testing.T
 			topic := devtest.Topic(t)
 			before, after := payloadOf(route.Avro, topic, c.from), payloadOf(route.Avro, topic, c.to)
 			g.roundTrip(g.registry(), before, source.Value{Kind: source.Null})
-			g.level(before, sr.CompatBackward)
+			g.setCompatibility(before, sr.CompatBackward)
+
 			if c.refused {
-				has(t, g.checked(after), "F02 error", "would misread the field a")
+				wantContains(t, g.findings(after), "F02 error", "would misread the field a")
 				g.roundTrip(g.registry(), after, source.Value{Kind: source.Null})
-				has(t, g.checked(before), "F02 ok", "is registered under subject")
-				g.level(after, sr.CompatNone)
+				wantContains(t, g.findings(before), "F02 ok", "is registered under subject")
+				g.setCompatibility(after, sr.CompatNone)
 			}
-			has(t, g.roundTrip(g.registry(), after, value(source.Text, c.value)), c.value)
-			has(t, g.checked(after), "F02 ok", "is registered under subject")
+
+			wantContains(t, g.roundTrip(g.registry(), after, value(source.Text, c.value)), c.value)
+			wantContains(t, g.findings(after), "F02 ok", "is registered under subject")
 		})
 	}
 }
@@ -52,21 +54,25 @@ func TestRegistry_RejectsLogicalTypeChangeUnlessCompatibilityIsNone(t *testing.T
 func TestAvro_NullableUnionsHaveTwoBranches(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
-	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2), typed(source.TypeUnsigned))
+	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2),
+		typed(source.TypeUnsigned))
 	p.Format.Nullable = true
 	s, err := FromPayloadLayout(p)
 	if err != nil || strings.Contains(s.Text(), `"string"`) {
 		t.Fatalf("got %s and %v, want no text branch", s.Text(), err)
 	}
+
 	largest := value(source.BigInt, "18446744073709551615")
-	has(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.90"), largest),
+	wantContains(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.90"), largest),
 		`{"a":"2026-11-21","b":"9.90","c":"18446744073709551615"}`)
-	has(t, g.roundTrip(g.registry(), p, value(source.Text, "0000-00-00"), value(source.Text, "NaN"), one), `{"a":null,"b":null,"c":"1"}`)
-	g.level(p, sr.CompatBackward)
-	has(t, g.checked(p), "F02 ok", "is registered under subject")
+	wantContains(t, g.roundTrip(g.registry(), p, value(source.Text, "0000-00-00"), value(source.Text, "NaN"), one),
+		`{"a":null,"b":null,"c":"1"}`)
+	g.setCompatibility(p, sr.CompatBackward)
+	wantContains(t, g.findings(p), "F02 ok", "is registered under subject")
 
 	p.Types[1] = source.DecimalType(6, 4) // a value of the refused type is not one that its own type cannot hold
-	has(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one), "wait: ", "a value of the field b does not fit")
+	wantContains(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one),
+		"wait: ", "a value of the field b does not fit")
 }
 
 // fakeConfluent scripts the responses that Confluent's registry gives and Apicurio does not. It has
@@ -104,18 +110,22 @@ func (c *fakeConfluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// offered returns the findings for a payload, the bytes of a row without their header or its error,
-// and the subject's latest version then.
-func (c *fakeConfluent) offered(t *testing.T, p *route.PayloadLayout, row ...source.Value) (findings, written, latest string) {
+// checkAndEncode returns the findings for a payload, the bytes of a row without their header or its
+// error, and the subject's latest version then.
+func (c *fakeConfluent) checkAndEncode(
+	t *testing.T, p *route.PayloadLayout, row ...source.Value,
+) (findings, written, latest string) {
 	t.Helper()
 	server := httptest.NewServer(c)
 	r, err := New(Config{URL: server.URL}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range r.Check(t.Context(), []route.PayloadLayout{*p}) {
 		findings += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
+
 	var out []byte
 	e, err := r.Encoder(t.Context(), p)
 	if err == nil {
@@ -135,62 +145,76 @@ func TestProtobuf_KeepsFieldNumbersInSchemaWithOptions(t *testing.T) {
 		/* ids; */ message t { option deprecated = true; reserved 5 to 6, 4; reserved "old";
 			optional string gone = 1; optional string a = 3 [(shop.tag) = {names: ["x"]}]; // } }
 		}`}
-	_, written, latest := c.offered(t, payloadOf(route.Protobuf, "t", words, words), two, two)
-	has(t, latest, `option java_package = "com.shop;v1";`, "reserved 5 to 6 , 4;", "gone = 1;", "a = 3;", "b = 7;")
+	_, written, latest := c.checkAndEncode(t, payloadOf(route.Protobuf, "t", words, words), two, two)
+
+	wantContains(t, latest, `option java_package = "com.shop;v1";`, "reserved 5 to 6 , 4;", "gone = 1;", "a = 3;",
+		"b = 7;")
 	if want := "\x00\x1a\x03two\x3a\x03two"; written != want || strings.Contains(latest, "(shop.") {
 		t.Errorf("got %q in\n%s\nwant %q, and no option that needs an import", written, latest, want)
 	}
 	if s, ok := Parse(route.Protobuf, latest); !ok || len(s.fields) != 3 {
-		t.Errorf("cannot parse\n%s", latest)
+		t.Errorf("got unparsable text, want a schema of 3 fields:\n%s", latest)
 	}
 }
 
 func TestProtobuf_DoesNotRenumberFieldsOfAnotherProgramsSchema(t *testing.T) {
 	theirs := protoHead + `message t { string gone = 1; repeated string a = 2; }`
-	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
-	has(t, findings, "F02 error", "gone = 1")
-	has(t, written, "cannot be registered")
-	has(t, latest, theirs)
-	_, _, latest = (&fakeConfluent{latest: protoHead + `message t { string a = 1; }`}).offered(t, payloadOf(route.Protobuf, "t", words), two)
-	has(t, latest, "optional string a = 1;")
+	findings, written, latest := (&fakeConfluent{latest: theirs}).checkAndEncode(t,
+		payloadOf(route.Protobuf, "t", words), two)
+	wantContains(t, findings, "F02 error", "gone = 1")
+	wantContains(t, written, "cannot be registered")
+	wantContains(t, latest, theirs)
+
+	_, _, latest = (&fakeConfluent{latest: protoHead + `message t { string a = 1; }`}).checkAndEncode(t,
+		payloadOf(route.Protobuf, "t", words), two)
+	wantContains(t, latest, "optional string a = 1;")
 }
 
 func TestProtobuf_HandlesSnakeAndCamelCaseNameCollision(t *testing.T) {
 	theirs, p := protoHead+`message t { optional string userId = 1; }`, payloadOf(route.Protobuf, "t", words, words)
 	p.Names = []string{"name", "user_id"}
-	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
-	if strings.Contains(findings, "warning") || written != "\x00\x12\x01n\x0a\x03two" || strings.Contains(latest, "user_id") {
+	findings, written, latest := (&fakeConfluent{latest: theirs}).checkAndEncode(t, p, value(source.Text, "n"), two)
+	if strings.Contains(findings, "warning") || written != "\x00\x12\x01n\x0a\x03two" ||
+		strings.Contains(latest, "user_id") {
 		t.Errorf("got %s and %q in\n%s\nwant the renamed column in its former field", findings, written, latest)
 	}
+
 	p.Names = []string{"user_id", "userId"}
-	findings, written, _ = (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
-	has(t, findings, "F02 warning", "userId and user_id")
-	has(t, written, "\x12\x01n\x0a\x03two")
+	findings, written, _ = (&fakeConfluent{latest: theirs}).checkAndEncode(t, p, value(source.Text, "n"), two)
+	wantContains(t, findings, "F02 warning", "userId and user_id")
+	wantContains(t, written, "\x12\x01n\x0a\x03two")
 }
 
 func TestRegistry_SuggestedRemedyMatchesReasonForRejectingSchema(t *testing.T) {
 	first, _ := FromPayloadLayout(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
-	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {
-		_, written, _ := (&fakeConfluent{latest: first.Text(), rejection: code}).offered(t, p, one, two)
-		if has(t, written, fix); code != 40901 && strings.Contains(written, "NONE") {
+	for code, fix := range map[int]string{
+		40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns",
+	} {
+		_, written, _ := (&fakeConfluent{latest: first.Text(), rejection: code}).checkAndEncode(t, p, one, two)
+		wantContains(t, written, fix)
+		if code != 40901 && strings.Contains(written, "NONE") {
 			t.Errorf("%d: got %s, want no advice to switch compatibility off", code, written)
 		}
 	}
-	findings, _, _ := (&fakeConfluent{latest: first.Text(), conflict: "version 1 had b as an int"}).offered(t, p, one, two)
-	has(t, findings, "F02 error", "version 1 had b as an int")
+
+	findings, _, _ := (&fakeConfluent{latest: first.Text(), conflict: "version 1 had b as an int"}).checkAndEncode(t, p,
+		one, two)
+	wantContains(t, findings, "F02 error", "version 1 had b as an int")
 }
 
 func TestRegistry_RejectsSubjectWithEncryptionRule(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
 	s, _ := FromPayloadLayout(p)
+
 	for rule, want := range map[string]string{
 		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the schema registry rule "pii"`,
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
 		`"kind":"TRANSFORM","mode":"READ"`:                      "two",
 	} {
-		_, written, _ := (&fakeConfluent{latest: s.Text(), ruleSet: `{"domainRules":[{"name":"pii","type":"ENCRYPT",` + rule + `}]}`}).offered(t, p, two)
-		has(t, written, want)
+		ruleSet := `{"domainRules":[{"name":"pii","type":"ENCRYPT",` + rule + `}]}`
+		_, written, _ := (&fakeConfluent{latest: s.Text(), ruleSet: ruleSet}).checkAndEncode(t, p, two)
+		wantContains(t, written, want)
 	}
 }
 
@@ -205,7 +229,7 @@ func FuzzParseProtobuf_RoundTrips(f *testing.F) {
 		wanted, _ := FromPayloadLayout(payloadOf(route.Protobuf, "t", words, number))
 		next := wanted.nextVersionAfter(latest)
 		if again, ok := Parse(route.Protobuf, next.Text()); !ok || wanted.describeChanges(again) != "" {
-			t.Errorf("cannot read back\n%s", next.Text())
+			t.Errorf("got a schema that reads back differently, want a round trip:\n%s", next.Text())
 		}
 	})
 }

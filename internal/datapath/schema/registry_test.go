@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { devtest.Main(m) }
 type registryProxy struct {
 	t        *testing.T
 	cfg      Config
-	away     atomic.Bool
+	down     atomic.Bool
 	requests atomic.Int64
 	log      strings.Builder
 }
@@ -42,12 +42,13 @@ func newRegistryProxy(t *testing.T) *registryProxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g, proxy := &registryProxy{t: t}, httputil.NewSingleHostReverseProxy(behind)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.requests.Add(1)
 		name, password, _ := r.BasicAuth()
 		switch {
-		case g.away.Load():
+		case g.down.Load():
 			panic(http.ErrAbortHandler)
 		case name+":"+password != "cdc:s3cret" && r.Header.Get("Authorization") != "Bearer t0ken":
 			http.Error(w, "who is there?", http.StatusUnauthorized)
@@ -57,8 +58,10 @@ func newRegistryProxy(t *testing.T) *registryProxy {
 		}
 	}))
 	t.Cleanup(server.Close)
+
 	g.cfg = Config{URL: server.URL, Username: "cdc", Password: "s3cret", CA: filepath.Join(t.TempDir(), "ca.pem")}
-	if err := os.WriteFile(g.cfg.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	if err := os.WriteFile(g.cfg.CA, ca, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return g
@@ -74,9 +77,10 @@ func (g *registryProxy) registry() *Registry {
 	return r
 }
 
-func (g *registryProxy) level(p *route.PayloadLayout, level sr.CompatibilityLevel) {
+func (g *registryProxy) setCompatibility(p *route.PayloadLayout, level sr.CompatibilityLevel) {
 	g.t.Helper()
-	if got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p)); got[0].Err != nil {
+	got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p))
+	if got[0].Err != nil {
 		g.t.Fatal(got[0].Err)
 	}
 }
@@ -89,15 +93,16 @@ func (g *registryProxy) roundTrip(r *Registry, p *route.PayloadLayout, row ...so
 	if err != nil {
 		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
 	}
-	return g.written(e, row...)
+	return g.roundTripWith(e, row...)
 }
 
-func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
+func (g *registryProxy) roundTripWith(e route.Encoder, row ...source.Value) string {
 	g.t.Helper()
 	written, err := e.Append(nil, row)
 	if err != nil {
 		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
 	}
+
 	reader, err := NewReader(Config{URL: devtest.Registry(g.t).URL()})
 	if err != nil {
 		g.t.Fatal(err)
@@ -109,14 +114,14 @@ func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
 	return string(text)
 }
 
-func (g *registryProxy) checked(p *route.PayloadLayout) (text string) {
+func (g *registryProxy) findings(p *route.PayloadLayout) (text string) {
 	for _, f := range g.registry().Check(g.t.Context(), []route.PayloadLayout{*p}) {
 		text += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
 	return text
 }
 
-func has(t *testing.T, got string, parts ...string) {
+func wantContains(t *testing.T, got string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(got, part) {
@@ -136,22 +141,28 @@ func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
 			r, p := g.registry(), payloadOf(format, topic, typed(source.TypeInt), words)
-			has(t, g.checked(p), "F01 ok", "F02 ok", "with the table's next message")
-			has(t, g.roundTrip(r, p, one, two), `{"a":1,"b":"two"}`)
-			g.level(p, sr.CompatBackward)
+			wantContains(t, g.findings(p), "F01 ok", "F02 ok", "with the table's next message")
+			wantContains(t, g.roundTrip(r, p, one, two), `{"a":1,"b":"two"}`)
+			g.setCompatibility(p, sr.CompatBackward)
 
 			p = payloadOf(format, topic, number, words)
-			has(t, g.checked(p), "F02 ok", "is registered under subject")
+			wantContains(t, g.findings(p), "F02 ok", "is registered under subject")
 
-			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
-			has(t, g.checked(p), "F02 ok", "with the table's next message")
-			want := map[bool]string{false: `{"a":1,"b":null,"c":0.5}`, true: `{"c":0.5,"a":1}`}[format == route.JSONSchema]
-			has(t, g.roundTrip(r, p, value(source.Float, "0.5"), one), want)
+			// Column b is dropped, and the new column c comes first.
+			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number}
+			wantContains(t, g.findings(p), "F02 ok", "with the table's next message")
+			want := `{"a":1,"b":null,"c":0.5}`
+			if format == route.JSONSchema {
+				want = `{"c":0.5,"a":1}`
+			}
+			wantContains(t, g.roundTrip(r, p, value(source.Float, "0.5"), one), want)
 
 			p.Types[0] = source.Type{} // another node reads rows from before c was added
-			has(t, g.roundTrip(g.registry(), p, source.Value{}, one), `"a":1`)
-			if versions, err := r.client.api.SubjectVersions(t.Context(), Subject(p)); err != nil || len(versions) != 2 || g.log.Len() > 0 {
-				t.Errorf("got the versions %v, %v and the log %q, want two and no warning", versions, err, g.log.String())
+			wantContains(t, g.roundTrip(g.registry(), p, source.Value{}, one), `"a":1`)
+			if versions, err := r.client.api.SubjectVersions(t.Context(), Subject(p)); err != nil ||
+				len(versions) != 2 || g.log.Len() > 0 {
+				t.Errorf("got the versions %v, %v and the log %q, want two and no warning",
+					versions, err, g.log.String())
 			}
 		})
 	}
@@ -163,15 +174,19 @@ func TestRegistry_FallsBackToOldSchemaIfNewOneIsRejected(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
 			r, before, after := g.registry(), payloadOf(format, topic, number), payloadOf(format, topic, words)
-			has(t, g.roundTrip(r, before, one), `{"a":1}`)
-			g.level(before, sr.CompatBackward)
+			wantContains(t, g.roundTrip(r, before, one), `{"a":1}`)
+			g.setCompatibility(before, sr.CompatBackward)
 
-			says := []string{"a changed from an integer to text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
-			has(t, g.checked(after), append(says, "F02 error")...)
-			has(t, g.roundTrip(r, after, value(source.Text, "2")), `{"a":2}`)
-			has(t, g.log.String(), "WARN", says[0])
-			has(t, fmt.Sprint(r.RejectedSchemas()), says...)
-			has(t, g.roundTrip(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
+			says := []string{
+				"a changed from an integer to text",
+				`{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value",
+			}
+			wantContains(t, g.findings(after), append(says, "F02 error")...)
+			wantContains(t, g.roundTrip(r, after, value(source.Text, "2")), `{"a":2}`)
+			wantContains(t, g.log.String(), "WARN", says[0])
+			wantContains(t, fmt.Sprint(r.RejectedSchemas()), says...)
+			wantContains(t, g.roundTrip(r, after, two),
+				append(says, "wait: ", "a value of the field a does not fit")...)
 
 			patient := g.registry()
 			patient.retryAfter = 0
@@ -179,16 +194,16 @@ func TestRegistry_FallsBackToOldSchemaIfNewOneIsRejected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			g.away.Store(true)
-			has(t, g.written(running, value(source.Text, "3")), `{"a":3}`)
-			g.away.Store(false)
+			g.down.Store(true)
+			wantContains(t, g.roundTripWith(running, value(source.Text, "3")), `{"a":3}`)
+			g.down.Store(false)
 
-			g.level(after, sr.CompatNone)
-			has(t, g.roundTrip(r, after, two), `{"a":"two"}`)
+			g.setCompatibility(after, sr.CompatNone)
+			wantContains(t, g.roundTrip(r, after, two), `{"a":"two"}`)
 			if left := r.RejectedSchemas(); len(left) > 0 {
 				t.Errorf("got %v, want no refusal once the schema is taken", left)
 			}
-			has(t, g.written(running, value(source.Text, "4")), `{"a":"4"}`)
+			wantContains(t, g.roundTripWith(running, value(source.Text, "4")), `{"a":"4"}`)
 		})
 	}
 }
@@ -197,11 +212,14 @@ func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *test
 	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
-	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
+	theirs := sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}
+	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), theirs, -1, -1); err != nil {
 		t.Fatal(err)
 	}
-	g.level(p, sr.CompatBackward)
-	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
+	g.setCompatibility(p, sr.CompatBackward)
+	wantContains(t, g.roundTrip(r, p, one),
+		"wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p),
+		"a different topic or subject")
 }
 
 func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
@@ -212,9 +230,10 @@ func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 		p.Format.Bare, p.Event = true, event
 		return p
 	}
+
 	r := g.registry()
-	has(t, g.roundTrip(r, bare(number), one), "\x02\x02")
-	has(t, g.roundTrip(r, bare(number, words), one, two), "wait: ", "b is new", event+"_v2")
+	wantContains(t, g.roundTrip(r, bare(number), one), "\x02\x02")
+	wantContains(t, g.roundTrip(r, bare(number, words), one, two), "wait: ", "b is new", event+"_v2")
 	if got := g.roundTrip(r, bare(number, words), one, source.Value{Kind: source.Null}); got != "\x02\x02" {
 		t.Errorf("got %q, want the bytes of the first version", got)
 	}
@@ -231,9 +250,10 @@ func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
 		t.Fatalf("registering the schema of the fix: got %v, %v", response, err)
 	}
+
 	event += "_v2"
-	has(t, g.roundTrip(r, bare(number), one), "\x02\x02\x00")
-	has(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
+	wantContains(t, g.roundTrip(r, bare(number), one), "\x02\x02\x00")
+	wantContains(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
 }
 
 // The change stream and a backfill can meet a table's new schema at the same time.
@@ -251,9 +271,10 @@ func TestRegistry_ConcurrentEncodersRegisterSchemaOnce(t *testing.T) {
 			})
 		}
 		running.Wait()
-		has(t, g.roundTrip(r, p, one), `{"a":1}`)
+		wantContains(t, g.roundTrip(r, p, one), `{"a":1}`)
 		return g.requests.Swap(0)
 	}
+
 	if got, want := requestsOf(12), requestsOf(1); got != want {
 		t.Errorf("got %d requests for 12 encoders, want %d as for one", got, want)
 	}
@@ -263,25 +284,27 @@ func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
-	g.away.Store(true)
-	has(t, g.checked(p), "F01 error", "does not respond")
-	has(t, g.roundTrip(r, p, one), "retry: ", "does not respond")
-	g.away.Store(false)
-	has(t, g.roundTrip(r, p, one), `{"a":1}`)
+	g.down.Store(true)
+	wantContains(t, g.findings(p), "F01 error", "does not respond")
+	wantContains(t, g.roundTrip(r, p, one), "retry: ", "does not respond")
+	g.down.Store(false)
+	wantContains(t, g.roundTrip(r, p, one), `{"a":1}`)
 
-	g.away.Store(true)
+	g.down.Store(true)
 	asked := g.requests.Load()
-	has(t, g.roundTrip(r, p, one), `{"a":1}`)
+	wantContains(t, g.roundTrip(r, p, one), `{"a":1}`)
 	if got := g.requests.Load() - asked; got != 0 {
 		t.Errorf("got %d requests for a schema that is known, want none", got)
 	}
-	has(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
+	wantContains(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ",
+		"does not respond")
 }
 
 func TestRegistry_ErrorSaysWhichSettingIsWrong(t *testing.T) {
 	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
+
 	for want, change := range map[string]func(*Config){
 		"rejects the credentials":     func(c *Config) { c.Password = "wr0ng" },
 		"is not trusted":              func(c *Config) { c.CA = "" },
@@ -290,12 +313,13 @@ func TestRegistry_ErrorSaysWhichSettingIsWrong(t *testing.T) {
 		g.cfg = good
 		change(&g.cfg)
 		got := g.roundTrip(g.registry(), p, one)
-		has(t, got, "wait: ", want)
-		has(t, g.checked(p), "F01 error", want)
+		wantContains(t, got, "wait: ", want)
+		wantContains(t, g.findings(p), "F01 error", want)
 		if shown := fmt.Sprintf("%s %v %#v", got, g.cfg, g.cfg); strings.Contains(shown, g.cfg.Password) {
-			t.Errorf("got the password in %s", shown)
+			t.Errorf("got the password in %s, want it redacted", shown)
 		}
 	}
+
 	g.cfg = Config{URL: good.URL, CA: good.CA, Token: "t0ken"}
-	has(t, g.roundTrip(g.registry(), p, one), `{"a":1}`)
+	wantContains(t, g.roundTrip(g.registry(), p, one), `{"a":1}`)
 }

@@ -22,7 +22,10 @@ func value(kind source.Kind, text string) source.Value {
 
 // payloadOf returns a payload whose columns are named a, b, c and so on.
 func payloadOf(format, topic string, types ...source.Type) *route.PayloadLayout {
-	p := &route.PayloadLayout{Format: route.Format{Name: format}, Pipeline: "shop", Table: "public.products", Topic: topic, Types: types}
+	p := &route.PayloadLayout{
+		Format: route.Format{Name: format}, Pipeline: "shop", Table: "public.products",
+		Topic: topic, Types: types,
+	}
 	for i := range types {
 		p.Names = append(p.Names, string(rune('a'+i)))
 	}
@@ -77,6 +80,7 @@ func TestWriter_OutputMatchesFormatSpecifications(t *testing.T) {
 		{route.Protobuf, money, source.Text, "9.90", "000a04392e3930"},
 		{route.JSONSchema, typed(source.TypeInt), source.Int, "7", hex.EncodeToString([]byte(`{"a":7}`))},
 	}
+
 	for _, tt := range tests {
 		p, v := payloadOf(tt.format, "products", tt.of), value(tt.kind, tt.value)
 		s := schemaOf(t, p)
@@ -85,11 +89,14 @@ func TestWriter_OutputMatchesFormatSpecifications(t *testing.T) {
 			t.Errorf("%s in %s: got %x, %v, want %s", tt.value, tt.format, got, err, want)
 			continue
 		}
+
 		plain, _ := route.AppendJSON([]byte(`{"a":`), &v, route.Encoding{})
-		if back, err := s.DecodeToJSON(got[headerSize:], route.Encoding{}); err != nil || string(back) != string(plain)+"}" {
+		if back, err := s.DecodeToJSON(got[headerSize:], route.Encoding{}); err != nil ||
+			string(back) != string(plain)+"}" {
 			t.Errorf("%s in %s: got %s, %v back, want %s}", tt.value, tt.format, back, err, plain)
 		}
-		if cut, err := s.DecodeToJSON(got[headerSize:len(got)-1], route.Encoding{}); err == nil && tt.format != route.JSONSchema {
+		if cut, err := s.DecodeToJSON(got[headerSize:len(got)-1], route.Encoding{}); err == nil &&
+			tt.format != route.JSONSchema {
 			t.Errorf("%s in %s: got %s of a value that is cut short, want an error", tt.value, tt.format, cut)
 		}
 	}
@@ -109,6 +116,7 @@ func TestWriter_ConvertsValueToFieldTypeOnlyIfLossless(t *testing.T) {
 		{source.TypeText, value(source.BigInt, "7"), `{"a":"7"}`},
 		{source.TypeBool, value(source.Int, "2"), ""},
 	}
+
 	for _, format := range formats {
 		for _, tt := range tests {
 			p := payloadOf(format, "products", typed(tt.field))
@@ -118,7 +126,8 @@ func TestWriter_ConvertsValueToFieldTypeOnlyIfLossless(t *testing.T) {
 				got, err = s.DecodeToJSON(got[headerSize:], route.Encoding{})
 			}
 			if (err != nil) != (tt.want == "") || err == nil && string(got) != tt.want {
-				t.Errorf("%s as %s in %s: got %q, %v, want %q", tt.value.Bytes, typeName(typed(tt.field)), format, got, err, tt.want)
+				t.Errorf("%s as %s in %s: got %q, %v, want %q",
+					tt.value.Bytes, typeName(typed(tt.field)), format, got, err, tt.want)
 			}
 		}
 	}
@@ -134,9 +143,10 @@ func TestWriter_DecimalFieldKeepsLeadingZerosAfterColumnBecomesText(t *testing.T
 	if want := `{"a":"01234"}`; err != nil || string(got) != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
+
 	p.Format.Bare, p.Types[0] = true, source.DecimalType(7, 2)
 	if got, err := former.Writer(p, 1).Append(nil, []source.Value{value(source.Text, "9.90")}); err == nil {
-		t.Errorf("got %q, which KaufmannEx would take for the bytes of a decimal, want that it does not fit", got)
+		t.Errorf("got %q, want an error, because KaufmannEx would read it as a decimal", got)
 	}
 }
 
@@ -152,10 +162,14 @@ func TestFindSubjectConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 		{[]source.Type{number, words}, []source.Type{number}, true, "b is new"},
 		{[]source.Type{number}, []source.Type{typed(source.TypeInt)}, true, ""},
 	} {
-		all := []route.PayloadLayout{*payloadOf(route.Avro, "events", tt.first...), *payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words)}
+		all := []route.PayloadLayout{
+			*payloadOf(route.Avro, "events", tt.first...),
+			*payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words),
+		}
 		all[0].Format.Bare, all[1].Format.Bare = tt.bare, tt.bare
-		if got := findSubjectConflicts(all); len(got) != min(1, len(tt.want)) || !strings.Contains(fmt.Sprint(got), tt.want) {
-			t.Errorf("%+v: got %v", tt, got)
+		if got := findSubjectConflicts(all); len(got) != min(1, len(tt.want)) ||
+			!strings.Contains(fmt.Sprint(got), tt.want) {
+			t.Errorf("%+v: got %v, want %q", tt, got, tt.want)
 		}
 	}
 }
@@ -163,13 +177,16 @@ func TestFindSubjectConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 func TestSchema_UnencodableDataStopsPipeline(t *testing.T) {
 	for _, format := range formats {
 		p := payloadOf(format, "products", typed(source.TypeText))
-		if _, err := schemaOf(t, p).Writer(p, 1).Append(nil, []source.Value{value(source.Text, "\xff")}); kafkasync.ClassOf(err) != kafkasync.Stop {
+		_, err := schemaOf(t, p).Writer(p, 1).Append(nil, []source.Value{value(source.Text, "\xff")})
+		if kafkasync.ClassOf(err) != kafkasync.Stop {
 			t.Errorf("%s: got %v for text that is not UTF-8, want a Fault of class Stop", format, err)
 		}
 	}
+
 	p := payloadOf(route.Avro, "products", typed(source.TypeText), typed(source.TypeText))
 	p.Names = []string{"unit price", "unit-price"}
-	if _, err := FromPayloadLayout(p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the field unit_price") {
+	if _, err := FromPayloadLayout(p); kafkasync.ClassOf(err) != kafkasync.Stop ||
+		!strings.Contains(err.Error(), "the field unit_price") {
 		t.Errorf("got %v, want a Fault of class Stop about unit_price", err)
 	}
 }
@@ -199,7 +216,7 @@ func TestParse_RejectsSchemaConstructsThatKafkasyncNeverGenerates(t *testing.T) 
 		`{"type":"record","name":"p","fields":[{"name":"id","type":["null","long"]}]}`:  route.JSONSchema,
 	} {
 		if _, ok := Parse(format, text); ok {
-			t.Errorf("got %s as a schema of ours in %s", text, format)
+			t.Errorf("got %s parsed as %s, want it rejected", text, format)
 		}
 	}
 }
@@ -209,7 +226,10 @@ func TestParse_RejectsSchemaConstructsThatKafkasyncNeverGenerates(t *testing.T) 
 func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	table := &source.Table{
 		Name: "public.products", Columns: []string{"id", "name", "price", "at"}, PrimaryKey: []string{"id"},
-		Types: []source.Type{typed(source.TypeBigInt), typed(source.TypeText), source.DecimalType(10, 2), typed(source.TypeTimestamp)},
+		Types: []source.Type{
+			typed(source.TypeBigInt), typed(source.TypeText), source.DecimalType(10, 2),
+			typed(source.TypeTimestamp),
+		},
 	}
 	rule := route.Rule{Match: table.Name, Format: route.Format{Name: format}}
 	for _, name := range table.Columns {
@@ -217,6 +237,7 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 			rule.Payload = append(rule.Payload, route.Column{Name: name, Source: name})
 		}
 	}
+
 	router, err := route.New("shop", []route.Rule{rule}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
@@ -227,9 +248,12 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 		}}
 		return e, e.reloadSchemaVersion()
 	})
+
 	change := &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{
-		value(source.BigInt, "1234567"), value(source.Text, "umbrella"), value(source.Text, "19.90"), value(source.Text, "2026-11-21T10:50:00.12Z"),
+		value(source.BigInt, "1234567"), value(source.Text, "umbrella"), value(source.Text, "19.90"),
+		value(source.Text, "2026-11-21T10:50:00.12Z"),
 	}}
+
 	var buf route.Buffer
 	var messages []kafkasync.Message
 	rows = 1000
