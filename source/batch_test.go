@@ -7,9 +7,11 @@ import (
 
 func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
-	some, many := make([]Change, 3), make([]Change, lingerMaxChanges)
+	some := make([]Change, 3)
+	many := make([]Change, lingerMaxChanges)
 	busy, idle := make(chan struct{}), make(chan struct{})
 	close(idle)
+
 	for _, c := range []struct {
 		name  string
 		batch Batch
@@ -19,7 +21,12 @@ func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
 		{"nothing", Batch{}, 0, false},
 		{"a position", Batch{Pos: "7:1:0/1"}, 0, true},
 		{"a change, and no more is known", Batch{Changes: some, Behind: lingerMinLagBytes - 1}, 0, true},
-		{"a change, and much is known to follow", Batch{Changes: some, Pos: "7:1:0/1", Behind: lingerMinLagBytes}, 0, false},
+		{
+			"a change, and much is known to follow",
+			Batch{Changes: some, Pos: "7:1:0/1", Behind: lingerMinLagBytes},
+			0,
+			false,
+		},
 		{"the same a little later", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration - 1, false},
 		{"the same, late enough", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration, true},
 		{"many", Batch{Changes: many, Behind: lingerMinLagBytes}, 0, true},
@@ -33,8 +40,9 @@ func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
 		if c.after > 0 {
 			got = g.IsBatchReady(&c.batch, now.Add(c.after))
 		}
+
 		if got != c.want {
-			t.Errorf("%s: got enough %t, want %t", c.name, got, c.want)
+			t.Errorf("%s: got ready: %t, want %t", c.name, got, c.want)
 		}
 	}
 }

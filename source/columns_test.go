@@ -21,6 +21,7 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 	type definition = source.Definition
 	posts := definition{Columns: []string{"id", "slug"}, PrimaryKey: []string{"id"}}
 	renamed := definition{Columns: []string{"id", "permalink"}, PrimaryKey: []string{"id"}}
+
 	for _, c := range []struct {
 		name          string
 		rule          route.Rule
@@ -28,10 +29,42 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 		wanted, key   []string
 		problem       string
 	}{
-		{"a renamed column", route.Rule{Payload: payload("permalink", "id")}, posts, renamed, []string{"permalink", "id"}, []string{"id"}, ""},
-		{"a dropped table", route.Rule{Payload: payload("permalink")}, posts, definition{}, nil, nil, "the table's columns are id, slug"},
-		{"a column that never was", route.Rule{Payload: payload("title")}, posts, renamed, nil, nil, "the table's columns are id, permalink"},
-		{"a renamed key", route.Rule{Key: []string{"permalink"}}, posts, renamed, nil, nil, "remove key: and payload: from"},
+		{
+			"a renamed column",
+			route.Rule{Payload: payload("permalink", "id")},
+			posts,
+			renamed,
+			[]string{"permalink", "id"},
+			[]string{"id"},
+			"",
+		},
+		{
+			"a dropped table",
+			route.Rule{Payload: payload("permalink")},
+			posts,
+			definition{},
+			nil,
+			nil,
+			"the table's columns are id, slug",
+		},
+		{
+			"a column that never was",
+			route.Rule{Payload: payload("title")},
+			posts,
+			renamed,
+			nil,
+			nil,
+			"the table's columns are id, permalink",
+		},
+		{
+			"a renamed key",
+			route.Rule{Key: []string{"permalink"}},
+			posts,
+			renamed,
+			nil,
+			nil,
+			"remove key: and payload: from",
+		},
 		{
 			"a renamed primary key that the payload names",
 			route.Rule{Payload: payload("post_id")},
@@ -46,7 +79,15 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 			definition{Columns: renamed.Columns},
 			nil, nil, "to columns that exist in both the old and the current table definition: id",
 		},
-		{"a primary key that came later", route.Rule{}, definition{Columns: posts.Columns}, renamed, []string{"id"}, []string{"id"}, ""},
+		{
+			"a primary key that came later",
+			route.Rule{},
+			definition{Columns: posts.Columns},
+			renamed,
+			[]string{"id"},
+			[]string{"id"},
+			"",
+		},
 		{
 			"a primary key of a column that came later",
 			route.Rule{},
@@ -61,11 +102,14 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			wanted, key, err := source.ChooseColumnsToDecode(router, "public.posts", c.logged, func() (definition, error) { return c.today, nil })
+
+			today := func() (definition, error) { return c.today, nil }
+			wanted, key, err := source.ChooseColumnsToDecode(router, "public.posts", c.logged, today)
 			if !slices.Equal(wanted, c.wanted) || !slices.Equal(key, c.key) {
 				t.Errorf("got the columns %q and the key %q, want %q and %q", wanted, key, c.wanted, c.key)
 			}
-			if c.problem != "" && (kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.problem)) || c.problem == "" && err != nil {
+			stops := err != nil && kafkasync.ClassOf(err) == kafkasync.Stop && strings.Contains(err.Error(), c.problem)
+			if c.problem != "" && !stops || c.problem == "" && err != nil {
 				t.Errorf("got error %v, want %q", err, c.problem)
 			}
 		})
@@ -77,12 +121,17 @@ func TestChooseColumns_QueriesCatalogOnlyWhenNeeded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cause := errors.New("the server is away")
 	today := func() (source.Definition, error) { return source.Definition{}, cause }
-	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, today); err != nil {
-		t.Errorf("got %v where rule and log fit, want no look", err)
+
+	withKey := source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}
+	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", withKey, today); err != nil {
+		t.Errorf("with a logged key: got %v, want no query of the catalog", err)
 	}
-	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", source.Definition{Columns: []string{"id"}}, today); !errors.Is(err, cause) {
-		t.Errorf("got %v, want that of the look", err)
+
+	withoutKey := source.Definition{Columns: []string{"id"}}
+	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", withoutKey, today); !errors.Is(err, cause) {
+		t.Errorf("without a logged key: got %v, want the catalog's error", err)
 	}
 }

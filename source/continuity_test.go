@@ -16,8 +16,12 @@ type failoverState struct {
 	passes int
 }
 
-func (s *failoverState) ReconcileStores(context.Context) error { s.passes++; return nil }
-func (*failoverState) TruncatedTables() []string               { return []string{"truncated"} }
+func (s *failoverState) ReconcileStores(context.Context) error {
+	s.passes++
+	return nil
+}
+
+func (*failoverState) TruncatedTables() []string { return []string{"truncated"} }
 
 type delays struct{ source.Selector }
 
@@ -33,26 +37,38 @@ func TestVerdict_Apply(t *testing.T) {
 	}{
 		"continuous": {verdict: source.Verdict{Continuity: source.Continuous}},
 		"moved":      {verdict: source.Verdict{Continuity: source.Continuous, Moved: true}, passes: 1},
-		"forked":     {verdict: source.Verdict{Continuity: source.Forked}, passes: 1, resent: []string{"instant", "truncated"}},
-		"related":    {verdict: source.Verdict{Continuity: source.Related, Err: why}, fails: true, lost: true},
-		"unproven":   {verdict: source.Verdict{Err: why}, fails: true},
-		"no answer":  {fails: true},
+		"forked": {
+			verdict: source.Verdict{Continuity: source.Forked},
+			passes:  1,
+			resent:  []string{"instant", "truncated"},
+		},
+		"related":   {verdict: source.Verdict{Continuity: source.Related, Err: why}, fails: true, lost: true},
+		"unproven":  {verdict: source.Verdict{Err: why}, fails: true},
+		"no answer": {fails: true},
 	} {
 		state := &failoverState{FakeState: sourcetest.NewState()}
-		covered := []source.Coverage{{Table: "delayed"}, {Table: "instant"}, {Table: "truncated"}, {Table: "interrupted", Until: "p1"}}
+		covered := []source.Coverage{
+			{Table: "delayed"},
+			{Table: "instant"},
+			{Table: "truncated"},
+			{Table: "interrupted", Until: "p1"},
+		}
 		if err := state.SaveCapturedTables(t.Context(), covered, nil); err != nil {
 			t.Fatal(err)
 		}
+
 		err := c.verdict.Apply(t.Context(), state, delays{}, "p2")
 		if (err != nil) != c.fails || source.IsLostLog(err) != c.lost {
 			t.Errorf("%s: got %v, want an error: %t, a LostError: %t", name, err, c.fails, c.lost)
 		}
+
 		var resent []string
 		for _, g := range state.Gaps() {
 			resent = append(resent, g.Table)
 		}
 		if state.passes != c.passes || !slices.Equal(resent, c.resent) {
-			t.Errorf("%s: got %d passes and gaps for %q, want %d and %q", name, state.passes, resent, c.passes, c.resent)
+			t.Errorf("%s: got %d passes and gaps for %q, want %d and %q",
+				name, state.passes, resent, c.passes, c.resent)
 		}
 	}
 }
@@ -61,8 +77,9 @@ func TestReadAhead_ForgetsAfterAnotherLease(t *testing.T) {
 	var r source.ReadAhead[int]
 	lease := sourcetest.NewState()
 	if _, known := r.Begin(lease); known {
-		t.Error("got a known position before the first stream")
+		t.Error("got a known position before the first stream, want none")
 	}
+
 	r.Set(7)
 	for range 2 { // the first attempt fails before it sets a position
 		lease = lease.AfterPipelineRestart()
@@ -70,11 +87,12 @@ func TestReadAhead_ForgetsAfterAnotherLease(t *testing.T) {
 			t.Errorf("after a restart: got %d, %t, want 7", last, known)
 		}
 	}
+
 	lease = lease.AfterPipelineRestart()
 	for range 2 {
 		lease = lease.AfterPipelineRestart()
 		if _, known := r.Begin(lease); known {
-			t.Error("got a known position, although another node may have published")
+			t.Error("got a known position, want none, since another node may have published")
 		}
 	}
 }

@@ -17,13 +17,15 @@ func TestAppendFloat_RoundTrips(t *testing.T) {
 		if math.IsNaN(f) || math.IsNaN(float64(f4)) {
 			continue
 		}
+
 		text := string(source.AppendFloat(nil, f, 64))
 		if back, err := strconv.ParseFloat(text, 64); err != nil || back != f {
-			t.Errorf("%v: got %s, which reads %v %v", f, text, back, err)
+			t.Errorf("%v: got %s, which parses as %v and %v, want the same number", f, text, back, err)
 		}
+
 		text = string(source.AppendFloat(nil, float64(f4), 32))
 		if back, err := strconv.ParseFloat(text, 32); err != nil || float32(back) != f4 {
-			t.Errorf("%v: got %s, which reads %v %v", f4, text, back, err)
+			t.Errorf("%v: got %s, which parses as %v and %v, want the same number", f4, text, back, err)
 		}
 	}
 }

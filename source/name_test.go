@@ -28,6 +28,7 @@ func TestFullName_QuotesNamesWithDots(t *testing.T) {
 			t.Errorf("%s: got %q and %q, want %q", want, schema, table, parts)
 		}
 	}
+
 	// Names typed without the quotes that they need.
 	if schema, table := source.SplitName("public.v1.orders"); schema != "public" || table != "v1.orders" {
 		t.Errorf("got %q and %q, want public and v1.orders", schema, table)
@@ -57,6 +58,7 @@ func TestParseName_AcceptsQuotesAndBackticks(t *testing.T) {
 		if schema, table, ok := source.ParseName(text); ok {
 			got = schema + "|" + table
 		}
+
 		if got != want {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
@@ -67,13 +69,14 @@ func FuzzFullName(f *testing.F) {
 	f.Add("public", "v1.orders")
 	f.Add(`"`, `"."`)
 	f.Add("`a", "b.`")
+
 	f.Fuzz(func(t *testing.T, schema, table string) {
 		if schema == "" || table == "" {
 			return // no database has such a name
 		}
 		name := source.FullName(schema, table)
 		if s, n := source.SplitName(name); s != schema || n != table {
-			t.Errorf("%q and %q are %s, and that is %q and %q", schema, table, name, s, n)
+			t.Errorf("%s: got %q and %q, want %q and %q", name, s, n, schema, table)
 		}
 	})
 }

@@ -105,10 +105,14 @@ func TestCompare_HarmlessChangeNeedsNothing(t *testing.T) {
 		"a new label between the old":     {setLabels("draft", "review", "live")},
 		"a key that is dropped and added": {setKey(), setKey(1)},
 		"a new empty partition":           {setFile(definition.File{Relation: 12, Node: 12})},
-		"a partition filled by the log":   {setFile(definition.File{Relation: 12, Node: 12, Filled: true, Logged: true})},
-		"an empty partition that leaves":  {removeFile(11)},
-		"a new file of an empty one":      {setFile(definition.File{Relation: 11, Node: 20, Attachment: 1})},
-		"VACUUM FULL":                     {setFile(definition.File{Relation: 10, Node: 20, Attachment: 1, Filled: true, Logged: true})},
+		"a partition filled by the log": {
+			setFile(definition.File{Relation: 12, Node: 12, Filled: true, Logged: true}),
+		},
+		"an empty partition that leaves": {removeFile(11)},
+		"a new file of an empty one":     {setFile(definition.File{Relation: 11, Node: 20, Attachment: 1})},
+		"VACUUM FULL": {
+			setFile(definition.File{Relation: 10, Node: 20, Attachment: 1, Filled: true, Logged: true}),
+		},
 	}
 
 	for name, steps := range cases {
@@ -130,15 +134,27 @@ func TestCompare_LastStepOfChangeIsGap(t *testing.T) {
 		steps []step
 		want  string
 	}{
-		{name: "a replaced column", steps: []step{add("name_new"), drop("name"), rename("name_new", "name")}, want: `"name" means another`},
+		{
+			name:  "a replaced column",
+			steps: []step{add("name_new"), drop("name"), rename("name_new", "name")},
+			want:  `"name" means another`,
+		},
 		{name: "a column that is added again", steps: []step{drop("name"), add("name")}, want: `"name" means another`},
-		{name: "swapped names", steps: []step{rename("name", "x"), rename("total", "name")}, want: `"name" means another`},
+		{
+			name:  "swapped names",
+			steps: []step{rename("name", "x"), rename("total", "name")},
+			want:  `"name" means another`,
+		},
 		{name: "a converted column", steps: []step{retype("name", "date")}, want: "the type date instead of int"},
 		{name: "a renamed label", steps: []step{setLabels("draft", "public")}, want: `label of column "phase"`},
 		{name: "another key", steps: []step{setKey(2)}, want: "new ids"},
 		{name: "another key after none", steps: []step{setKey(), setKey(2)}, want: "new ids"},
 		{name: "another text of the key", steps: []step{retype("id", "reprinted")}, want: `column "id"`},
-		{name: "a partition that is logged again", steps: []step{setFile(unlogged), setFile(loaded)}, want: "logged again"},
+		{
+			name:  "a partition that is logged again",
+			steps: []step{setFile(unlogged), setFile(loaded)},
+			want:  "logged again",
+		},
 		{
 			name:  "another expression",
 			steps: []step{func(t *definition.Table) { t.ColumnNamed("total").Expression = "3 * #1" }},
@@ -200,7 +216,8 @@ func TestCompare_RuleDecidesOnPartitionThatLeaves(t *testing.T) {
 		got := migrate(definition.Rule{Notices: c.policy}, removeFile(10))[0]
 
 		if (got.Gap != "") != c.wantGap || (got.Notice != "") != c.wantNotice || !got.RemovesRows {
-			t.Errorf("policy %d: got %+v, want removed rows with gap %t and notice %t", c.policy, got, c.wantGap, c.wantNotice)
+			t.Errorf("policy %d: got %+v, want removed rows with gap %t and notice %t",
+				c.policy, got, c.wantGap, c.wantNotice)
 		}
 	}
 }

@@ -28,13 +28,23 @@ func TestLoader_ReconnectsOnlyIfPipelineChangesServer(t *testing.T) {
 			},
 			Explain: func(err error) error { return err },
 		}, func() source.Position { return "" })
+
 		for _, step := range []struct {
 			pipeline, want string
 			dials          int
-		}{{"original", "original", 1}, {"original", "original", 1}, {"", "original", 1}, {"clone", "clone", 3}, {"unreachable", "", 11}} {
+		}{
+			{"original", "original", 1},
+			{"original", "original", 1},
+			{"", "original", 1},
+			{"clone", "clone", 3},
+			{"unreachable", "", 11},
+		} {
 			l.FollowServer(step.pipeline)
 			got := ""
-			err := l.WithConn(t.Context(), func(_ context.Context, c *namedConn) error { got = c.server; return nil })
+			err := l.WithConn(t.Context(), func(_ context.Context, c *namedConn) error {
+				got = c.server
+				return nil
+			})
 			if got != step.want || dials != step.dials || (err == nil) != (got != "") {
 				t.Errorf("got %q and %v after %d dials, want %+v", got, err, dials, step)
 			}

@@ -17,13 +17,19 @@ func TestSlowQuery_LeavesBulkConnectionOnlyWhileAnotherNeedsIt(t *testing.T) {
 			Connect: func(context.Context, source.Position) (*namedConn, error) { return &namedConn{}, nil },
 			Explain: func(err error) error { return err },
 		}, func() source.Position { return "" })
+
 		// run returns how long four writers take for 25 statements each.
 		run := func(each time.Duration) time.Duration {
-			d, began := &documents[*namedConn]{Loader: l, cost: &costSamples{}}, time.Now()
+			d := &documents[*namedConn]{Loader: l, cost: &costSamples{}}
+			began := time.Now()
 			for range 4 {
 				d.cost.add(maxKeys, each)
 			}
-			statement := func(ctx context.Context, _ *pooledConn[*namedConn]) error { wait.For(ctx, each); return ctx.Err() }
+			statement := func(ctx context.Context, _ *pooledConn[*namedConn]) error {
+				wait.For(ctx, each)
+				return ctx.Err()
+			}
+
 			var writers sync.WaitGroup
 			for range 4 {
 				writers.Go(func() {
@@ -37,11 +43,15 @@ func TestSlowQuery_LeavesBulkConnectionOnlyWhileAnotherNeedsIt(t *testing.T) {
 			writers.Wait()
 			return time.Since(began)
 		}
+
 		slow := make(chan time.Duration)
 		go func() { slow <- run(2 * time.Second) }()
 		wait.For(t.Context(), time.Second)
-		if fast, reindex := run(50*time.Millisecond), <-slow; fast > 10*time.Second || reindex > 120*time.Second {
-			t.Errorf("got %s for 5s of fast statements and %s for 200s of slow ones, want at most 10s and 120s", fast, reindex)
+
+		fast := run(50 * time.Millisecond)
+		if reindex := <-slow; fast > 10*time.Second || reindex > 120*time.Second {
+			t.Errorf("got %s for 5s of fast statements and %s for 200s of slow ones, want at most 10s and 120s",
+				fast, reindex)
 		}
 	})
 }

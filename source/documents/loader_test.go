@@ -33,8 +33,13 @@ func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)
 func (s *fakeDatabase) Renew(context.Context) error                                 { return nil }
 func (s *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
 func (s *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
-func (s *fakeDatabase) Close() error                                                { s.open.Add(-1); return nil }
-func (s *fakeDatabase) Columns() []source.ResultColumn                              { return nil }
+
+func (s *fakeDatabase) Close() error {
+	s.open.Add(-1)
+	return nil
+}
+
+func (s *fakeDatabase) Columns() []source.ResultColumn { return nil }
 func (s *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting, error) {
 	return nil, nil
 }
@@ -59,7 +64,10 @@ func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 		t.Fatal(err)
 	}
 	return New(Database[*fakeDatabase]{
-		Connect: func(context.Context, source.Position) (*fakeDatabase, error) { s.open.Add(1); return s, nil },
+		Connect: func(context.Context, source.Position) (*fakeDatabase, error) {
+			s.open.Add(1)
+			return s, nil
+		},
 		Watch: func(commits []source.Commit) VisibilityCheck[*fakeDatabase] {
 			return func(context.Context, *fakeDatabase) (Visibility, error) { return s.answer(commits), nil }
 		},
@@ -88,7 +96,8 @@ func count(ctx context.Context, d source.Documents, n int) (found, refused int, 
 func slowStatement(each *time.Duration, timeouts *int) func(context.Context, []Key) error {
 	return func(ctx context.Context, keys []Key) error {
 		needs := *each * time.Duration(len(keys))
-		if wait.For(ctx, min(needs, Timeout)); needs > Timeout {
+		wait.For(ctx, min(needs, Timeout))
+		if needs > Timeout {
 			*timeouts++
 			return &RowError{Slow: true}
 		}
@@ -98,14 +107,18 @@ func slowStatement(each *time.Duration, timeouts *int) func(context.Context, []K
 
 func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		each, timeouts := 15*time.Millisecond, 0
+		each := 15 * time.Millisecond
+		timeouts := 0
 		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{})
 		if found, _, err := count(t.Context(), d, 5000); found != 5000 || err != nil || timeouts != 3 {
-			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
+			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys",
+				found, err, timeouts)
 		}
+
 		each = time.Microsecond
-		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*fakeDatabase]).maxBatch.Get() != maxKeys {
-			t.Errorf("got %v, or still fewer keys at once", err)
+		_, _, err := count(t.Context(), d, 5000)
+		if size := d.(*documents[*fakeDatabase]).maxBatch.Get(); err != nil || size != maxKeys {
+			t.Errorf("got %v and batches of %d keys, want %d again", err, size, maxKeys)
 		}
 	})
 }
@@ -123,6 +136,7 @@ func TestLoad_SmallQueriesRunBeforeLargeOnes(t *testing.T) {
 				}
 			})
 		}
+
 		synctest.Wait()
 		began := time.Now()
 		if _, _, err := count(t.Context(), d, 1); err != nil || time.Since(began) != each {
@@ -133,30 +147,43 @@ func TestLoad_SmallQueriesRunBeforeLargeOnes(t *testing.T) {
 
 func TestLoad_FailsAfterConsecutiveTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		each, timeouts := time.Minute, 0
-		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{}), 1000)
+		each := time.Minute
+		timeouts := 0
+		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{})
+
+		_, refused, err := count(t.Context(), d, 1000)
 		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlowKeysInARow {
-			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
+			t.Errorf("got %v after %d timeouts and %d rejected documents, want a Fault after a few",
+				err, timeouts, refused)
 		}
 	})
 }
 
 func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostThreeConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &fakeDatabase{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
+		s := &fakeDatabase{run: func(ctx context.Context, _ []Key) error {
+			<-ctx.Done()
+			return errors.New("closed")
+		}}
 		l := s.loader(t)
+
 		var all sync.WaitGroup
 		for range 5 {
 			all.Go(func() {
-				if _, _, err := count(t.Context(), l.NewDocumentReader(source.Query{}), 1); !errors.Is(err, errNoResponse) {
+				_, _, err := count(t.Context(), l.NewDocumentReader(source.Query{}), 1)
+				if !errors.Is(err, errNoResponse) {
 					t.Errorf("got %v, want %v", err, errNoResponse)
 				}
 			})
 		}
-		if synctest.Wait(); s.open.Load() != 3 {
+
+		synctest.Wait()
+		if s.open.Load() != 3 {
 			t.Errorf("got %d connections, want 3", s.open.Load())
 		}
-		if all.Wait(); s.open.Load() != 0 {
+
+		all.Wait()
+		if s.open.Load() != 0 {
 			t.Errorf("got %d connections that are still open, want none", s.open.Load())
 		}
 	})
@@ -165,7 +192,11 @@ func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostThreeConnections(t *test
 func TestLoader_CloseLetsConnectionsInUseFinish(t *testing.T) {
 	s := &fakeDatabase{}
 	l := s.loader(t)
-	s.run = func(ctx context.Context, _ []Key) error { l.Close(ctx); return nil }
+	s.run = func(ctx context.Context, _ []Key) error {
+		l.Close(ctx)
+		return nil
+	}
+
 	if _, _, err := count(t.Context(), l.NewDocumentReader(source.Query{}), 1); err != nil || s.open.Load() != 0 {
 		t.Errorf("got %v and %d open connections, want none", err, s.open.Load())
 	}
@@ -175,6 +206,7 @@ func TestAwaitVisible_WaitsOnlyOnceForCommitsLostInFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := (&fakeDatabase{answer: func(all []source.Commit) Visibility { return Visibility{Lacked: all} }}).loader(t)
 		failover := time.Now()
+
 		for _, c := range []struct {
 			committed time.Duration
 			waits     bool
@@ -182,7 +214,8 @@ func TestAwaitVisible_WaitsOnlyOnceForCommitsLostInFailover(t *testing.T) {
 			began := time.Now()
 			err := l.AwaitVisible(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
 			if took := time.Since(began); err != nil || (took >= visibility.UnknownTimeout) != c.waits {
-				t.Errorf("a commit %s after the failover: got %v after %s, want that it is awaited: %v", c.committed, err, took, c.waits)
+				t.Errorf("a commit %s after the failover: got %v after %s, want a wait: %v",
+					c.committed, err, took, c.waits)
 			}
 		}
 	})
@@ -194,18 +227,20 @@ func TestAwaitVisible_NeverGivesUpOnCommitThatIsLoggedButNotYetVisible(t *testin
 		defer cancel()
 		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
 		if err := l.AwaitVisible(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v, want that it waits to the end", err)
+			t.Errorf("got %v, want a wait until the deadline", err)
 		}
 	})
 }
 
 func TestReaderOnReplica_ReportsRefusalIfDeadlineEndsNextDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, dials := &fakeDatabase{}, 0
+		s := &fakeDatabase{}
+		dials := 0
 		db := s.loader(t).db
 		db.Replica = &Replica[*fakeDatabase]{
 			Connect: func(context.Context) (*fakeDatabase, error) {
-				if dials++; dials > 1 {
+				dials++
+				if dials > 1 {
 					return nil, os.ErrDeadlineExceeded
 				}
 				return s, nil
@@ -216,6 +251,7 @@ func TestReaderOnReplica_ReportsRefusalIfDeadlineEndsNextDial(t *testing.T) {
 			},
 			Contains: func(*fakeDatabase, context.Context, source.Position) (bool, error) { return false, nil },
 		}
+
 		reader := New(db, func() source.Position { return "" }).NewDocumentReader(source.Query{}).(source.Replicated)
 		if _, err := reader.ReaderOnReplica(t.Context(), 5*time.Second); !errors.Is(err, errDiverged) {
 			t.Errorf("got %v, want %v", err, errDiverged)

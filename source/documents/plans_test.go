@@ -49,7 +49,9 @@ func (s *plannedStatement) WithTimeout(timeout time.Duration) Replanner {
 	return &plannedStatement{s.plannedDatabase, s.plan, timeout}
 }
 
-func (s *plannedStatement) Run(ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field)) error {
+func (s *plannedStatement) Run(
+	ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field),
+) error {
 	timeout, counter := Timeout, &s.plan.served
 	if s.timeout > 0 {
 		timeout, counter = s.timeout, &s.plan.tried
@@ -57,7 +59,8 @@ func (s *plannedStatement) Run(ctx context.Context, keys []Key, _ []source.Commi
 	counter.Add(int64(len(keys)))
 
 	needs := s.plan.perKey * time.Duration(len(keys))
-	if wait.For(ctx, min(needs, timeout)); needs > timeout {
+	wait.For(ctx, min(needs, timeout))
+	if needs > timeout {
 		return &RowError{Slow: true}
 	}
 
@@ -131,7 +134,8 @@ func TestPlans_FasterOneServesBulkWork(t *testing.T) {
 
 				best := batches * maxKeys * min(c.ordinary, c.indexed)
 				if got := slower.served.Load(); got > 0 || spent() > best*105/100 {
-					t.Errorf("got %d keys for the slower plan and %s of work, want none, and at most 5%% above %s", got, spent(), best)
+					t.Errorf("got %d keys for the slower plan and %s of work, want none, and at most 5%% above %s",
+						got, spent(), best)
 				}
 			})
 		})
@@ -199,7 +203,7 @@ func TestPlans_IndexPlanRejectsNoDocument(t *testing.T) {
 
 		loadBatches(t, d, 10, maxKeys)
 		if db.indexed.served.Load() == 0 {
-			t.Error("got no keys for the index plan")
+			t.Error("got no keys for the index plan, want some")
 		}
 	})
 }
@@ -222,7 +226,8 @@ func TestPlans_EditsNeitherRunNorAwaitTrials(t *testing.T) {
 
 		for db.indexed.tried.Load() < 3*maxKeys/trialRuns {
 			began := time.Now()
-			if loadBatches(t, d, 1, 10); time.Since(began) != 10*perKey {
+			loadBatches(t, d, 1, 10)
+			if time.Since(began) != 10*perKey {
 				t.Fatalf("got %s for an edit, want %s", time.Since(began), 10*perKey)
 			}
 		}

@@ -11,25 +11,28 @@ import (
 
 func TestLoad_PreparesAgainOnlyAfterSchemaChange(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db database) {
+	onEachServer(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, a int NOT NULL, b json)", "INSERT INTO t VALUES (1, 2, '[]')")
 		const want = `{"id":1,"a":2,"b":[]}`
 		d := db.documents(t, "t", "")
 		expire := d.(interface{ ExpireStatements() []documents.Statement }).ExpireStatements
-		wantDocuments(t, d, "1", want)
+		checkDocuments(t, d, "1", want)
+
 		before := expire()
-		if wantDocuments(t, d, "1", want); len(before) != 1 || !slices.Equal(expire(), before) {
+		checkDocuments(t, d, "1", want)
+		if len(before) != 1 || !slices.Equal(expire(), before) {
 			t.Error("got a new statement, want the renewed one")
 		}
+
 		db.run(t, "ALTER TABLE t DROP "+db.either("CONSTRAINT t_pkey", "PRIMARY KEY")+", ADD PRIMARY KEY (a)")
-		wantDocuments(t, d, "2", want, "1", "none")
+		checkDocuments(t, d, "2", want, "1", "none")
 	})
 }
 
 // Postgres converts a literal when it parses a statement, and the loader reuses its statements.
 func TestLoad_SeesCurrentTimeInEachLoad(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db database) {
+	onEachServer(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, at "+db.either("timestamptz", "timestamp(6) NULL")+")")
 		conditions := []string{"at <= current_timestamp(6)"}
 		if db.kind == pg {
@@ -40,10 +43,10 @@ func TestLoad_SeesCurrentTimeInEachLoad(t *testing.T) {
 		for i, condition := range conditions {
 			id := strconv.Itoa(i)
 			d := db.documents(t, "t", "SELECT id FROM t WHERE "+condition)
-			wantDocuments(t, d, id, "none")
+			checkDocuments(t, d, id, "none")
 
 			db.run(t, "INSERT INTO t VALUES ("+id+", current_timestamp(6))")
-			wantDocuments(t, d, id, `{"id":`+id+`}`)
+			checkDocuments(t, d, id, `{"id":`+id+`}`)
 		}
 	})
 }

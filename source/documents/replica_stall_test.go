@@ -17,7 +17,9 @@ type fakeReplica struct {
 	stall       time.Duration // of the next poll
 }
 
-func (r *fakeReplica) replayed(_ *fakeDatabase, ctx context.Context, mark source.Position) (source.Position, bool, error) {
+func (r *fakeReplica) replayed(
+	_ *fakeDatabase, ctx context.Context, mark source.Position,
+) (source.Position, bool, error) {
 	stall := r.stall
 	r.stall = 0
 	if !wait.For(ctx, stall) {
@@ -75,7 +77,8 @@ func TestReaderOnReplica_GivesUpOnLaggingOrSilentReplica(t *testing.T) {
 			began := time.Now()
 			_, err := tt.replica.reader(t).ReaderOnReplica(t.Context(), tt.timeout)
 
-			took, behind := time.Since(began), errors.Is(err, source.ErrReplicaBehind)
+			took := time.Since(began)
+			behind := errors.Is(err, source.ErrReplicaBehind)
 			if err == nil || behind != tt.wantBehind || took != tt.wantTook {
 				t.Errorf("got %v after %v, want an error (behind: %t) after %v", err, took, tt.wantBehind, tt.wantTook)
 			}

@@ -36,8 +36,14 @@ func startBalancer(t *testing.T, servers ...string) *balancer {
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must(t, err)
 	b := &balancer{addr: listener.Addr().String(), servers: servers}
+
 	var all sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); b.route(); all.Wait() })
+	t.Cleanup(func() {
+		_ = listener.Close()
+		b.route()
+		all.Wait()
+	})
+
 	all.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", b.next(client))
@@ -45,18 +51,25 @@ func startBalancer(t *testing.T, servers ...string) *balancer {
 				_ = client.Close()
 				continue
 			}
-			all.Go(func() { _, _ = io.Copy(conn, client); _ = conn.Close() })
-			all.Go(func() { _, _ = io.Copy(client, conn); _ = client.Close() })
+			all.Go(func() { copyAndClose(conn, client, conn) })
+			all.Go(func() { copyAndClose(client, conn, client) })
 		}
 	})
 	return b
+}
+
+// copyAndClose forwards one direction of a proxied connection, and then closes its destination.
+func copyAndClose(to io.Writer, from io.Reader, destination io.Closer) {
+	_, _ = io.Copy(to, from)
+	_ = destination.Close()
 }
 
 // next returns "" if there is no server.
 func (b *balancer) next(client net.Conn) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.clients = append(b.clients, client); len(b.servers) == 0 {
+	b.clients = append(b.clients, client)
+	if len(b.servers) == 0 {
 		return ""
 	}
 	b.servers = append(b.servers[1:], b.servers[0])
@@ -78,13 +91,18 @@ func (db database) withReadURL(t *testing.T, readURL, sql string) source.Replica
 	t.Helper()
 	router, err := route.New("shop", []route.Rule{{Match: db.table("*")}}, route.Encoding{})
 	must(t, err)
+
 	var s loadable
-	if log := slog.New(slog.DiscardHandler); db.kind == pg {
-		s, err = postgres.New(postgres.Config{URL: db.url(), ReadURL: readURL, Slot: "s", Publication: "p"}, postgres.Options{Selector: router, Logger: log})
+	log := slog.New(slog.DiscardHandler)
+	if db.kind == pg {
+		s, err = postgres.New(postgres.Config{URL: db.url(), ReadURL: readURL, Slot: "s", Publication: "p"},
+			postgres.Options{Selector: router, Logger: log})
 	} else {
-		s, err = mysql.New(mysql.Config{Flavour: db.kind, URL: db.url(), ReadURL: readURL, ServerID: 9000}, mysql.Options{Selector: router, Logger: log})
+		s, err = mysql.New(mysql.Config{Flavour: db.kind, URL: db.url(), ReadURL: readURL, ServerID: 9000},
+			mysql.Options{Selector: router, Logger: log})
 	}
 	must(t, err)
+
 	l := s.NewLoader(func() source.Position { return "" })
 	t.Cleanup(func() { l.Close(context.Background()) })
 	return l.NewDocumentReader(source.Query{Table: db.table("t"), SQL: sql}).(source.Replicated)
@@ -95,7 +113,8 @@ func (db database) url() string { return db.server.URL(db.either(db.name, "")) }
 // pauseReplay stops a replica from applying changes.
 func (db database) pauseReplay(t *testing.T) {
 	t.Helper()
-	db.run(t, db.either("SELECT pg_wal_replay_pause(); DO $$ BEGIN WHILE pg_get_wal_replay_pause_state() <> 'paused' LOOP END LOOP; END $$",
+	db.run(t, db.either("SELECT pg_wal_replay_pause(); "+
+		"DO $$ BEGIN WHILE pg_get_wal_replay_pause_state() <> 'paused' LOOP END LOOP; END $$",
 		"STOP REPLICA SQL_THREAD"))
 }
 
@@ -106,8 +125,8 @@ func onReplica(t *testing.T, d source.Replicated) source.Documents {
 	return replica
 }
 
-// wantScanRefused checks that neither statement of a scan runs.
-func wantScanRefused(t *testing.T, d source.Documents, why string) {
+// checkScanRefused checks that neither statement of a scan runs.
+func checkScanRefused(t *testing.T, d source.Documents, why string) {
 	t.Helper()
 	if got, err := load(t.Context(), d, "1"); err == nil || !strings.Contains(err.Error(), why) || got[0] != "none" {
 		t.Errorf("got %s and %v, want the error %q", got, err, why)
@@ -117,7 +136,7 @@ func wantScanRefused(t *testing.T, d source.Documents, why string) {
 	}
 }
 
-func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
+func checkReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 	t.Helper()
 	if _, err := d.ReaderOnReplica(t.Context(), time.Second); err == nil || !strings.Contains(err.Error(), why) {
 		t.Errorf("got %v, want the error %q", err, why)
@@ -128,44 +147,50 @@ const behind, diverged = "too far behind", "not in the primary's history"
 
 func TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary(t *testing.T) {
 	tier.Set(t, tier.Stores)
-	onAll(t, func(t *testing.T, unrelated database) {
+	onEachServer(t, func(t *testing.T, unrelated database) {
 		p := newReplicaPair(t, unrelated.kind, nil)
 		server, promote := p.replica()
-		replica, front := database{p.kind, server, p.name}, startBalancer(t, server.Addr())
+		replica := database{p.kind, server, p.name}
+		front := startBalancer(t, server.Addr())
 		d := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), front.addr, 1),
 			"SELECT id, v, "+p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
+
 		document := func(v string, from database) string {
 			_, port, _ := net.SplitHostPort(from.server.Addr())
 			return fmt.Sprintf(`{"id":1,"v":%q,"port":%s}`, v, port)
 		}
+
 		p.run(t, p.either("SET synchronous_commit = off; ", "")+"UPDATE t SET v = 'new'")
-		wantDocuments(t, onReplica(t, d), "1", document("new", replica))
-		wantDocuments(t, d.(source.Documents), "1", document("new", p.database))
-		listed := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), server.Addr()+","+p.server.Addr(), 1), "SELECT id, v, "+
-			p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
-		wantDocuments(t, onReplica(t, listed), "1", document("new", replica))
-		wantReplicaUnusable(t, p.withReadURL(t, unrelated.url(), ""), diverged)
+		checkDocuments(t, onReplica(t, d), "1", document("new", replica))
+		checkDocuments(t, d.(source.Documents), "1", document("new", p.database))
+
+		listed := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), server.Addr()+","+p.server.Addr(), 1),
+			"SELECT id, v, "+p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
+		checkDocuments(t, onReplica(t, listed), "1", document("new", replica))
+		checkReplicaUnusable(t, p.withReadURL(t, unrelated.url(), ""), diverged)
 
 		replica.pauseReplay(t)
 		p.run(t, "UPDATE t SET v = 'newer'")
-		wantReplicaUnusable(t, d, behind)
+		checkReplicaUnusable(t, d, behind)
+
 		// The primary stands in for a second, current replica.
 		front.route(server.Addr(), p.server.Addr())
 		scan := onReplica(t, d)
-		wantDocuments(t, scan, "1", document("newer", p.database))
+		checkDocuments(t, scan, "1", document("newer", p.database))
 		front.route(server.Addr())
-		wantScanRefused(t, scan, behind)
+		checkScanRefused(t, scan, behind)
 		front.route()
-		wantReplicaUnusable(t, d, "read_url")
+		checkReplicaUnusable(t, d, "read_url")
 
 		front.route(server.Addr())
 		replica.run(t, p.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
 		scan = onReplica(t, d)
-		wantDocuments(t, scan, "1", document("newer", replica))
+		checkDocuments(t, scan, "1", document("newer", replica))
+
 		must(t, promote(t.Context()))
 		replica.run(t, "UPDATE t SET v = 'promoted'")
-		wantScanRefused(t, scan, diverged)
-		wantReplicaUnusable(t, d, diverged)
+		checkScanRefused(t, scan, diverged)
+		checkReplicaUnusable(t, d, diverged)
 	})
 }
 
@@ -176,10 +201,12 @@ func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T)
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()
 	d := p.withReadURL(t, server.URL(p.name), "")
+
 	open, err := pgx.Connect(t.Context(), p.url())
 	must(t, err)
 	defer func() { _ = open.Close(t.Context()) }()
 	onReplica(t, d)
+
 	for id := range 3 { // the background writer flushes the WAL every 15 seconds
 		_, err = open.Exec(t.Context(), fmt.Sprintf("BEGIN; INSERT INTO t VALUES (%d, 'uncommitted')", id+2))
 		must(t, err)
@@ -195,17 +222,22 @@ func TestReaderOnReplica_DoesNotBlameDocumentForRecoveryConflict(t *testing.T) {
 	server, _ := p.replica()
 	replica := database{pg, server, p.name}
 	replica.run(t, "ALTER SYSTEM SET max_standby_streaming_delay = 0", "SELECT pg_reload_conf()")
-	scan := onReplica(t, p.withReadURL(t, replica.url(), "SELECT id, v FROM t WHERE v = 'new' OR pg_sleep(4)::text = ''"))
+	scan := onReplica(t, p.withReadURL(t, replica.url(),
+		"SELECT id, v FROM t WHERE v = 'new' OR pg_sleep(4)::text = ''"))
+
 	var loading sync.WaitGroup
 	defer loading.Wait()
 	loading.Go(func() {
 		// The retry on a new connection may still find the table locked.
-		if got, err := load(t.Context(), scan, "1"); err == nil && got[0] != `{"id":1,"v":"new"}` || strings.HasPrefix(got[0], "refused") {
+		got, err := load(t.Context(), scan, "1")
+		if err == nil && got[0] != `{"id":1,"v":"new"}` || strings.HasPrefix(got[0], "refused") {
 			t.Errorf("got %s and %v, want the new row or an error", got, err)
 		}
 	})
+
 	devtest.Until(t, time.Minute, "the query on the standby", func() bool {
-		return server.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == nil
+		const sleeping = "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+		return server.Exec(t.Context(), p.name, sleeping) == nil
 	})
 	p.run(t, "BEGIN; LOCK t; UPDATE t SET v = 'new'; COMMIT")
 }
@@ -214,12 +246,14 @@ func TestReadReplica_ServesDocumentsEvenIfItsOwnBinlogIsDisabled(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
 	p := newReplicaPair(t, mysql.MariaDB, nil)
-	server, err := p.server.(*devstack.MySQL).StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})
+	withoutBinlog := devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}}
+	server, err := p.server.(*devstack.MySQL).StartReplica(t.Context(), withoutBinlog)
 	must(t, err)
 	t.Cleanup(func() { _ = server.Close() })
+
 	p.run(t, "UPDATE t SET v = 'new'")
 	d := p.withReadURL(t, server.URL(""), "SELECT id, v, @@log_bin + 0 AS binlog FROM "+p.table("t"))
-	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"v":"new","binlog":0}`)
+	checkDocuments(t, onReplica(t, d), "1", `{"id":1,"v":"new","binlog":0}`)
 }
 
 func TestReaderOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
@@ -231,16 +265,20 @@ func TestReaderOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
 	cascaded, err := sibling.(*devstack.Postgres).StartStandby(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
 	t.Cleanup(func() { _ = cascaded.Close() })
-	d := p.withReadURL(t, strings.Replace(cascaded.URL(p.name), "//postgres@", "//reader@", 1), "SELECT id, current_user::text AS role FROM t")
-	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"role":"reader"}`)
+
+	d := p.withReadURL(t, strings.Replace(cascaded.URL(p.name), "//postgres@", "//reader@", 1),
+		"SELECT id, current_user::text AS role FROM t")
+	checkDocuments(t, onReplica(t, d), "1", `{"id":1,"role":"reader"}`)
 
 	p.run(t, "GRANT pg_read_all_stats TO reader")
 	scan := onReplica(t, d)
+
 	must(t, promote(t.Context()))
 	must(t, sibling.Exec(t.Context(), p.name, "UPDATE t SET v = 'promoted'"))
 	devtest.Until(t, time.Minute, "the new timeline", func() bool {
 		return cascaded.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM t WHERE v = 'promoted'") == nil
 	})
+
 	p.run(t, "INSERT INTO t SELECT n, 'passes the LSN of the standby' FROM generate_series(2, 10000) n")
-	wantScanRefused(t, scan, diverged)
+	checkScanRefused(t, scan, diverged)
 }

@@ -32,16 +32,23 @@ type replicaPair struct {
 
 func newReplicaPair(t *testing.T, kind string, settings map[string]string) replicaPair {
 	t.Helper()
-	ctx, p := t.Context(), replicaPair{database: database{kind: kind, name: "shop"}}
+	ctx := t.Context()
+	p := replicaPair{database: database{kind: kind, name: "shop"}}
+
 	if kind == pg {
 		devtest.InstallComponents(t, devstack.PostgresComponent(devtest.DefaultPostgresVersion()))
-		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), Settings: map[string]string{"fsync": "off"}})
+		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{
+			Version:  devtest.DefaultPostgresVersion(),
+			Settings: map[string]string{"fsync": "off"},
+		})
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		must(t, s.CreateDatabase(ctx, p.name))
+
 		p.server = s
 		p.hold = func(on bool) {
-			p.run(t, "ALTER SYSTEM SET synchronous_standby_names = "+map[bool]string{true: "away", false: "''"}[on], "SELECT pg_reload_conf()")
+			p.run(t, "ALTER SYSTEM SET synchronous_standby_names = "+map[bool]string{true: "away", false: "''"}[on],
+				"SELECT pg_reload_conf()")
 			if on { // a config reload takes effect asynchronously
 				must(t, s.Restart(ctx, devstack.Fast))
 			}
@@ -62,6 +69,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		must(t, s.CreateDatabase(ctx, p.name))
+
 		p.server = s
 		p.hold = func(on bool) {
 			if on {
@@ -76,6 +84,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 			return r, r.Promote
 		}
 	}
+
 	p.run(t, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'old')")
 	return p
 }
@@ -83,13 +92,16 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 // follow reads the WAL or binlog from its current end. next returns the commit of the next change.
 func (db database) follow(t *testing.T, before func()) (head source.Position, next func() []source.Commit) {
 	t.Helper()
-	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.NewState()
+	s := db.source(t, route.Encoding{}, nil)
+	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	must(t, err)
 	before()
+
 	stream, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 	must(t, err)
 	t.Cleanup(func() { _ = stream.Close() })
+
 	return head, func() []source.Commit {
 		t.Helper()
 		var b source.Batch
@@ -100,13 +112,13 @@ func (db database) follow(t *testing.T, before func()) (head source.Position, ne
 	}
 }
 
-// wantWaiting fails if AwaitVisible returns within a period that spans several polls.
-func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
+// requireWaiting fails if AwaitVisible returns within a period that spans several polls.
+func requireWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if err := d.AwaitVisible(ctx, commits); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("got %v, want that Await waits for %+v", err, commits)
+		t.Fatalf("got %v, want AwaitVisible to wait for %+v", err, commits)
 	}
 }
 
@@ -122,7 +134,8 @@ func TestAwaitVisible_BlocksUntilCommitIsVisible(t *testing.T) {
 	}
 	t.Run("mysql without GTIDs", func(t *testing.T) {
 		t.Parallel()
-		newReplicaPair(t, mysql.MySQL, map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}).commitWithoutReplica(t)
+		p := newReplicaPair(t, mysql.MySQL, map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
+		p.commitWithoutReplica(t)
 	})
 }
 
@@ -135,7 +148,7 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	defer l.Close(t.Context())
 	d := l.NewDocumentReader(source.Query{Table: p.table("t")})
 	// Postgres will be restarted while this connection is open.
-	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`)
+	checkDocuments(t, d, "1", `{"id":1,"v":"old"}`)
 	head, next := p.follow(t, func() { p.hold(true) })
 
 	var all sync.WaitGroup
@@ -148,25 +161,30 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 			}
 		})
 	}
+
 	commit("UPDATE t SET v = 'new'")
 	commits := next()
 	if p.kind == mysql.MySQL { // without GTIDs, a commit shows only once it waits
 		p.awaitWaitingCommit(t, "source")
 	}
-	wantWaiting(t, d, commits)
-	p.wantGuarded(t, d, commits, false)
+
+	requireWaiting(t, d, commits)
+	p.checkGuarded(t, d, commits, false)
 	loadBadKey := func(d source.Documents) error { return d.Load(t.Context(), []string{"no number"}, nil) }
 	if err := source.IfVisible(d, commits, loadBadKey); !errors.Is(err, source.ErrNotVisible) {
 		t.Errorf("got %v from a load that needs no statement, want ErrNotVisible", err)
 	}
+
 	if p.kind == mysql.MariaDB {
 		// Before that, AwaitVisible would query the binlog position, and block behind the next
 		// commit.
 		p.awaitWaitingCommit(t, "master")
 	}
+
 	// From now on, MariaDB does not report its binlog position.
 	commit("INSERT INTO t VALUES (2, 'behind it')")
-	wantWaiting(t, d, commits)
+	requireWaiting(t, d, commits)
+
 	var waiting sync.WaitGroup
 	for range 3 {
 		waiting.Go(func() {
@@ -177,19 +195,22 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 		})
 	}
 	defer waiting.Wait()
-	wantWaiting(t, d, commits)
-	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`) // waiting calls do not hold connections
+	requireWaiting(t, d, commits)
+	checkDocuments(t, d, "1", `{"id":1,"v":"old"}`) // waiting calls do not hold connections
+
 	p.hold(false)
 	waiting.Wait()
-	p.wantGuarded(t, d, commits, p.kind == pg)
+	p.checkGuarded(t, d, commits, p.kind == pg)
 	return head
 }
 
-// wantGuarded checks that, under source.IfVisible, a load and a lookup return the new row or none.
-func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []source.Commit, wantRow bool) {
+// checkGuarded checks that, under source.IfVisible, a load and a lookup return the new row or none.
+func (p replicaPair) checkGuarded(t *testing.T, d source.Documents, commits []source.Commit, wantRow bool) {
 	t.Helper()
-	finder := p.source(t, route.Encoding{}, nil).(source.Tracer).NewAffectedDocumentFinder(func() source.Position { return "" })
+	tracer := p.source(t, route.Encoding{}, nil).(source.Tracer)
+	finder := tracer.NewAffectedDocumentFinder(func() source.Position { return "" })
 	defer finder.Close(t.Context())
+
 	var loaded, found string
 	loadErr := source.IfVisible(d, commits, func(d source.Documents) error {
 		return d.Load(t.Context(), []string{"1"}, func(_ int, fields []source.Field, refused error) error {
@@ -197,19 +218,28 @@ func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []sou
 			return refused
 		})
 	})
+
 	findErr := source.IfVisible(finder, commits, func(finder source.Finder) error {
-		lookup := &source.Lookup{Inputs: []string{"id"}, Types: []string{"int"}, SQL: "SELECT v FROM t WHERE id = 1", KeyColumns: 1}
-		return finder.Find(t.Context(), p.table("t"), lookup, [][]source.Value{{{Kind: source.Null}}}, func(keys [][]source.Value) error {
+		lookup := &source.Lookup{
+			Inputs:     []string{"id"},
+			Types:      []string{"int"},
+			SQL:        "SELECT v FROM t WHERE id = 1",
+			KeyColumns: 1,
+		}
+		inputs := [][]source.Value{{{Kind: source.Null}}}
+		return finder.Find(t.Context(), p.table("t"), lookup, inputs, func(keys [][]source.Value) error {
 			found = string(keys[len(keys)-1][0].Bytes)
 			return nil
 		})
 	})
+
 	want, wantErr := "", source.ErrNotVisible
 	if wantRow {
 		want, wantErr = "new", nil
 	}
 	if loaded != want || found != want || !errors.Is(loadErr, wantErr) || !errors.Is(findErr, wantErr) {
-		t.Errorf("loaded %q (%v) and found %q (%v), want %q (%v)", loaded, loadErr, found, findErr, want, wantErr)
+		t.Errorf("got %q (%v) from the load and %q (%v) from the lookup, want %q (%v)",
+			loaded, loadErr, found, findErr, want, wantErr)
 	}
 }
 
@@ -218,7 +248,8 @@ func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []sou
 func (p replicaPair) awaitWaitingCommit(t *testing.T, primary string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "a commit that waits for a replica", func() bool {
-		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "", "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_"+primary+"_wait_sessions'")
+		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "",
+			"SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_"+primary+"_wait_sessions'")
 		must(t, err)
 		return rows[0][1] != "0"
 	})
@@ -230,14 +261,19 @@ func (p replicaPair) failOver(t *testing.T, old source.Position) {
 	replica, promote := p.replica()
 	var checkpoint atomic.Value
 	checkpoint.Store(old)
+
 	open := func(db database, hosts ...string) source.Documents {
-		l := db.source(t, route.Encoding{}, nil, hosts...).NewLoader(func() source.Position { return checkpoint.Load().(source.Position) })
+		l := db.source(t, route.Encoding{}, nil, hosts...).NewLoader(func() source.Position {
+			return checkpoint.Load().(source.Position)
+		})
 		t.Cleanup(func() { l.Close(context.Background()) })
 		return l.NewDocumentReader(source.Query{Table: p.table("t")})
 	}
+
 	promoted := database{p.kind, replica, p.name}
-	both, onlyOld := open(p.database, p.server.Addr(), replica.Addr()), open(p.database)
-	wantDocuments(t, both, "1", `{"id":1,"v":"new"}`)
+	both := open(p.database, p.server.Addr(), replica.Addr())
+	onlyOld := open(p.database)
+	checkDocuments(t, both, "1", `{"id":1,"v":"new"}`)
 
 	must(t, promote(t.Context()))
 	promoted.run(t, "UPDATE t SET v = 'promoted'")
@@ -245,16 +281,19 @@ func (p replicaPair) failOver(t *testing.T, old source.Position) {
 		// It would be mistaken for another pipeline's publication.
 		promoted.run(t, "DROP PUBLICATION "+p.name)
 	}
+
 	head, next := promoted.follow(t, func() {})
 	promoted.run(t, "UPDATE t SET v = 'newest'")
 	commits := next()
-	wantWaiting(t, both, commits) // the message arrives before the checkpoint
+	requireWaiting(t, both, commits) // the message arrives before the checkpoint
+
 	checkpoint.Store(head)
 	must(t, both.AwaitVisible(t.Context(), commits))
-	wantDocuments(t, both, "1", `{"id":1,"v":"newest"}`)
+	checkDocuments(t, both, "1", `{"id":1,"v":"newest"}`)
+
 	var fault *kafkasync.Fault
 	wrongServer := regexp.MustCompile("whose (WAL|binlog) is being read")
 	if got, err := load(t.Context(), onlyOld, "1"); !errors.As(err, &fault) || !wrongServer.MatchString(fault.What) {
-		t.Errorf("got %s and %v from the old primary, want that it is refused as that", got, err)
+		t.Errorf("got %s and %v from the old primary, want an error about the wrong server", got, err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
@@ -35,8 +34,8 @@ type database struct {
 	name   string
 }
 
-// onAll runs a test in a new database on each of the shared servers.
-func onAll(t *testing.T, test func(*testing.T, database)) {
+// onEachServer runs a test in a new database on each of the shared servers.
+func onEachServer(t *testing.T, test func(*testing.T, database)) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -52,8 +51,12 @@ func newDatabase(t testing.TB, kind string) database {
 		url, _, _ := strings.Cut(devtest.Database(t), "?")
 		return database{kind, devtest.Postgres(t), url[strings.LastIndexByte(url, '/')+1:]}
 	}
-	shared := map[string]func(testing.TB) *devstack.MySQL{mysql.MySQL: devtest.MySQL, mysql.MariaDB: devtest.MariaDB}[kind](t)
-	return database{kind, shared, devtest.DatabaseOnMySQL(t, shared)}
+	shared := devtest.MySQL
+	if kind == mysql.MariaDB {
+		shared = devtest.MariaDB
+	}
+	server := shared(t)
+	return database{kind, server, devtest.DatabaseOnMySQL(t, server)}
 }
 
 func must(t testing.TB, err error) {
@@ -97,13 +100,17 @@ func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, 
 	if hosts == nil {
 		hosts = []string{db.server.Addr()}
 	}
-	url, log := strings.Replace(db.server.URL(db.either(db.name, "")), db.server.Addr(), strings.Join(hosts, ","), 1), slog.New(slog.DiscardHandler)
+
+	url := strings.Replace(db.server.URL(db.either(db.name, "")), db.server.Addr(), strings.Join(hosts, ","), 1)
+	log := slog.New(slog.DiscardHandler)
 	if db.kind == pg {
-		s, err := postgres.New(postgres.Config{URL: url, Slot: db.name, Publication: db.name}, postgres.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
+		s, err := postgres.New(postgres.Config{URL: url, Slot: db.name, Publication: db.name},
+			postgres.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
 		must(t, err)
 		return s
 	}
-	s, err := mysql.New(mysql.Config{Flavour: db.kind, URL: url, ServerID: 9000 + serverIDs.Add(1)}, mysql.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
+	s, err := mysql.New(mysql.Config{Flavour: db.kind, URL: url, ServerID: 9000 + serverIDs.Add(1)},
+		mysql.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
 	must(t, err)
 	return s
 }
@@ -130,21 +137,23 @@ func load(ctx context.Context, d source.Documents, keys ...string) ([]string, er
 	}
 	return all, d.Load(ctx, keys, func(i int, fields []source.Field, refused error) error {
 		text, err := route.AppendDocument(nil, fields, route.Encoding{}, nil)
-		if all[i] = strings.NewReplacer(`": `, `":`, `, `, `,`).Replace(string(text)); refused != nil {
+		all[i] = strings.NewReplacer(`": `, `":`, `, `, `,`).Replace(string(text))
+		if refused != nil {
 			all[i] = fmt.Sprintf("refused: %v", refused)
 		}
 		return err
 	})
 }
 
-// wantDocuments loads keys and checks the results. Its arguments alternate between a key and the
+// checkDocuments loads keys and checks the results. Its arguments alternate between a key and the
 // expected result of load. For a refusal, a substring is enough.
-func wantDocuments(t *testing.T, d source.Documents, keysAndDocuments ...string) {
+func checkDocuments(t *testing.T, d source.Documents, keysAndDocuments ...string) {
 	t.Helper()
 	var keys []string
 	for i := 0; i < len(keysAndDocuments); i += 2 {
 		keys = append(keys, keysAndDocuments[i])
 	}
+
 	all, err := load(t.Context(), d, keys...)
 	must(t, err)
 	slow := func(text string) bool {
@@ -155,6 +164,7 @@ func wantDocuments(t *testing.T, d source.Documents, keysAndDocuments ...string)
 		all, err = load(t.Context(), d, keys...)
 		must(t, err)
 	}
+
 	for i, got := range all {
 		want := keysAndDocuments[2*i+1]
 		why, refused := strings.CutPrefix(want, "refused: ")

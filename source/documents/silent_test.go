@@ -3,7 +3,6 @@ package documents_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -34,8 +33,13 @@ func startProxy(t *testing.T, server string, silent *atomic.Bool) string {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must(t, err)
+
 	var all sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); all.Wait() })
+	t.Cleanup(func() {
+		_ = listener.Close()
+		all.Wait()
+	})
+
 	all.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", server)
@@ -44,30 +48,41 @@ func startProxy(t *testing.T, server string, silent *atomic.Bool) string {
 				continue
 			}
 			context.AfterFunc(t.Context(), func() { _, _ = client.Close(), conn.Close() })
-			all.Go(func() { _, _ = io.Copy(conn, client); _ = conn.Close() })
-			all.Go(func() { _, _ = io.Copy(droppingConn{client, silent}, conn); _ = client.Close() })
+			all.Go(func() { copyAndClose(conn, client, conn) })
+			all.Go(func() { copyAndClose(droppingConn{client, silent}, conn, client) })
 		}
 	})
 	return listener.Addr().String()
 }
 
 // The loader's own timeout is also a context; see
-// TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections.
+// TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostThreeConnections.
 func TestLoader_HonorsContextIfServerDoesNotRespond(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db database) {
+	onEachServer(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		var silent atomic.Bool
-		l := db.source(t, route.Encoding{}, nil, startProxy(t, db.server.Addr(), &silent)).NewLoader(func() source.Position { return "" })
+		proxy := startProxy(t, db.server.Addr(), &silent)
+		l := db.source(t, route.Encoding{}, nil, proxy).NewLoader(func() source.Position { return "" })
 		defer l.Close(t.Context())
 		d := l.NewDocumentReader(source.Query{Table: db.table("t")})
+
 		for name, call := range map[string]func(context.Context) error{
-			"Load":              func(ctx context.Context) error { _, err := load(ctx, d, "1"); return err },
+			"Load": func(ctx context.Context) error {
+				_, err := load(ctx, d, "1")
+				return err
+			},
 			"Load without keys": func(ctx context.Context) error { return d.Load(ctx, nil, nil) },
-			"Keys":              func(ctx context.Context) error { _, _, err := d.Keys(ctx, "", 1); return err },
-			"Await":             func(ctx context.Context) error { return d.AwaitVisible(ctx, []source.Commit{{Pos: "0/1", Xid: 7}}) },
+			"Keys": func(ctx context.Context) error {
+				_, _, err := d.Keys(ctx, "", 1)
+				return err
+			},
+			"Await": func(ctx context.Context) error {
+				return d.AwaitVisible(ctx, []source.Commit{{Pos: "0/1", Xid: 7}})
+			},
 		} {
-			wantDocuments(t, d, "1", `{"id":1}`)
+			checkDocuments(t, d, "1", `{"id":1}`)
+
 			silent.Store(true)
 			// A backfill's commit, which needs no query to the server.
 			must(t, d.AwaitVisible(t.Context(), []source.Commit{{At: time.Now()}}))

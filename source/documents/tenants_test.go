@@ -12,7 +12,7 @@ import (
 
 func TestListTables_TellsTraitsFromStructure(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db database) {
+	onEachServer(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE owners (id int PRIMARY KEY)", "CREATE TABLE posts (id int PRIMARY KEY, owner int)")
 		l := db.loader(t, route.Encoding{})
 
@@ -22,7 +22,10 @@ func TestListTables_TellsTraitsFromStructure(t *testing.T) {
 		}{
 			{"CREATE INDEX one ON posts (owner)", true},
 			{db.either("ALTER INDEX one RENAME TO two", "ALTER TABLE posts RENAME INDEX one TO two"), false},
-			{"ALTER TABLE posts ADD CONSTRAINT link FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE", db.kind != pg},
+			{
+				"ALTER TABLE posts ADD CONSTRAINT link FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE",
+				db.kind != pg,
+			},
 			{"ALTER TABLE posts DROP " + db.either("CONSTRAINT", "FOREIGN KEY") + " link", db.kind != pg},
 		}
 		for _, step := range steps {
@@ -31,8 +34,10 @@ func TestListTables_TellsTraitsFromStructure(t *testing.T) {
 			db.run(t, step.sql)
 
 			after := db.listPosts(t, l)
-			if (after.Traits != before.Traits) != step.changes || after.Structure != before.Structure || after.Identity != before.Identity {
-				t.Errorf("%s: got %+v after %+v, want other traits (%t) and nothing else", step.sql, after, before, step.changes)
+			if (after.Traits != before.Traits) != step.changes ||
+				after.Structure != before.Structure || after.Identity != before.Identity {
+				t.Errorf("%s: got %+v after %+v, want other traits (%t) and nothing else",
+					step.sql, after, before, step.changes)
 			}
 		}
 	})
@@ -56,8 +61,9 @@ func (db database) awaitCacheableVersion(t *testing.T, l source.Loader) {
 	}
 
 	devtest.Eventually(t, time.Minute, func() string {
-		problem, err := l.(source.Pool).QueryValue(t.Context(), "SELECT IF(CREATE_TIME < NOW() - INTERVAL 1 SECOND, '', 'the table is new') "+
-			"FROM information_schema.TABLES WHERE TABLE_NAME = 'posts' AND TABLE_SCHEMA = '"+db.name+"'")
+		problem, err := l.(source.Pool).QueryValue(t.Context(),
+			"SELECT IF(CREATE_TIME < NOW() - INTERVAL 1 SECOND, '', 'the table is new') "+
+				"FROM information_schema.TABLES WHERE TABLE_NAME = 'posts' AND TABLE_SCHEMA = '"+db.name+"'")
 		must(t, err)
 		return problem
 	})

@@ -28,6 +28,7 @@ func TestParseQueryTemplate_FindsAllIDPlaceholders(t *testing.T) {
 		if want == "" {
 			want = c.sql
 		}
+
 		text, err := ParseQueryTemplate(source.Query{SQL: c.sql}, c.syntax)
 		if got := text.SubstituteIDs("?"); err != nil || got != want {
 			t.Errorf("%s: got %s and %v, want %s", c.sql, got, err, want)
@@ -36,9 +37,14 @@ func TestParseQueryTemplate_FindsAllIDPlaceholders(t *testing.T) {
 }
 
 func TestParseQueryTemplate_RejectsIDPlaceholderOutsideAnInClause(t *testing.T) {
-	for sql, column := range map[string]int{"\né = 42 /*ids*/": 8, "\n(a = 42 /*ids*/)": 9, "\na IN ((1, 2 /*ids*/))": 13} {
+	for sql, column := range map[string]int{
+		"\né = 42 /*ids*/":        8,
+		"\n(a = 42 /*ids*/)":      9,
+		"\na IN ((1, 2 /*ids*/))": 13,
+	} {
 		var mistake *source.QueryError
-		if _, err := ParseQueryTemplate(source.Query{SQL: sql}, postgresSyntax); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
+		_, err := ParseQueryTemplate(source.Query{SQL: sql}, postgresSyntax)
+		if !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
 			t.Errorf("%s: got %v at %+v, want line 2, column %d", sql, err, mistake, column)
 		}
 	}

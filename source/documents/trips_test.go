@@ -16,6 +16,7 @@ func TestLoader_ChargesNoNetworkTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
 		defer client.Close()
+
 		go func() { // answers after 20 ms, plus as many as the request says
 			for request := []byte{0}; ; {
 				if _, err := server.Read(request); err != nil {
@@ -25,16 +26,19 @@ func TestLoader_ChargesNoNetworkTime(t *testing.T) {
 				_, _ = server.Write(request) // the client's read would fail too
 			}
 		}()
+
 		ask := func(work byte) error {
 			_, errWrite := client.Write([]byte{work})
 			_, errRead := io.CopyN(io.Discard, client, 1)
 			return errors.Join(errWrite, errRead)
 		}
+
 		l := new(fakeDatabase).loader(t)
 		l.db.Connect = func(ctx context.Context, _ source.Position) (*fakeDatabase, error) {
 			client = Metered(ctx, client)
 			return &fakeDatabase{}, ask(0)
 		}
+
 		var reported time.Duration
 		ctx, elapsed := source.WithStopwatch(source.WithTimer(t.Context(), func(d time.Duration) { reported += d }))
 		err := l.WithConn(ctx, func(context.Context, *fakeDatabase) error { return errors.Join(ask(3), ask(4)) })

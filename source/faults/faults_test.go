@@ -12,7 +12,8 @@ import (
 )
 
 func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
-	gone, other := errors.New("the slot is gone"), errors.New("something else")
+	gone := errors.New("the slot is gone")
+	other := errors.New("something else")
 	faultOf := func(err error) (*kafkasync.Fault, error) {
 		if errors.Is(err, gone) {
 			return &kafkasync.Fault{Class: kafkasync.Stop, What: "there is no slot", Fix: faults.NewSlot}, gone
@@ -20,20 +21,36 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 		return nil, err
 	}
 	kept := faults.NewRetryableFault("the disk is full", "free space")
+
 	for name, tt := range map[string]struct {
 		err   error
 		want  string
 		class kafkasync.Class
 	}{
-		"a known error":       {fmt.Errorf("deeper: %w", gone), "opening: there is no slot: the slot is gone; to fix: " + faults.NewSlot, kafkasync.Stop},
-		"an unknown error":    {other, "opening: something else", kafkasync.Retry},
-		"a fault":             {fmt.Errorf("deeper: %w", kept), "opening: deeper: the disk is full; to fix: free space", kafkasync.Wait},
-		"a cancelled context": {errors.Join(gone, context.Canceled), "opening: the slot is gone\ncontext canceled", kafkasync.Retry},
+		"a known error": {
+			fmt.Errorf("deeper: %w", gone),
+			"opening: there is no slot: the slot is gone; to fix: " + faults.NewSlot,
+			kafkasync.Stop,
+		},
+		"an unknown error": {other, "opening: something else", kafkasync.Retry},
+		"a fault": {
+			fmt.Errorf("deeper: %w", kept),
+			"opening: deeper: the disk is full; to fix: free space",
+			kafkasync.Wait,
+		},
+		"a cancelled context": {
+			errors.Join(gone, context.Canceled),
+			"opening: the slot is gone\ncontext canceled",
+			kafkasync.Retry,
+		},
 	} {
-		if got := faults.Classify(tt.err, "opening", faultOf); got.Error() != tt.want || kafkasync.ClassOf(got) != tt.class {
-			t.Errorf("%s: got %q of class %v, want %q of class %v", name, got, kafkasync.ClassOf(got), tt.want, tt.class)
+		got := faults.Classify(tt.err, "opening", faultOf)
+		if got.Error() != tt.want || kafkasync.ClassOf(got) != tt.class {
+			t.Errorf("%s: got %q of class %v, want %q of class %v",
+				name, got, kafkasync.ClassOf(got), tt.want, tt.class)
 		}
 	}
+
 	if err := faults.Classify(nil, "opening", faultOf); err != nil {
 		t.Errorf("got %v, want nil for nil", err)
 	}
@@ -44,9 +61,11 @@ func TestWithPipelineName_ReplacesPlaceholderInSuggestedRemedy(t *testing.T) {
 	if err := faults.WithPipelineName(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
 		t.Errorf("got %v, want the placeholder for an unknown name", err)
 	}
+
 	err := faults.WithPipelineName(fmt.Errorf("opening: %w", fault), "shop")
-	if !errors.Is(err, fault) || fault.Fix != "kafkasync recover shop" || err.Error() != "opening: gone; to fix: kafkasync recover shop" {
-		t.Errorf("got %v, want it with the name", err)
+	if !errors.Is(err, fault) || fault.Fix != "kafkasync recover shop" ||
+		err.Error() != "opening: gone; to fix: kafkasync recover shop" {
+		t.Errorf("got %v, want the fault with the pipeline's name", err)
 	}
 }
 
@@ -54,6 +73,7 @@ func TestWithPipelineName_ReplacesPlaceholderInSuggestedRemedy(t *testing.T) {
 // The race detector fails this test if WithPipelineName writes to it.
 func TestWithPipelineName_DoesNotWriteToSharedFault(t *testing.T) {
 	shared := &kafkasync.Fault{What: "the lease has ended", Fix: "wait"}
+
 	var users sync.WaitGroup
 	for range 2 {
 		users.Go(func() {

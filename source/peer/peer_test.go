@@ -16,34 +16,42 @@ func TestSetTCPUserTimeout_FailsConnectionToUnreachableHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	other, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	if err := SetTCPUserTimeout(conn); err != nil {
 		t.Fatal(err)
 	}
 	control(t, conn, func(fd int) error {
-		if ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(timeout.Milliseconds()) {
+		ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+		if err != nil || ms != int(timeout.Milliseconds()) {
 			t.Errorf("got a limit of %d ms and %v, want %s", ms, err, timeout)
 		}
-		// so that the test does not take that long
+		// Shorten the limit, so that the test does not take that long.
 		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 100)
 	})
-	// the peer's kernel drops all packets without acknowledging them
+
+	// The peer's kernel drops all packets without acknowledging them.
 	control(t, other, func(fd int) error {
 		drop := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
-		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &drop[0]})
+		program := &unix.SockFprog{Len: 1, Filter: &drop[0]}
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program)
 	})
+
 	if _, err := conn.Write([]byte("?")); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}

@@ -15,13 +15,15 @@ import (
 
 func TestSortedSet_ReturnsEachEntryOnceInOrder(t *testing.T) {
 	for _, entries := range []int{0, 1, 500, 30_000} { // the last fill several chunks
-		random, dir := rand.New(rand.NewPCG(1, uint64(entries))), t.TempDir()
+		random := rand.New(rand.NewPCG(1, uint64(entries)))
+		dir := t.TempDir()
 		set := scratch.NewSortedSet(dir)
 		defer set.Close()
 
 		var want []string
 		for range entries {
-			entry := strings.Repeat("\x00", random.IntN(50)) + strings.Repeat("ab\xff"[random.IntN(3):], random.IntN(400)*random.IntN(4))
+			entry := strings.Repeat("\x00", random.IntN(50)) +
+				strings.Repeat("ab\xff"[random.IntN(3):], random.IntN(400)*random.IntN(4))
 			want = append(want, entry)
 			if err := set.Add([]byte(entry)); err != nil {
 				t.Fatal(err)
@@ -39,7 +41,8 @@ func TestSortedSet_ReturnsEachEntryOnceInOrder(t *testing.T) {
 
 		want = slices.Compact(slices.Sorted(slices.Values(want)))
 		if !errors.Is(err, io.EOF) || !slices.Equal(got, want) || set.Len() != 0 {
-			t.Errorf("got %d entries, %v and %d unread, want the %d distinct ones in order", len(got), err, set.Len(), len(want))
+			t.Errorf("got %d entries, %v and %d unread, want the %d distinct ones in order",
+				len(got), err, set.Len(), len(want))
 		}
 	}
 }

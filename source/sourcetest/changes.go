@@ -46,7 +46,7 @@ func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 
 			position := f.batch.Changes[i].Place
 			if other, ok := used[position]; ok && other != tx {
-				t.Fatalf("transactions %d and %d both have the place %q", other, tx, position)
+				t.Fatalf("got the position %q for the transactions %d and %d, want one each", position, other, tx)
 			}
 			used[position] = tx
 
@@ -59,7 +59,7 @@ func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 	}
 
 	if len(used) != len(txs) {
-		t.Fatalf("got %d places of %d transactions, want one each", len(used), len(txs))
+		t.Fatalf("got %d positions for %d transactions, want one each", len(used), len(txs))
 	}
 }
 
@@ -103,6 +103,7 @@ func testOldChangeKeepsOldSchema(t *testing.T, w fixture) {
 	}
 	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.startPosition)
+
 	var widths []int
 	var got []changeText
 	for len(got) < len(expectedChanges(txs...)) {
@@ -111,6 +112,7 @@ func testOldChangeKeepsOldSchema(t *testing.T, w fixture) {
 			widths = append(widths, len(f.batch.Changes[i].Table.Columns))
 		}
 	}
+
 	assertSameChanges(t, got, expectedChanges(txs...))
 	for i, want := range []int{2, 3, 3} {
 		if widths[i] != want {
@@ -131,6 +133,7 @@ func testLargeTransaction(t *testing.T, w fixture) {
 	first, last := len(expectedChanges(small)), len(expectedChanges(small, large))
 	var got []changeText
 	var open source.Position // a position that came with part of the large transaction
+
 	for len(got) < len(want) {
 		earlier := len(got)
 		got = append(got, f.readBatch(t)...)
@@ -139,15 +142,18 @@ func testLargeTransaction(t *testing.T, w fixture) {
 		case n > w.MaxChanges:
 			t.Fatalf("got a batch of %d changes, want at most %d", n, w.MaxChanges)
 		case inside && f.batch.Pos != "" && earlier > first:
-			t.Fatalf("got the position %q after %d changes, in the middle of a transaction", f.batch.Pos, len(got))
+			t.Fatalf("got the position %q after %d changes, in the middle of a transaction, want none",
+				f.batch.Pos, len(got))
 		case inside && f.batch.Pos != "":
 			open = f.batch.Pos // the end of the small transaction
 		}
 	}
+
 	assertSameChanges(t, got, want)
 	if len(f.sizes) < 3 {
 		t.Fatalf("got batches of %d changes, want at least three", f.sizes)
 	}
+
 	f.close(t)
 	if open != "" {
 		w.openStream(t, open).expectChanges(t, large, after)

@@ -35,13 +35,15 @@ func (s Step) expectedChanges() []changeText {
 	case Delete:
 		return []changeText{formatChange(s.Row.Table, kafkasync.Deleted, key, "")}
 	case Rekey:
-		return []changeText{formatChange(s.Row.Table, kafkasync.Updated, strings.Join(keyStrings(s.From), ",")+"->"+key, s.Row.Text)}
+		keys := strings.Join(keyStrings(s.From), ",") + "->" + key
+		return []changeText{formatChange(s.Row.Table, kafkasync.Updated, keys, s.Row.Text)}
 	case Truncate:
 		return []changeText{formatChange(s.Row.Table, kafkasync.Truncated, "", "")}
 	case BulkInsert:
 		var all []changeText
 		for i := range s.Count {
-			all = append(all, formatChange(Items, kafkasync.Created, strconv.FormatInt(s.Row.Key[0]+int64(i), 10), s.Row.Text))
+			id := strconv.FormatInt(s.Row.Key[0]+int64(i), 10)
+			all = append(all, formatChange(Items, kafkasync.Created, id, s.Row.Text))
 		}
 		return all
 	default:
@@ -68,14 +70,16 @@ func toChangeText(c *source.Change, prefix string) (changeText, error) {
 	case !slices.Equal(c.Table.PrimaryKey, keyColumnsOf(table)):
 		return "", fmt.Errorf("%s: got the primary key %q, want %q", table, c.Table.PrimaryKey, keyColumnsOf(table))
 	}
+
 	if c.Op == kafkasync.Truncated {
 		if c.New != nil || c.Old != nil {
-			return "", fmt.Errorf("%s: a truncate with rows", table)
+			return "", fmt.Errorf("%s: got a truncate with rows, want none", table)
 		}
 		return formatChange(table, c.Op, "", ""), nil
 	}
 	if (c.New == nil) != (c.Op == kafkasync.Deleted) {
-		return "", fmt.Errorf("%s: op %v with the new row %v", table, c.Op, c.New)
+		return "", fmt.Errorf("%s: got the op %v with the new row %v, want a new row unless it is a delete",
+			table, c.Op, c.New)
 	}
 	return formatRowChange(c, table)
 }
@@ -89,17 +93,20 @@ func formatRowChange(c *source.Change, table string) (changeText, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s, old row: %w", table, err)
 	}
+
 	switch {
 	case c.Op == kafkasync.Deleted:
 		return formatChange(table, c.Op, old, ""), nil
 	case c.Op == kafkasync.Created && c.Old != nil:
-		return "", fmt.Errorf("%s: a new row with an old one", table)
+		return "", fmt.Errorf("%s: got an insert with an old row, want none", table)
 	case old != "" && old != key:
 		key = old + "->" + key
 	}
+
 	at := slices.Index(c.Table.Columns, textColumnName(table))
 	if at < 0 || c.New[at].Kind != source.Text {
-		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s", table, c.Table.Columns, c.New, textColumnName(table))
+		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s",
+			table, c.Table.Columns, c.New, textColumnName(table))
 	}
 	return formatChange(table, c.Op, key, string(c.New[at].Bytes)), nil
 }

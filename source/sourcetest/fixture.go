@@ -39,15 +39,16 @@ func (w *fixture) prepareFirstStart(t *testing.T, state *FakeState) source.Posit
 	w.memory = state
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
+
 	head, err := w.db.Source(t).PrepareFirstStart(ctx, state)
 	if err != nil {
-		t.Fatalf("Head: %v", err)
+		t.Fatalf("PrepareFirstStart: %v", err)
 	}
 	if head == "" {
-		t.Fatal("Head: got no position")
+		t.Fatal("PrepareFirstStart: got no position, want one")
 	}
 	if !state.WasServerSetupEverStarted() {
-		t.Fatal("Head: the server was prepared under an intent that nobody had declared")
+		t.Fatal("PrepareFirstStart: got no call of MarkServerSetupStarted, want one before the server is changed")
 	}
 	return head
 }
@@ -83,6 +84,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	w.memory = w.memory.AfterPipelineRestart()
+
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
@@ -116,8 +118,9 @@ func (f *streamReader) readBatch(t *testing.T) []changeText {
 		t.Fatalf("Next: %v", err)
 	}
 	if len(f.batch.Changes) == 0 && f.batch.Pos == "" {
-		t.Fatal("Next: got an empty batch without a position")
+		t.Fatal("Next: got an empty batch, want changes or a position")
 	}
+
 	var all []changeText
 	for i := range f.batch.Changes {
 		one, err := toChangeText(&f.batch.Changes[i], f.prefix)
@@ -126,6 +129,7 @@ func (f *streamReader) readBatch(t *testing.T) []changeText {
 		}
 		all = append(all, one)
 	}
+
 	if f.batch.Pos != "" {
 		f.pos = f.batch.Pos
 	}
@@ -141,11 +145,13 @@ func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 	began := time.Now()
 	for len(all) < n || !settled {
 		if time.Since(began) > timeout {
-			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position", len(all), timeout, f.pos, n)
+			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position",
+				len(all), timeout, f.pos, n)
 		}
 		got := f.readBatch(t)
 		all = append(all, got...)
-		settled = f.batch.Pos != "" && (f.ahead == nil || len(got) == 0 || !f.ahead(t, f.batch.Changes[len(got)-1].Place, f.pos))
+		settled = f.batch.Pos != "" &&
+			(f.ahead == nil || len(got) == 0 || !f.ahead(t, f.batch.Changes[len(got)-1].Place, f.pos))
 	}
 	return all
 }
@@ -176,6 +182,7 @@ func assertSameChanges(t *testing.T, got, want []changeText) {
 	if slices.Equal(got, want) {
 		return
 	}
+
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
 			t.Fatalf("got %d changes, want %d; they differ at %d: got %q, want %q",

@@ -155,7 +155,12 @@ func (s Step) rowChanges(table *source.Table) []change {
 	case BulkInsert:
 		var all []change
 		for i := range s.Count {
-			all = append(all, change{table: table, op: kafkasync.Created, key: []int64{s.Row.Key[0] + int64(i)}, text: s.Row.Text})
+			all = append(all, change{
+				table: table,
+				op:    kafkasync.Created,
+				key:   []int64{s.Row.Key[0] + int64(i)},
+				text:  s.Row.Text,
+			})
 		}
 		return all
 	default:
@@ -227,7 +232,11 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 
 	if !memory.ServerSetupStarted() {
 		if m.hasSlot() {
-			return "", &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot exists already", Risk: "what it was read by"}
+			return "", &kafkasync.Fault{
+				Class: kafkasync.Stop,
+				What:  "the slot exists already",
+				Risk:  "what it was read by",
+			}
 		}
 		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err

@@ -50,7 +50,11 @@ func (r memoryReader) BuildRowWithZeroKey(_ context.Context, table string, b *so
 
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
-	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(r.m.tables[name].PrimaryKey))}
+	row := change{
+		table: r.m.tables[name],
+		op:    kafkasync.Refreshed,
+		key:   make([]int64, len(r.m.tables[name].PrimaryKey)),
+	}
 	b.Changes = append(b.Changes, row.toBackfillRow(b))
 	return nil
 }

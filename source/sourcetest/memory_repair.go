@@ -50,7 +50,9 @@ func (m *Memory) DropServerObjects(ctx context.Context) (left []string, err erro
 }
 
 // RecoverFromLogLoss implements source.Repairable: it moves the slot to the end of the log.
-func (m *Memory) RecoverFromLogLoss(context.Context, source.Position, source.Position, source.PipelineState) (source.Position, error) {
+func (m *Memory) RecoverFromLogLoss(
+	context.Context, source.Position, source.Position, source.PipelineState,
+) (source.Position, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.slotExists = true

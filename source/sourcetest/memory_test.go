@@ -16,7 +16,7 @@ type database struct{ *sourcetest.Memory }
 func (d database) Source(*testing.T) source.Source     { return d.Memory }
 func (d database) Exec(_ *testing.T, tx sourcetest.Tx) { d.Commit(tx) }
 
-// rolled-back transactions are not logged
+// Rollback does nothing, because rolled-back transactions are not logged.
 func (d database) Rollback(_ *testing.T, _ sourcetest.Tx) {}
 
 func TestMemory_PassesSourceSuite(t *testing.T) {
@@ -38,14 +38,17 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.ItemRow(1, "one")}})
 	stream, err := m.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := stream.Confirm(t.Context(), m.EndPosition()); err == nil {
-		t.Error("Confirm beyond what was read: got no error")
+		t.Error("Confirm beyond what was read: got no error, want one")
 	}
+
 	var b source.Batch
 	if err := stream.Next(t.Context(), &b); err != nil {
 		t.Fatal(err)
@@ -56,6 +59,7 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err := stream.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := m.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup()); err == nil {
 		t.Errorf("Open(%q) behind the confirmed %q: got a stream, want an error", head, m.ConfirmedPosition())
 	}
@@ -69,10 +73,11 @@ func TestInMemorySource_PrepareFirstStartReturnsInjectedError(t *testing.T) {
 		}
 		return nil
 	})
+
 	if _, err := m.PrepareFirstStart(t.Context(), sourcetest.NewState()); !errors.Is(err, want) {
 		t.Fatalf("got the error %v, want %v", err, want)
 	}
 	if m.ConfirmedPosition() == "" {
-		t.Error("a call that failed after it took effect has left nothing behind")
+		t.Error("got no slot after a failure that followed its creation, want one")
 	}
 }

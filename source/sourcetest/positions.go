@@ -14,6 +14,7 @@ func testFirstStartSkipsOlderChanges(t *testing.T, h Harness) {
 	w := fixture{Harness: h, db: h.New(t)}
 	w.commitTransactions(t, Tx{insertItem(1, "before")})
 	w.startPosition = w.prepareFirstStart(t, NewState())
+
 	after := Tx{insertItem(2, "after")}
 	w.commitTransactions(t, after)
 	w.openStream(t, w.startPosition).expectChanges(t, after)
@@ -27,6 +28,7 @@ func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 	if !h.Prepares {
 		return
 	}
+
 	after := Tx{insertItem(1, "after")}
 	w.commitTransactions(t, after)
 
@@ -34,8 +36,9 @@ func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 	_, err := w.db.Source(t).PrepareFirstStart(t.Context(), fresh)
 	assertErrorClass(t, err, kafkasync.Stop)
 	if fresh.WasServerSetupEverStarted() {
-		t.Fatal("Head: an intent was declared over what belongs to somebody else: the next run would adopt it")
+		t.Fatal("PrepareFirstStart: got a setup marked despite a foreign slot, want none: a restart would adopt it")
 	}
+
 	adopted := w.prepareFirstStart(t, NewStateAfterCrashInSetup())
 	w.openStream(t, adopted).expectChanges(t, after)
 }
@@ -46,13 +49,14 @@ func testFirstStartRegistersTables(t *testing.T, w fixture) {
 	var names []string
 	for _, c := range w.memory.CapturedTables() {
 		if c.ID == "" || c.Since != "" || c.Until != "" {
-			t.Errorf("got %+v, want it told from another table of its name, and covered from the first position on", c)
+			t.Errorf("got %+v, want a table with an ID, captured from the first position on", c)
 		}
 		names = append(names, c.Table)
 	}
+
 	slices.Sort(names)
 	if want := []string{w.Prefix + Items, w.Prefix + Lines}; !slices.Equal(names, want) {
-		t.Errorf("got %q covered, want %q", names, want)
+		t.Errorf("got %q captured, want %q", names, want)
 	}
 	if gaps := w.memory.Gaps(); len(gaps) != 0 {
 		t.Errorf("got the gaps %+v, want none", gaps)
@@ -68,6 +72,7 @@ func testReopenAtEveryPosition(t *testing.T, w fixture) {
 		{deleteItem(1), insertItem(1, "c")},
 		{{Kind: Rekey, From: []int64{2}, Row: ItemRow(3, "d")}},
 	}
+
 	at := []source.Position{w.startPosition}
 	f := w.openStream(t, w.startPosition)
 	for _, tx := range txs {
@@ -81,6 +86,7 @@ func testReopenAtEveryPosition(t *testing.T, w fixture) {
 		again.expectChanges(t, txs[done:]...)
 		again.close(t)
 	}
+
 	// A stream opened at the last position returns no changes until the next commit.
 	end := w.openStream(t, at[len(txs)])
 	w.commitAndExpect(t, end, Tx{insertItem(4, "e")})
@@ -125,6 +131,7 @@ func testConfirmDuringNext(t *testing.T, w fixture) {
 	defer cancel()
 	confirmed := make(chan error, 1)
 	pos := f.pos
+
 	go func() {
 		var err error
 		for range 20 {
@@ -134,6 +141,7 @@ func testConfirmDuringNext(t *testing.T, w fixture) {
 		}
 		confirmed <- err
 	}()
+
 	w.commitAndExpect(t, f, Tx{insertItem(2, "second")})
 	if err := <-confirmed; err != nil {
 		t.Fatalf("Confirm beside Next: %v", err)
@@ -153,6 +161,7 @@ func testInvalidPositionRejected(t *testing.T, w fixture) {
 // would retain all of its WAL while the captured tables are idle.
 func testPositionAdvancesWhenIdle(t *testing.T, w fixture) {
 	f := w.openAndReadOneChange(t)
+
 	ctx, cancel := context.WithTimeout(t.Context(), w.IdleWithin)
 	defer cancel()
 	before := f.pos
@@ -163,10 +172,10 @@ func testPositionAdvancesWhenIdle(t *testing.T, w fixture) {
 			t.Fatalf("waiting for the position to move past %q: %v", before, err)
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("the position is still %q after %v", f.pos, w.IdleWithin)
+			t.Fatalf("got the position %q after %v, want a later one", f.pos, w.IdleWithin)
 		}
 		if len(f.batch.Changes) > 0 {
-			t.Fatalf("got %d changes of a table that is not captured", len(f.batch.Changes))
+			t.Fatalf("got %d changes of a table that is not captured, want none", len(f.batch.Changes))
 		}
 		if f.batch.Pos != "" {
 			f.pos = f.batch.Pos

@@ -32,18 +32,20 @@ func testNextHonorsCancel(t *testing.T, w fixture) {
 		}
 	}()
 	cancel(errEnded)
+
 	select {
 	case err := <-ended:
 		if !errors.Is(err, errEnded) && !errors.Is(err, context.Canceled) {
 			t.Fatalf("Next: got the error %v after its context ended, want the context's", err)
 		}
 	case <-time.After(cancelTimeout):
-		t.Fatalf("Next has not returned %v after its context ended", cancelTimeout)
+		t.Fatalf("Next: got no return %v after its context ended, want one", cancelTimeout)
 	}
 
 	// Confirm must still work: a pipeline confirms its last checkpoint after reading has ended.
 	f.confirm(t, f.pos)
 	f.close(t)
+
 	second := Tx{insertItem(2, "second")}
 	w.commitTransactions(t, second)
 	w.openStream(t, f.pos).expectChanges(t, second)
@@ -59,6 +61,7 @@ func testStreamOutlivesContext(t *testing.T, w fixture) {
 		t.Fatalf("Open: %v", err)
 	}
 	cancel()
+
 	f := &streamReader{stream: stream, prefix: w.Prefix, ahead: w.Ahead}
 	w.commitAndExpect(t, f, Tx{insertItem(1, "after")})
 	f.confirm(t, f.pos)
@@ -69,6 +72,7 @@ func testStreamCanBeClosedTwice(t *testing.T, w fixture) {
 	f := w.openAndReadOneChange(t)
 	f.close(t)
 	f.close(t)
+
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	if err := f.stream.Next(ctx, &f.batch); err == nil || ctx.Err() != nil {
@@ -90,19 +94,23 @@ func testBusyCaller(t *testing.T, w fixture) {
 	next := func() { returned <- f.stream.Next(ctx, &f.batch) }
 
 	go next()
-	w.commitTransactions(t, Tx{insertItem(-1, "small")}, Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: w.MaxChanges}})
+	w.commitTransactions(t, Tx{insertItem(-1, "small")},
+		Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: w.MaxChanges}})
 	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) != w.MaxChanges {
-		t.Fatalf("got %d changes and the errors %v and %v, want a full batch of %d", len(f.batch.Changes), err, ctx.Err(), w.MaxChanges)
+		t.Fatalf("got %d changes and the errors %v and %v, want a full batch of %d",
+			len(f.batch.Changes), err, ctx.Err(), w.MaxChanges)
 	}
 
 	go next()
 	w.commitTransactions(t, Tx{insertItem(-2, "small")})
 	const waiting = 2 // the bulk insert's last row, and this one; they fill a small batch
 	if waiting < w.MaxChanges && len(returned) > 0 {
-		t.Fatal("Next has returned a partial batch to a busy caller")
+		t.Fatal("Next: got a partial batch for a busy caller, want it held back")
 	}
+
 	close(busy)
 	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) == 0 {
-		t.Fatalf("got %d changes and the errors %v and %v, want the changes that were held", len(f.batch.Changes), err, ctx.Err())
+		t.Fatalf("got %d changes and the errors %v and %v, want the changes that were held",
+			len(f.batch.Changes), err, ctx.Err())
 	}
 }

@@ -69,6 +69,7 @@ func outline(q *sqltree.Query) string {
 		}
 		b.WriteString("{" + outline(operand) + "}")
 	}
+
 	if s := q.Select; s != nil {
 		for _, o := range s.Outputs {
 			fmt.Fprintf(&b, "<%s|%s>", formatTokens(o.Expr), o.Alias)
@@ -80,6 +81,7 @@ func outline(q *sqltree.Query) string {
 			b.WriteString(" ?" + formatTokens(s.Where))
 		}
 	}
+
 	if len(q.Limit) > 0 {
 		b.WriteString(" #" + formatTokens(q.Limit))
 	}
@@ -89,7 +91,8 @@ func outline(q *sqltree.Query) string {
 func outlineFrom(f *sqltree.From) string {
 	switch j := f.Join; {
 	case j != nil:
-		return fmt.Sprintf("[%s %c %s %s%s]", outlineFrom(j.Left), "ILRF"[j.Kind], outlineFrom(j.Right), formatTokens(j.On), strings.Join(j.Using, ","))
+		return fmt.Sprintf("[%s %c %s %s%s]",
+			outlineFrom(j.Left), "ILRF"[j.Kind], outlineFrom(j.Right), formatTokens(j.On), strings.Join(j.Using, ","))
 	case f.Query != nil:
 		return "{" + outline(f.Query) + "}:" + f.Alias
 	}
@@ -100,10 +103,25 @@ var parseCases = []struct {
 	syntax    sqltree.Syntax
 	sql, want string
 }{
-	{postgres, "SELECT a b, c AS from, d IS DISTINCT FROM e, f::double precision FROM t;", "<a|b><c|from><d is distinct from e|><f :: double precision|> t:"},
-	{postgres, "SELECT interval '1' day, CASE WHEN a THEN b END, NOT c, sum(d) OVER w", "<interval '1' day|><case when a then b end|><not c|><sum (d) over w|>"},
-	{postgres, "SELECT FROM a LEFT OUTER JOIN b ON left(x, 1) = y FULL JOIN s.c k USING (x, y)", " [[a: L b: left (x , 1) = y] F s/c:k x,y]"},
-	{postgres, "SELECT FROM ((SELECT 1) q JOIN f(x) WITH ORDINALITY u (a, n) ON true)", " [{<1|>}:q I f (x) with ordinality:u true]"},
+	{
+		postgres, "SELECT a b, c AS from, d IS DISTINCT FROM e, f::double precision FROM t;",
+		"<a|b><c|from><d is distinct from e|><f :: double precision|> t:",
+	},
+	{
+		postgres,
+		"SELECT interval '1' day, CASE WHEN a THEN b END, NOT c, sum(d) OVER w",
+		"<interval '1' day|><case when a then b end|><not c|><sum (d) over w|>",
+	},
+	{
+		postgres,
+		"SELECT FROM a LEFT OUTER JOIN b ON left(x, 1) = y FULL JOIN s.c k USING (x, y)",
+		" [[a: L b: left (x , 1) = y] F s/c:k x,y]",
+	},
+	{
+		postgres,
+		"SELECT FROM ((SELECT 1) q JOIN f(x) WITH ORDINALITY u (a, n) ON true)",
+		" [{<1|>}:q I f (x) with ordinality:u true]",
+	},
 	{
 		postgres, "WITH w AS NOT MATERIALIZED (VALUES (1), (2)) (SELECT 1 LIMIT 1) EXCEPT ALL SELECT 2 OFFSET 3",
 		"w={{{<1|column1>} union all {<2|column1>}}} {<1|> #limit 1} except all {<2|>} #offset 3",
@@ -114,11 +132,13 @@ var parseCases = []struct {
 	{postgres, "SELECT 1; SELECT 2", `unsupported syntax at "SELECT"`},
 	{postgres, "TABLE a", `unsupported syntax at "TABLE"`},
 	{
-		mysql, "SELECT SQL_NO_CACHE offset, a DIV b, c AS 'd' FROM t FORCE INDEX (i) STRAIGHT_JOIN (u, v) WHERE window = 1 LIMIT 1, 2",
+		mysql, "SELECT SQL_NO_CACHE offset, a DIV b, c AS 'd' FROM t FORCE INDEX (i) STRAIGHT_JOIN (u, v) " +
+			"WHERE window = 1 LIMIT 1, 2",
 		"<offset|><a DIV b|><c|d> [t: I [u: I v: ] ] ?window = 1 #LIMIT 1 , 2",
 	},
 	{
-		mysql, "SELECT 1 FROM t LEFT JOIN u FORCE INDEX FOR JOIN (i) USE KEY FOR ORDER BY (j) IGNORE INDEX FOR GROUP BY (k) ON x",
+		mysql, "SELECT 1 FROM t LEFT JOIN u FORCE INDEX FOR " +
+			"JOIN (i) USE KEY FOR ORDER BY (j) IGNORE INDEX FOR GROUP BY (k) ON x",
 		"<1|> [t: L u: x]",
 	},
 	{mysql, "SELECT 1 FROM t LEFT JOIN u PARTITION (p) ON x", `unsupported syntax at "PARTITION"`},
@@ -131,6 +151,7 @@ func TestParse_SplitsSelectIntoClausesAndRejectsUnsupportedSyntax(t *testing.T) 
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		q, err := sqltree.Parse(tokens, c.syntax)
 		got := fmt.Sprint(err)
 		if err == nil {
@@ -149,7 +170,8 @@ func copiedSQL(tokens []sqltree.Token) string {
 		if t.Space {
 			b.WriteByte(' ')
 		}
-		if b.WriteString(t.Text); t.Kind == sqltree.Group {
+		b.WriteString(t.Text)
+		if t.Kind == sqltree.Group {
 			b.WriteString(copiedSQL(t.Inner) + map[string]string{"(": ")", "[": "]"}[t.Text])
 		}
 	}
@@ -160,22 +182,25 @@ func FuzzParse(f *testing.F) {
 	for _, c := range append(lexCases, parseCases...) {
 		f.Add(c.sql, c.syntax.MySQL)
 	}
+
 	f.Fuzz(func(t *testing.T, sql string, isMySQL bool) {
 		syntax := sqltree.Syntax{MySQL: isMySQL}
 		tokens, err := sqltree.Lex(sql, syntax)
 		if err != nil {
 			return
 		}
+
 		if q, err := sqltree.Parse(tokens, syntax); err == nil {
 			outline(q)
 		}
+
 		copied := copiedSQL(tokens)
 		if isMySQL && strings.Contains(copied+" ", "-- ") {
 			// Two minus signs before a comment.
 			return
 		}
 		if again, err := sqltree.Lex(copied, syntax); err != nil || copiedSQL(again) != copied {
-			t.Errorf("a copy of %q reads as %q, %v", sql, copiedSQL(again), err)
+			t.Errorf("got %q and %v for a copy of %q, want the same tokens", copiedSQL(again), err, sql)
 		}
 	})
 }

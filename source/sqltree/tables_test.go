@@ -21,6 +21,7 @@ func TestTableNames_FindsNamesInFromClauses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var names []string
 		for _, path := range sqltree.TableNames(tokens) {
 			names = append(names, strings.Join(path, "."))

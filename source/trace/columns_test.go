@@ -41,12 +41,13 @@ func TestTrace_ListsUsedColumnsUnlessANewOneCouldBeRead(t *testing.T) {
 		{"postgres", "SELECT r.id, p.xmin::text AS n" + joined, "*", "*"},
 	}
 
-	onAll(t, func(t *testing.T, db *database) {
+	onEachServer(t, func(t *testing.T, db *database) {
 		db.run(t,
 			"CREATE TABLE r (id int PRIMARY KEY, x int)",
 			"CREATE TABLE p (pid int PRIMARY KEY, y int, total int GENERATED ALWAYS AS (y + 1) STORED)",
 			"CREATE VIEW v AS SELECT r.id, p.y"+joined,
-			"CREATE FUNCTION hidden() RETURNS bigint "+db.either("", "READS SQL DATA")+" RETURN (SELECT count(*) FROM p)")
+			"CREATE FUNCTION hidden() RETURNS bigint "+db.either("",
+				"READS SQL DATA")+" RETURN (SELECT count(*) FROM p)")
 
 		for _, c := range cases {
 			if c.only != "" && c.only != db.either("postgres", "mysql") {

@@ -40,11 +40,13 @@ func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, l
 		f.index, f.pending = maps.Clone(f.current), nil
 		return
 	}
+
 	counts.changed += len(differing(before, f.current))
 	if late && len(f.pending) == 0 {
 		f.pending = append(f.pending, changes)
 		return
 	}
+
 	load := func(changes []change) {
 		for _, key := range w.affected(t, f.trace, changes) {
 			f.index[key] = f.current[key]
@@ -55,19 +57,24 @@ func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, l
 	if late {
 		return
 	}
+
 	for _, earlier := range f.pending {
 		load(earlier)
 	}
-	if f.pending = nil; len(differing(f.index, f.current)) > 0 {
-		t.Errorf("documents %v are stale\n%s\nrows: %v%s", differing(f.index, f.current), f.sql, w.state, describe(f.trace))
+	f.pending = nil
+	if len(differing(f.index, f.current)) > 0 {
+		t.Errorf("got the stale documents %v, want none\n%s\nrows: %v%s",
+			differing(f.index, f.current), f.sql, w.state, describe(f.trace))
 		f.index = maps.Clone(f.current)
 	}
 }
 
 func TestTrace_RandomQueriesFindEveryAffectedDocument(t *testing.T) {
 	tier.Set(t, tier.Stores)
-	onAll(t, func(t *testing.T, db *database) {
-		w, g := newTestSchema(t, db), &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
+	onEachServer(t, func(t *testing.T, db *database) {
+		w := newTestSchema(t, db)
+		g := &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
+
 		start := state{}
 		for range 2 * idRange {
 			for _, table := range testTables {
@@ -75,6 +82,7 @@ func TestTrace_RandomQueriesFindEveryAffectedDocument(t *testing.T) {
 			}
 		}
 		w.move(t, start)
+
 		var stores []*simulatedStore
 		for n := 0; len(stores) < *queries; n++ {
 			sql := g.query()
@@ -85,20 +93,25 @@ func TestTrace_RandomQueriesFindEveryAffectedDocument(t *testing.T) {
 				t.Fatalf("%s: %v", sql, err)
 			}
 		}
+
 		traced := 0
 		for i, f := range stores {
 			if i%3 == 0 { // the analysis then reads the text as the server prints it
 				db.run(t, fmt.Sprintf("CREATE VIEW stored%d AS %s", i, f.sql))
 				f.sql = fmt.Sprintf("SELECT * FROM stored%d", i)
 			}
-			f.trace, f.current = db.trace(t, f.sql), w.documents(t, f.sql)
-			if f.index = maps.Clone(f.current); untraced(f.trace) == "" {
+			f.trace = db.trace(t, f.sql)
+			f.current = w.documents(t, f.sql)
+			f.index = maps.Clone(f.current)
+			if untraced(f.trace) == "" {
 				traced++
 			}
-			if text := describe(f.trace); len(f.trace.Volatile) > 0 || strings.Contains(text, source.ErrLookupFailed.Error()) {
-				t.Errorf("the analysis has failed for\n%s%s", f.sql, text)
+			text := describe(f.trace)
+			if len(f.trace.Volatile) > 0 || strings.Contains(text, source.ErrLookupFailed.Error()) {
+				t.Errorf("got a failed analysis, want a trace for\n%s%s", f.sql, text)
 			}
 		}
+
 		var counts tally
 		for n := range *batches {
 			next := maps.Clone(w.state)
@@ -106,15 +119,20 @@ func TestTrace_RandomQueriesFindEveryAffectedDocument(t *testing.T) {
 			for range 1 + g.IntN(5) {
 				g.mutate(next, g.pick(tables...))
 			}
-			changes, late := w.move(t, next), g.chance(30) && n < *batches-1
+
+			changes := w.move(t, next)
+			late := g.chance(30) && n < *batches-1
 			for _, f := range stores {
 				f.follow(t, w, changes, late, &counts)
 			}
 		}
-		t.Logf("%d of %d queries are fully traced; %d documents were loaded for %d changed ones", traced, len(stores), counts.loaded, counts.changed)
+
+		t.Logf("%d of %d queries are fully traced; %d documents were loaded for %d changed ones",
+			traced, len(stores), counts.loaded, counts.changed)
 		// These limits fail an analysis that always gives up, or that returns all keys.
 		if traced*100 < len(stores)*50 || counts.changed < len(stores)**batches/8 || counts.loaded > 4*counts.changed {
-			t.Error("want at least half of the queries traced, a changed document for every eighth batch, and at most four loads for each")
+			t.Error("got the counts above, want at least half of the queries traced, " +
+				"a changed document for every eighth batch, and at most four loads for each")
 		}
 	})
 }

@@ -13,9 +13,11 @@ import (
 
 func TestFilters_HoldOnlyCertainConditions(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
-		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);CREATE TABLE m (id int PRIMARY KEY, owner int, k varchar(20), n int, gone date, live bool);"+
+	onEachServer(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);"+
+			"CREATE TABLE m (id int PRIMARY KEY, owner int, k varchar(20), n int, gone date, live bool);"+
 			"CREATE VIEW prices AS SELECT * FROM m WHERE k = 'price'")
+
 		const join = "LEFT JOIN m ON m.owner = r.id "
 		for from, want := range map[string]string{
 			join + "AND m.k = 'price '":                  "[{k [price] false}]",
@@ -43,23 +45,36 @@ func TestFilters_HoldOnlyCertainConditions(t *testing.T) {
 
 func TestFilter_PassesWhatCollationEquates(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
-		collations := []string{"utf8mb4_unicode_520_ci", "utf8mb4_general_ci", "utf8mb4_bin", "latin1_swedish_ci", "utf8mb4_roman_ci"}
+	onEachServer(t, func(t *testing.T, db *database) {
+		collations := []string{
+			"utf8mb4_unicode_520_ci",
+			"utf8mb4_general_ci",
+			"utf8mb4_bin",
+			"latin1_swedish_ci",
+			"utf8mb4_roman_ci",
+		}
 		if db.kind == pg {
 			collations = []string{`"C"`}
 		}
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY)")
+
 		for _, collation := range collations {
 			db.run(t, "DROP TABLE IF EXISTS m", "CREATE TABLE m (owner int, k varchar(20) COLLATE "+collation+")",
-				"INSERT INTO m (k) VALUES ('_price'), ('_PRICE'), ('_price '), ('_pricé'), ('_pri\x01ce'), ('_prjce'), ('price'), ('-price'), ('_pri ce')")
-			filters := db.dependency(db.trace(t, "SELECT r.id FROM r JOIN m ON owner = r.id AND k = '_price'"), "m").Filters
+				"INSERT INTO m (k) VALUES ('_price'), ('_PRICE'), ('_price '), ('_pricé'), ('_pri\x01ce'), "+
+					"('_prjce'), ('price'), ('-price'), ('_pri ce')")
+			tr := db.trace(t, "SELECT r.id FROM r JOIN m ON owner = r.id AND k = '_price'")
+			filters := db.dependency(tr, "m").Filters
+
 			rejects := func(row []string) bool {
 				return len(filters) > 0 && filters[0].Rejects(source.Value{Kind: source.Text, Bytes: []byte(row[0])})
 			}
+
 			equal, err := db.query("SELECT k FROM m WHERE k = '_price'")
 			must(t, err)
-			if slices.ContainsFunc(equal, rejects) || rejects([]string{"_edit_lock"}) == strings.Contains(collation, "roman") {
-				t.Errorf("%s: got %v, want a filter that passes %q, or none for a language's collation", collation, filters, equal)
+			if slices.ContainsFunc(equal, rejects) ||
+				rejects([]string{"_edit_lock"}) == strings.Contains(collation, "roman") {
+				t.Errorf("%s: got %v, want a filter that passes %q, or none for a language's collation",
+					collation, filters, equal)
 			}
 		}
 	})
@@ -67,26 +82,35 @@ func TestFilter_PassesWhatCollationEquates(t *testing.T) {
 
 func TestAdvice_GivesConditionForConvertedJoinColumn(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
-		collate, toInt := db.either("", " COLLATE utf8mb4_unicode_520_ci"), db.either("::int", "")
-		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, code varchar(9)"+collate+" UNIQUE);CREATE TABLE files (id int PRIMARY KEY, url text);"+
-			"CREATE TABLE media (id int PRIMARY KEY, kind varchar(9), owner varchar(36)"+db.either("", " COLLATE utf8mb3_unicode_ci")+");"+
+	onEachServer(t, func(t *testing.T, db *database) {
+		collate := db.either("", " COLLATE utf8mb4_unicode_520_ci")
+		toInt := db.either("::int", "")
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, code varchar(9)"+collate+" UNIQUE);"+
+			"CREATE TABLE files (id int PRIMARY KEY, url text);"+
+			"CREATE TABLE media (id int PRIMARY KEY, kind varchar(9), owner varchar(36)"+db.either("",
+			" COLLATE utf8mb3_unicode_ci")+");"+
 			"CREATE TABLE meta (id int PRIMARY KEY, owner int, kind varchar(9), val text"+collate+");"+
-			"CREATE INDEX morph ON media (kind, owner);CREATE INDEX of_owner ON meta (owner);CREATE INDEX of_kind ON meta (kind)")
+			"CREATE INDEX morph ON media (kind, owner);CREATE INDEX of_owner ON meta (owner);"+
+			"CREATE INDEX of_kind ON meta (kind)")
 		db.fill(t, "r", "n, n", 1500)
 		db.fill(t, "files", "n, 'url'", 1500)
 		db.fill(t, "media", "n, concat('k', n % 3), n", 4500)
 		db.fill(t, "meta", "n, n, concat('k', n % 3), n", 4500)
+
 		queries := []string{
 			"SELECT r.id, (SELECT count(*) FROM media m WHERE m.kind = 'k1' AND m.owner" + toInt + " = r.id %s) AS n FROM r",
-			"SELECT r.id, f.url FROM r LEFT JOIN meta m ON m.owner = r.id AND m.kind = 'k1' LEFT JOIN files f ON f.id = m.val" + toInt + " %s",
+			"SELECT r.id, f.url FROM r LEFT JOIN meta m ON m.owner = r.id AND m.kind = 'k1' " +
+				"LEFT JOIN files f ON f.id = m.val" + toInt + " %s",
 		}
 		if db.kind != pg {
-			queries = append(queries, "SELECT r.id, (SELECT count(*) FROM media m WHERE m.kind = 'k1' AND m.owner = r.code %s) AS n FROM r")
+			queries = append(queries, "SELECT r.id, (SELECT count(*) FROM media m "+
+				"WHERE m.kind = 'k1' AND m.owner = r.code %s) AS n FROM r")
 		}
+
 		scans := func(d source.Dependency) bool {
 			return slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.Scans })
 		}
+
 		for _, sql := range queries {
 			tr := db.trace(t, fmt.Sprintf(sql, ""))
 			advised := fixes(tr, source.AdviceCondition)
@@ -97,13 +121,14 @@ func TestAdvice_GivesConditionForConvertedJoinColumn(t *testing.T) {
 			if _, index, needed := strings.Cut(advised[0], "then run "); needed {
 				db.run(t, index)
 				if !scans(db.dependency(db.trace(t, fmt.Sprintf(sql, "")), "files")) {
-					t.Errorf("%s: the index alone lifts the throttle", sql)
+					t.Errorf("%s: got no scan with only the index, want one until the condition is added", sql)
 				}
 			}
+
 			tr = db.trace(t, fmt.Sprintf(sql, regexp.MustCompile(`AND [^;]*`).FindString(advised[0])))
 			left := slices.Concat(fixes(tr, source.AdviceCondition), fixes(tr, source.AdviceIndex))
 			if len(left) > 0 || untraced(tr) != "" || slices.ContainsFunc(tr.Tables, scans) {
-				t.Errorf("after %q, got the advice %q%s", advised, left, describe(tr))
+				t.Errorf("after %q: got the advice %q, want none%s", advised, left, describe(tr))
 			}
 		}
 	})

@@ -18,7 +18,12 @@ type fakeCatalog struct{}
 
 func (fakeCatalog) Relation(_ context.Context, path []string) (*trace.Relation, error) {
 	name := path[len(path)-1]
-	r := &trace.Relation{Name: "public." + name, SQL: trace.Dialect{}.Quote(name), Identity: []string{"id"}, WholeRow: name != "k"}
+	r := &trace.Relation{
+		Name:     "public." + name,
+		SQL:      trace.Dialect{}.Quote(name),
+		Identity: []string{"id"},
+		WholeRow: name != "k",
+	}
 	for _, column := range testColumns {
 		r.Columns = append(r.Columns, trace.Column{Name: column, Type: "int", Family: "integer", Exact: column != "v"})
 	}
@@ -40,7 +45,7 @@ func analyzeAny(t *testing.T, sql string, mysql bool) *source.Trace {
 	})
 	must(t, err)
 	if !slices.ContainsFunc(tr.Tables, func(d source.Dependency) bool { return d.Table == "public.r" }) {
-		t.Errorf("%s: the root table is missing", sql)
+		t.Errorf("%s: got a trace without the root table, want it included", sql)
 	}
 	return tr
 }
@@ -64,11 +69,13 @@ func TestAnalyze_MutatedQueriesDoNotPanic(t *testing.T) {
 			sql, _, _ = strings.Cut(ruleCases[g.IntN(len(ruleCases))].sql, "|")
 		}
 		words := strings.Fields(strings.NewReplacer("(", " ( ", ")", " ) ", ",", " , ").Replace(sql))
+
 		for range 1 + g.IntN(2) {
 			if at := g.IntN(len(words)); words[at] != "(" && words[at] != ")" {
 				words[at] = g.pick("", "", "()", "*", g.pick(words...), words[at]+" "+g.pick(words...))
 			}
 		}
+
 		analyzeAny(t, strings.Join(words, " "), g.chance(50))
 	}
 }
@@ -79,8 +86,9 @@ func TestAnalyze_GivesUpOnNestedCTEsThatExpandExponentially(t *testing.T) {
 	for name := "w"; len(name) < 50; name += "w" {
 		ctes = append(ctes, name+"w AS (SELECT l.id FROM "+name+" l JOIN "+name+" r USING (id))")
 	}
+
 	sql := strings.Join(ctes, ", ") + " SELECT id FROM " + strings.Repeat("w", 50)
 	if tr := analyzeAny(t, sql, false); untraced(tr) != "a r" || len(tr.Volatile) != 1 {
-		t.Errorf("want all tables untraced%s", describe(tr))
+		t.Errorf("got the untraced tables %q, want all%s", untraced(tr), describe(tr))
 	}
 }

@@ -36,6 +36,7 @@ func (g *generator) link(own string, others []string, depth int) string {
 	if len(others) == 0 {
 		return g.filter(own)
 	}
+
 	a, b := g.column(own), g.column(others...)
 	switch n := g.IntN(100); {
 	case n < 6:
@@ -89,20 +90,27 @@ func (g *generator) from(first string, outer []string, depth int) (sql string, o
 		first = g.item(nil, depth)
 	}
 	sql = " FROM " + first + " " + own[0]
+
 	lateral := true
 	for range g.IntN(2 + depth) {
-		join, alias := g.pick("JOIN", "JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN"), g.alias()
+		join := g.pick("JOIN", "JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN")
+		alias := g.alias()
 		var visible []string
-		if lateral = lateral && join != "RIGHT JOIN"; lateral {
+		lateral = lateral && join != "RIGHT JOIN"
+		if lateral {
 			visible = own
 		}
-		item, on := g.item(visible, depth)+" "+alias, g.link(alias, own, depth)
+		item := g.item(visible, depth) + " " + alias
+		on := g.link(alias, own, depth)
+
 		if g.chance(8) {
 			other := g.alias()
-			item = fmt.Sprintf("(%s %s %s %s ON %s)", item, g.pick("JOIN", "LEFT JOIN"), g.item(nil, 0), other, g.link(other, []string{alias}, 0))
+			item = fmt.Sprintf("(%s %s %s %s ON %s)",
+				item, g.pick("JOIN", "LEFT JOIN"), g.item(nil, 0), other, g.link(other, []string{alias}, 0))
 			own = append(own, other)
 		}
-		if own = append(own, alias); g.chance(30) {
+		own = append(own, alias)
+		if g.chance(30) {
 			on += " AND " + g.condition(own, nil, depth)
 		}
 		if g.kind == pg && g.chance(2) && !strings.Contains(item, "LATERAL") {
@@ -110,6 +118,7 @@ func (g *generator) from(first string, outer []string, depth int) (sql string, o
 		}
 		sql += fmt.Sprintf(" %s %s ON %s", join, item, on)
 	}
+
 	var where []string
 	if len(outer) > 0 {
 		where = append(where, g.link(own[0], outer, depth))
@@ -120,6 +129,7 @@ func (g *generator) from(first string, outer []string, depth int) (sql string, o
 	if len(where) > 0 {
 		sql += " WHERE " + strings.Join(where, " AND ")
 	}
+
 	return sql, own
 }
 
@@ -140,6 +150,7 @@ func (g *generator) derived(outer []string, depth int) string {
 	from, own := g.from("", outer, depth)
 	id, x, y, z, v := g.column(own...), g.column(own...), g.column(own...), g.column(own...), g.pick(own...)+".v"
 	head, tail := "", ""
+
 	switch n := g.IntN(100); {
 	case n < 15:
 		id, z, v, tail = "max("+id+")", "count(*)", "min("+v+")", " GROUP BY "+x+", "+y
@@ -150,7 +161,9 @@ func (g *generator) derived(outer []string, depth int) string {
 	case n < 45:
 		z = fmt.Sprintf("rank() OVER (PARTITION BY %s ORDER BY %s)", x, z)
 	case n < 55 && g.kind == pg && len(outer) == 0:
-		return fmt.Sprintf("(SELECT DISTINCT ON (%[2]s) %[1]s AS id, %[2]s AS x, %s AS y, %s AS z, %s AS v%s ORDER BY 2, 1, 3, 4, 5)", id, x, y, z, v, from)
+		return fmt.Sprintf("(SELECT DISTINCT ON (%[2]s) %[1]s AS id, %[2]s AS x, %s AS y, %s AS z, "+
+			"%s AS v%s ORDER BY 2, 1, 3, 4, 5)",
+			id, x, y, z, v, from)
 	case n < 65:
 		y = fmt.Sprintf("coalesce(%s, %s)", y, z)
 	case n < 75 && depth > 0:
@@ -165,6 +178,7 @@ func (g *generator) query() string {
 	depth := 1 + g.IntN(4)/3
 	from, own := g.from("r", nil, depth)
 	outputs := []string{own[0] + ".id"}
+
 	for _, alias := range own[1:] {
 		outputs = append(outputs, g.column(alias))
 	}
@@ -175,6 +189,7 @@ func (g *generator) query() string {
 		}
 		outputs = append(outputs, output)
 	}
+
 	for i := 1; i < len(outputs); i++ {
 		outputs[i] += fmt.Sprintf(" AS f%d", i)
 	}
@@ -199,6 +214,7 @@ func (g *generator) mutate(s state, table string) {
 	id := func() [2]string { return [2]string{table, fmt.Sprint(1 + g.IntN(idRange+1))} }
 	place := id()
 	r, exists := s[place]
+
 	switch n := g.IntN(100); {
 	case !exists:
 		r = row{"", g.value(1), g.value(2), g.value(3), g.value(4)}
@@ -212,6 +228,7 @@ func (g *generator) mutate(s state, table string) {
 		column := 1 + g.IntN(4)
 		r[column] = g.value(column)
 	}
+
 	r[0] = place[1]
 	s[place] = r
 }

@@ -18,16 +18,18 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// logged returns the given columns of all rows of a table. A Reader returns the same values as the
+// loggedValues returns some columns of all rows of a table. A Reader returns the same values as the
 // WAL or binlog.
-func (db *database) logged(t *testing.T, table string, columns []string) (rows [][]source.Value) {
+func (db *database) loggedValues(t *testing.T, table string, columns []string) (rows [][]source.Value) {
 	t.Helper()
 	reader, err := db.source.Read(t.Context())
 	must(t, err)
 	defer reader.Close()
+
 	var b source.Batch
 	_, err = reader.Next(t.Context(), source.Page{Table: db.table(table), Limit: 1000}, &b)
 	must(t, err)
+
 	for _, c := range b.Changes {
 		var row []source.Value
 		for _, name := range columns {
@@ -43,7 +45,8 @@ func (db *database) fill(t *testing.T, table, values string, rows int) {
 	t.Helper()
 	list := strings.Repeat("0,", rows-1) + "0"
 	db.run(t, fmt.Sprintf("INSERT INTO %s SELECT %s FROM %s", table, values,
-		db.either(fmt.Sprintf("generate_series(1, %d) n", rows), "JSON_TABLE('["+list+"]', '$[*]' COLUMNS (n FOR ORDINALITY)) j")),
+		db.either(fmt.Sprintf("generate_series(1, %d) n", rows),
+			"JSON_TABLE('["+list+"]', '$[*]' COLUMNS (n FOR ORDINALITY)) j")),
 		db.either("ANALYZE ", "ANALYZE TABLE ")+table)
 }
 
@@ -52,7 +55,7 @@ func (db *database) onlyLookup(t *testing.T, tr *source.Trace, table string) *so
 	t.Helper()
 	d := db.dependency(tr, table)
 	if d.Untraced != "" || len(d.Lookups) != 1 {
-		t.Fatalf("want one lookup for %s%s", table, describe(tr))
+		t.Fatalf("got %d lookups for %s, want one%s", len(d.Lookups), table, describe(tr))
 	}
 	return &d.Lookups[0]
 }
@@ -81,6 +84,7 @@ func typeCases(kind string) []typeCase {
 			{"grade", "'used'", "grade", "'used'"},
 		}
 	}
+
 	const latin1, bin = "varchar(9) CHARACTER SET latin1", "varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"
 	cases := []typeCase{
 		{"int", "7", "varchar(9)", "'07'"},
@@ -105,33 +109,46 @@ func typeCases(kind string) []typeCase {
 		{"json", `'{"a": 1}'`, "json", `'{"a": 1}'`},
 	}
 	if kind == mysql.MariaDB {
-		cases = append(cases, typeCase{"uuid", "'123e4567-e89b-12d3-a456-426655440000'", "char(36)", "'123E4567-E89B-12D3-A456-426655440000'"})
+		cases = append(cases, typeCase{
+			"uuid",
+			"'123e4567-e89b-12d3-a456-426655440000'",
+			"char(36)",
+			"'123E4567-E89B-12D3-A456-426655440000'",
+		})
 	}
 	return cases
 }
 
 func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
+	onEachServer(t, func(t *testing.T, db *database) {
 		if db.kind == pg {
 			db.run(t, "CREATE EXTENSION citext", "CREATE TYPE grade AS ENUM ('new', 'used')")
 		}
+
 		cases := typeCases(db.kind)
 		var changedColumns, rootColumns, changed, root, fields string
 		for i, c := range cases {
-			changedColumns, changed = changedColumns+fmt.Sprintf(", c%d %s", i, c.changedType), changed+", "+c.changed
-			rootColumns, root = rootColumns+fmt.Sprintf(", c%d %s", i, c.rootType), root+", "+c.root
+			changedColumns += fmt.Sprintf(", c%d %s", i, c.changedType)
+			changed += ", " + c.changed
+			rootColumns += fmt.Sprintf(", c%d %s", i, c.rootType)
+			root += ", " + c.root
 			fields += fmt.Sprintf(", (SELECT count(*) FROM p WHERE p.c%d = r.c%[1]d) AS n%[1]d", i)
 		}
-		db.run(t, "CREATE TABLE p (id int PRIMARY KEY"+changedColumns+")", "INSERT INTO p VALUES (1"+changed+")", "INSERT INTO p (id) VALUES (2)",
-			"CREATE TABLE r (id int PRIMARY KEY"+rootColumns+")", "INSERT INTO r VALUES (1"+root+")", "INSERT INTO r (id) VALUES (2)")
+
+		db.run(t, "CREATE TABLE p (id int PRIMARY KEY"+changedColumns+")", "INSERT INTO p VALUES (1"+changed+")",
+			"INSERT INTO p (id) VALUES (2)",
+			"CREATE TABLE r (id int PRIMARY KEY"+rootColumns+")", "INSERT INTO r VALUES (1"+root+")",
+			"INSERT INTO r (id) VALUES (2)")
+
 		tr := db.trace(t, "SELECT r.id"+fields+" FROM r")
 		d := db.dependency(tr, "p")
 		if len(d.Lookups) != len(cases) {
 			t.Fatalf("got %d lookups, want %d%s", len(d.Lookups), len(cases), describe(tr))
 		}
+
 		for i, l := range d.Lookups {
-			if keys := db.find(t, &l, db.logged(t, "p", l.Inputs)); !slices.Equal(keys, []string{"1"}) {
+			if keys := db.find(t, &l, db.loggedValues(t, "p", l.Inputs)); !slices.Equal(keys, []string{"1"}) {
 				t.Errorf("%v: got the keys %v, want 1", cases[i], keys)
 			}
 		}
@@ -140,17 +157,21 @@ func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 
 func TestAffectedDocuments_KeysHaveSameFormatAsInChangeEvents(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
+	onEachServer(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "INSERT INTO p VALUES (1)",
-			"CREATE TABLE r (a "+db.either("smallint", "int unsigned")+", b bigint, c varchar(9), d "+db.either("bytea", "binary(3)")+
-				", e "+db.either("timestamptz", "timestamp(1)")+", f "+db.either("numeric", "enum('x','1.50')")+", x int, y int, PRIMARY KEY (a, b, c, d, e, f))",
+			"CREATE TABLE r (a "+db.either("smallint", "int unsigned")+", b bigint, c varchar(9), d "+db.either("bytea",
+				"binary(3)")+
+				", e "+db.either("timestamptz", "timestamp(1)")+", f "+db.either("numeric",
+				"enum('x','1.50')")+", x int, y int, PRIMARY KEY (a, b, c, d, e, f))",
 			"INSERT INTO r VALUES (1, 2, 'É,', 'ab', '2026-01-02 03:04:05.6', '1.50', 1, 1)")
-		want := db.logged(t, "r", []string{"a", "b", "c", "d", "e", "f"})
+
+		want := db.loggedValues(t, "r", []string{"a", "b", "c", "d", "e", "f"})
 		for _, on := range []string{"p.id = r.x", "p.id = r.x OR p.id = r.y"} {
 			// The second condition makes the lookup a UNION.
 			l := db.onlyLookup(t, db.trace(t, "SELECT a, b, c, d, e, f FROM r JOIN p ON "+on), "p")
 			var got [][]source.Value
-			must(t, db.finder.Find(t.Context(), db.table("r"), l, db.logged(t, "p", l.Inputs), func(keys [][]source.Value) error {
+			changed := db.loggedValues(t, "p", l.Inputs)
+			must(t, db.finder.Find(t.Context(), db.table("r"), l, changed, func(keys [][]source.Value) error {
 				got = append(got, keys...)
 				return nil
 			}))
@@ -172,11 +193,14 @@ func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
-	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
+	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)",
+		"CREATE INDEX r_x ON r (x)")
 	db.fill(t, "r", "n, n / 500", 10000) // 10 values of x would be half of the table
 	db.run(t, "ANALYZE r")
+
 	l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 	must(t, db.finder.Find(t.Context(), db.table("r"), l, numbers(3, 3), func([][]source.Value) error { return nil }))
+
 	db.finder.Close(t.Context()) // a session reports its statistics when it ends
 	devtest.Until(t, time.Minute, "the index to have returned the 500 rows", func() bool {
 		rows, err := db.query("SELECT 1 FROM pg_stat_user_indexes WHERE indexrelname = 'r_x' AND idx_tup_read >= 500")
@@ -186,18 +210,22 @@ func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
 
 func TestFind_ReturnsEachAffectedKeyOnceAcrossBatches(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
+	onEachServer(t, func(t *testing.T, db *database) {
 		const ofFirst, total = 10, 4500
-		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
+		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)",
+			"CREATE INDEX r_x ON r (x)")
 		db.fill(t, "r", fmt.Sprintf("n, greatest(%d, n)", ofFirst), total)
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+
 		seen := map[string]int{}
-		must(t, db.finder.Find(t.Context(), db.table("r"), l, append(numbers(ofFirst, total-1), numbers(ofFirst, ofFirst)...), func(keys [][]source.Value) error {
+		changed := append(numbers(ofFirst, total-1), numbers(ofFirst, ofFirst)...)
+		must(t, db.finder.Find(t.Context(), db.table("r"), l, changed, func(keys [][]source.Value) error {
 			for _, key := range keys {
 				seen[string(key[0].Bytes)]++
 			}
 			return nil
 		}))
+
 		for n := 1; n <= total; n++ {
 			if got, want := seen[fmt.Sprint(n)], min(1, total-n); got != want {
 				t.Fatalf("got the key %d %d times, want %d", n, got, want)
@@ -219,7 +247,8 @@ func (*slowConn) Close() error { return nil }
 
 func (c *slowConn) ReadAffectedKeys(_ context.Context, s trace.Statement, each func([]source.Value)) error {
 	keys, err := s.Rows, error(nil)
-	if c.batchSizes = append(c.batchSizes, len(s.Rows)); len(s.Rows) > c.maxRows {
+	c.batchSizes = append(c.batchSizes, len(s.Rows))
+	if len(s.Rows) > c.maxRows {
 		keys, err = numbers(1, c.sends), &trace.LookupError{Slow: true, Err: errors.New("timeout")}
 	}
 
@@ -241,7 +270,9 @@ func TestFind_AfterTimeoutRetriesOnceWithFewerRowsUnlessLarge(t *testing.T) {
 			Connect: func(context.Context, source.Position) (*slowConn, error) { return conn, nil },
 			Explain: func(err error) error { return err },
 		}, func() source.Position { return "" })}
-		err := finder.Find(t.Context(), "public.r", &source.Lookup{Inputs: []string{"id"}}, numbers(1, 33), func(found [][]source.Value) error {
+
+		lookup := &source.Lookup{Inputs: []string{"id"}}
+		err := finder.Find(t.Context(), "public.r", lookup, numbers(1, 33), func(found [][]source.Value) error {
 			keys += len(found)
 			return nil
 		})
@@ -256,26 +287,36 @@ func TestFind_AfterTimeoutRetriesOnceWithFewerRowsUnlessLarge(t *testing.T) {
 
 func TestFind_DoesNotReportLockedTableAsBrokenQuery(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
-		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
+	onEachServer(t, func(t *testing.T, db *database) {
+		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)",
+			"INSERT INTO r VALUES (1, 1)")
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+
 		own := errors.New("the caller's")
 		find := func(rows [][]source.Value) error {
 			return db.finder.Find(t.Context(), db.table("r"), l, rows, func([][]source.Value) error { return own })
 		}
+
 		if err := find(numbers(1, 1)); !errors.Is(err, own) || errors.Is(err, source.ErrLookupFailed) {
 			t.Errorf("got %v, want the caller's error", err)
 		}
-		for name, value := range map[string]source.Value{"an absent value": {}, "a value of another type": {Kind: source.Text, Bytes: []byte("x'); --")}} {
+
+		for name, value := range map[string]source.Value{
+			"an absent value":         {},
+			"a value of another type": {Kind: source.Text, Bytes: []byte("x'); --")},
+		} {
 			// MariaDB converts the text to 0, as it would in the query.
-			if err := find([][]source.Value{{value}}); !errors.Is(err, source.ErrLookupFailed) && (err != nil || db.kind != mysql.MariaDB) {
+			err := find([][]source.Value{{value}})
+			if !errors.Is(err, source.ErrLookupFailed) && (err != nil || db.kind != mysql.MariaDB) {
 				t.Errorf("%s: got %v, want ErrLookupFailed", name, err)
 			}
 		}
+
 		db.run(t, db.either("BEGIN; LOCK TABLE r", "LOCK TABLES r WRITE"))
 		if err := find(numbers(1, 1)); err == nil || errors.Is(err, own) || errors.Is(err, source.ErrLookupFailed) {
 			t.Errorf("a locked table: got %v, want an error that is worth a retry", err)
 		}
+
 		db.run(t, db.either("COMMIT", "UNLOCK TABLES"), "ALTER TABLE r DROP COLUMN x")
 		if err := find(numbers(1, 1)); !errors.Is(err, source.ErrLookupFailed) {
 			t.Errorf("a dropped column: got %v, want ErrLookupFailed", err)
@@ -285,8 +326,9 @@ func TestFind_DoesNotReportLockedTableAsBrokenQuery(t *testing.T) {
 
 func TestLookup_NeedsNoQueryIfChangedRowHoldsDocumentKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onAll(t, func(t *testing.T, db *database) {
-		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
+	onEachServer(t, func(t *testing.T, db *database) {
+		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)",
+			"CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{
 			"c.small = r.id":                 "true [id]",
 			"c.big = r.id":                   "false [id]",

@@ -23,7 +23,10 @@ func TestAnalyze_NamesWhatKeepsTableFromBeingTraced(t *testing.T) {
 		{"SELECT id FROM r WHERE id IN (SELECT x FROM a LIMIT 10)", "a subquery or view applies LIMIT"},
 		{"SELECT r.id, rank() OVER (ORDER BY a.y) AS n FROM r JOIN a ON a.x = r.id", "without PARTITION BY"},
 		{derived("SELECT x FROM a GROUP BY ROLLUP (x)"), "ROLLUP"},
-		{"SELECT r.id FROM r, LATERAL (SELECT (SELECT 1 FROM a WHERE a.x = b.y) FROM b WHERE b.x = r.id GROUP BY ROLLUP (y)) g", "ROLLUP"},
+		{
+			"SELECT r.id FROM r, LATERAL (SELECT (SELECT 1 FROM a WHERE a.x = b.y) FROM b " +
+				"WHERE b.x = r.id GROUP BY ROLLUP (y)) g", "ROLLUP",
+		},
 		{derived("SELECT max(y) AS x FROM a"), "an aggregate without GROUP BY"},
 		{derived("SELECT sum(y) AS x FROM a GROUP BY z"), "are grouped"},
 		{derived("SELECT unnest(ARRAY[x, y]) AS x FROM a"), "set-returning function"},
@@ -34,12 +37,21 @@ func TestAnalyze_NamesWhatKeepsTableFromBeingTraced(t *testing.T) {
 		{counted("LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id"), "outer join"},
 		{"SELECT r.id FROM r LEFT JOIN a ON a.z = 1 WHERE a.x > r.id", "outer join"},
 		{"SELECT r.id FROM r, a, b WHERE a.x + b.x = r.id", "also needs a table"},
-		{"SELECT r.id FROM r LEFT JOIN b ON b.id = r.x AND b.y < now() LEFT JOIN a ON a.id = coalesce(b.y, r.y)", "lead through SQL"},
-		{"WITH RECURSIVE t AS (SELECT id FROM b UNION SELECT a.id FROM a JOIN t ON t.id > a.x) SELECT id FROM t", "recursive"},
+		{
+			"SELECT r.id FROM r LEFT JOIN b ON b.id = r.x AND b.y < now() LEFT JOIN a ON a.id = coalesce(b.y, r.y)",
+			"lead through SQL",
+		},
+		{
+			"WITH RECURSIVE t AS (SELECT id FROM b UNION SELECT a.id FROM a JOIN t ON t.id > a.x) SELECT id FROM t",
+			"recursive",
+		},
 
 		{counted(""), "no join condition"},
 		{"SELECT id, (SELECT x FROM a LIMIT 1) AS n FROM r", "no join condition"},
-		{"SELECT r.id FROM r JOIN (SELECT b.x, max(a.y) AS y FROM a, b GROUP BY b.x) d ON d.x = r.id AND d.y = r.y", "no join condition"},
+		{
+			"SELECT r.id FROM r JOIN (SELECT b.x, max(a.y) AS y FROM a, b GROUP BY b.x) d ON d.x = r.id AND d.y = r.y",
+			"no join condition",
+		},
 	} {
 		tr := analyzeAny(t, tt.sql, false)
 		if got := tr.Tables[0]; got.Table != "public.a" || !strings.Contains(got.Untraced, tt.want) {
@@ -50,7 +62,7 @@ func TestAnalyze_NamesWhatKeepsTableFromBeingTraced(t *testing.T) {
 
 func TestTrace_NamesColumnThatLookupCannotUse(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onMySQLs(t, func(t *testing.T, db *database) {
+	onEachFlavour(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);"+
 			"CREATE TABLE p (id int PRIMARY KEY, size enum('s', 'm'))")
 

@@ -59,7 +59,9 @@ func newTestSchema(t *testing.T, db *database) *testSchema {
 			db.run(t, "ALTER TABLE "+table+" REPLICA IDENTITY FULL")
 		}
 	}
-	db.run(t, "CREATE VIEW joined AS SELECT a.id, a.x, b.y, coalesce(b.z, a.z) AS z, a.v FROM a LEFT JOIN b ON b.id = a.y WHERE a.id > 1 OR a.z > 2",
+
+	db.run(t, "CREATE VIEW joined AS SELECT a.id, a.x, b.y, coalesce(b.z, a.z) AS z, a.v FROM a "+
+		"LEFT JOIN b ON b.id = a.y WHERE a.id > 1 OR a.z > 2",
 		"CREATE VIEW grouped AS SELECT min(id) AS id, x, count(*) AS y, max(z) AS z, max(v) AS v FROM c GROUP BY x")
 	return &testSchema{database: db, state: state{}}
 }
@@ -78,6 +80,7 @@ func (w *testSchema) literal(r *row, column int) string {
 func (w *testSchema) move(t *testing.T, to state) (changes []change) {
 	places := slices.Concat(slices.Collect(maps.Keys(w.state)), slices.Collect(maps.Keys(to)))
 	slices.SortFunc(places, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
+
 	w.run(t, "BEGIN")
 	for _, place := range slices.Compact(places) {
 		c := change{table: place[0]}
@@ -95,6 +98,7 @@ func (w *testSchema) move(t *testing.T, to state) (changes []change) {
 		}
 		changes = append(changes, c)
 	}
+
 	w.run(t, "COMMIT")
 	w.state = to
 	return changes
@@ -107,6 +111,7 @@ func (w *testSchema) documents(t *testing.T, sql string) map[string]string {
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
+
 	slices.SortFunc(rows, slices.Compare)
 	documents := map[string]string{}
 	for _, r := range rows {
@@ -119,7 +124,8 @@ func (w *testSchema) documents(t *testing.T, sql string) map[string]string {
 
 // differing returns the keys whose documents differ.
 func differing(a, b map[string]string) []string {
-	keys := slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b))))))
+	keys := slices.Concat(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b)))
+	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	return slices.DeleteFunc(keys, func(key string) bool { return a[key] == b[key] })
 }
 
@@ -147,7 +153,9 @@ func (w *testSchema) needsPass(trace *source.Trace, changes []change) bool {
 			return false
 		}
 		return d.Untraced != "" && c.affects(d.Reads) ||
-			c.old != nil && slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld && c.affects(l.Reads) })
+			c.old != nil && slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool {
+				return l.LacksOld && c.affects(l.Reads)
+			})
 	})
 }
 
@@ -163,11 +171,13 @@ func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []chang
 				}
 			}
 		}
+
 		own = slices.DeleteFunc(own, func(c change) bool { return w.isFilteredOut(trace, c) })
 		for _, l := range w.dependency(trace, table).Lookups {
 			if w.kind == pg && table == "k" && !l.LacksOld && !slices.Equal(l.Inputs, []string{"id"}) {
-				t.Fatalf("the lookup needs the old values of %v, which the log lacks: %s", l.Inputs, l.SQL)
+				t.Fatalf("got a lookup by the old values of %v, want none that the log lacks: %s", l.Inputs, l.SQL)
 			}
+
 			var rows [][]source.Value
 			for _, c := range own {
 				for _, r := range []*row{c.old, c.new} {

@@ -45,8 +45,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// onAll runs a test on each kind of server.
-func onAll(t *testing.T, test func(*testing.T, *database)) {
+// onEachServer runs a test on each kind of server.
+func onEachServer(t *testing.T, test func(*testing.T, *database)) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -93,6 +93,7 @@ func (db *database) openPostgres(t *testing.T) {
 	conn, err := pgconn.Connect(t.Context(), url)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+
 	db.query = func(sql string) (rows [][]string, err error) {
 		results, err := conn.Exec(t.Context(), sql).ReadAll()
 		if err != nil {
@@ -103,9 +104,11 @@ func (db *database) openPostgres(t *testing.T) {
 		}
 		return rows, nil
 	}
+
 	db.run(t, "SET jit = off", "SET synchronous_commit = local")
-	db.source, err = postgres.New(postgres.Config{URL: url, Slot: "unused", Publication: "unused"},
-		postgres.Options{Pipeline: "shop", Application: "test", Selector: db.router(t), Logger: slog.New(slog.DiscardHandler)})
+	db.source, err = postgres.New(postgres.Config{URL: url, Slot: "unused", Publication: "unused"}, postgres.Options{
+		Pipeline: "shop", Application: "test", Selector: db.router(t), Logger: slog.New(slog.DiscardHandler),
+	})
 	must(t, err)
 }
 
@@ -114,6 +117,7 @@ func (db *database) openMySQL(t *testing.T, server *devstack.MySQL) {
 	conn, err := server.Connect(t.Context(), db.schema)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
+
 	db.query = func(sql string) (rows [][]string, err error) {
 		result, err := conn.Execute(sql)
 		if err != nil || result.Resultset == nil {
@@ -128,9 +132,11 @@ func (db *database) openMySQL(t *testing.T, server *devstack.MySQL) {
 		}
 		return rows, nil
 	}
+
 	db.run(t, "SET NAMES utf8mb4", "SET sql_mode = ''")
-	db.source, err = mysql.New(mysql.Config{Flavour: db.kind, URL: server.URL(""), ServerID: 9000},
-		mysql.Options{Pipeline: "shop", Application: "test", Selector: db.router(t), Logger: slog.New(slog.DiscardHandler)})
+	db.source, err = mysql.New(mysql.Config{Flavour: db.kind, URL: server.URL(""), ServerID: 9000}, mysql.Options{
+		Pipeline: "shop", Application: "test", Selector: db.router(t), Logger: slog.New(slog.DiscardHandler),
+	})
 	must(t, err)
 }
 
@@ -138,7 +144,8 @@ func texts(n int, cell func(i int) (text string, null bool)) []string {
 	row := make([]string, n)
 	for i := range row {
 		text, null := cell(i)
-		if row[i] = text; null {
+		row[i] = text
+		if null {
 			row[i] = "NULL"
 		}
 	}
@@ -171,6 +178,7 @@ func (db *database) trace(t testing.TB, sql string) *source.Trace {
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
+
 	text, err := json.Marshal(made)
 	must(t, err)
 	stored := &source.Trace{}
@@ -181,7 +189,8 @@ func (db *database) trace(t testing.TB, sql string) *source.Trace {
 
 // dependency returns the zero Dependency for a table that the query does not read.
 func (db *database) dependency(trace *source.Trace, table string) source.Dependency {
-	if at := slices.IndexFunc(trace.Tables, func(d source.Dependency) bool { return d.Table == db.table(table) }); at >= 0 {
+	at := slices.IndexFunc(trace.Tables, func(d source.Dependency) bool { return d.Table == db.table(table) })
+	if at >= 0 {
 		return trace.Tables[at]
 	}
 	return source.Dependency{}
@@ -208,6 +217,7 @@ func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) 
 		}
 		return nil
 	}
+
 	if l.Direct {
 		must(t, add(rows))
 		return slices.DeleteFunc(keys, func(key string) bool { return strings.Contains(key, "NULL") })
@@ -220,13 +230,16 @@ func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) 
 		want := slicesx.SortedSet(keys)
 		long := *l
 		long.ShortSQL = ""
-		if listed, walked := db.list(t, &long, rows), db.walk(t, l, rows, 1000); !slices.Equal(listed, want) || !slices.Equal(walked, want) {
-			t.Errorf("%s: listed %q and walked %q, want %q", l.SQL, listed, walked, want)
+		listed, walked := db.list(t, &long, rows), db.walk(t, l, rows, 1000)
+		if !slices.Equal(listed, want) || !slices.Equal(walked, want) {
+			t.Errorf("%s: got %q from List and %q from Walk, want %q", l.SQL, listed, walked, want)
 		}
 	}
 	return keys
 }
 
 func keyText(key []source.Value) string {
-	return strings.Join(texts(len(key), func(i int) (string, bool) { return string(key[i].Bytes), key[i].Kind == source.Null }), ",")
+	return strings.Join(texts(len(key), func(i int) (string, bool) {
+		return string(key[i].Bytes), key[i].Kind == source.Null
+	}), ",")
 }
