@@ -87,7 +87,7 @@ func TestCascades_RandomWorkloadEndsEqualWithNativeForeignKeys(t *testing.T) {
 	t.Parallel()
 
 	// Without column names in the binlog, which is the server's default.
-	wantWorkloadFollowed(t, nativeMySQL(t, "binlog_row_metadata", "MINIMAL"), true)
+	wantWorkloadFollowed(t, startNativeMySQL(t, "binlog_row_metadata", "MINIMAL"), true)
 }
 
 func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
@@ -102,8 +102,8 @@ func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
 		tables[db.prefix()+table.Name] = table
 	}
 
-	s := db.following(t, workloadSelector{db.selector(wanted)})
-	p := db.follow(t, s)
+	s := db.newCascadeSource(t, workloadSelector{db.selector(wanted)})
+	p := db.startStreamOf(t, s)
 	m := &mirror{rows: map[string]string{}, held: map[string]bool{}, history: map[string][]string{}}
 
 	// With concurrent writers, MySQL 9.7 sometimes logs the cascades of a statement that has had no
@@ -124,7 +124,11 @@ func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
 		}
 
 		want := db.workloadRows(t)
-		for name, got := range map[string]map[string]bool{"rows": slicesx.Set(slices.Collect(maps.Values(m.rows))), "versions": m.held} {
+		consumer := map[string]map[string]bool{
+			"rows":     slicesx.Set(slices.Collect(maps.Values(m.rows))),
+			"versions": m.held,
+		}
+		for name, got := range consumer {
 			if extra, lacking := onlyIn(got, want), onlyIn(want, got); len(extra)+len(lacking) > 0 {
 				t.Fatalf("seed %d, part %d: got %s with %v and without %v, want those of the database; gaps: %v\n%s",
 					seed, part, name, extra, lacking, p.memory.Gaps(), m.historyOf(append(extra, lacking...)[0]))
@@ -171,7 +175,8 @@ func (db *database) write(ctx context.Context, w *cascadetest.Writer, transactio
 	for range transactions {
 		for _, sql := range w.Transaction() {
 			_, err := conn.Execute(sql)
-			if refusal, ok := errors.AsType[*gomysql.MyError](err); err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
+			refusal, ok := errors.AsType[*gomysql.MyError](err)
+			if err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
 				return fmt.Errorf("%s: %w", sql, err)
 			}
 		}
@@ -186,7 +191,7 @@ func (p *streamReader) readUntilDone(t *testing.T, each func(*source.Change)) {
 	defer cancel()
 
 	var b source.Batch
-	for done := ""; done == "" || b.Pos == "" || ahead(t, done, b.Pos); {
+	for done := ""; done == "" || b.Pos == "" || isAhead(t, done, b.Pos); {
 		if err := p.stream.Next(ctx, &b); err != nil {
 			t.Fatal(err)
 		}

@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/cascade"
 )
 
-// following returns a source that follows cascades. Its views may hold a lock for long, so that a
-// frozen test machine causes no miss.
-func (db *database) following(t *testing.T, selector source.Selector) *mysql.Source {
+// newCascadeSource returns a source that follows cascades. Its views may hold a lock for long, so
+// that a frozen test machine causes no miss.
+func (db *database) newCascadeSource(t *testing.T, selector source.Selector) *mysql.Source {
 	t.Helper()
-	return followingAs(t, db.config(), selector)
+	return newCascadeSourceWith(t, db.config(), selector)
 }
 
-func followingAs(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
+func newCascadeSourceWith(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
 	t.Helper()
 	cfg.FollowCascades = true
 	s, err := mysql.New(cfg, mysql.Options{
@@ -38,14 +38,14 @@ func followingAs(t *testing.T, cfg mysql.Config, selector source.Selector) *mysq
 	return s
 }
 
-// nativeMySQL starts a MySQL server that logs no cascades.
-func nativeMySQL(t *testing.T, namesAndValues ...string) *devstack.MySQL {
+// startNativeMySQL starts a MySQL server that logs no cascades.
+func startNativeMySQL(t *testing.T, namesAndValues ...string) *devstack.MySQL {
 	t.Helper()
 	settings := map[string]string{"loose_innodb_native_foreign_keys": "ON"}
 	for pair := range slices.Chunk(namesAndValues, 2) {
 		settings[pair[0]] = pair[1]
 	}
-	return ownServer(t, "MySQL", settings)
+	return startServer(t, "MySQL", settings)
 }
 
 func (db *database) logsCascades(t *testing.T) bool {
@@ -68,8 +68,8 @@ func (db *database) count(t *testing.T, sql string) int64 {
 	return n
 }
 
-// family is a database in which only the children have a rule.
-type family struct {
+// cascadeFixture is a database in which only the children have a rule.
+type cascadeFixture struct {
 	*database
 
 	source *mysql.Source
@@ -77,7 +77,7 @@ type family struct {
 	marks  int
 }
 
-func newFamily(t *testing.T, server *devstack.MySQL, schema ...string) *family {
+func newCascadeFixture(t *testing.T, server *devstack.MySQL, schema ...string) *cascadeFixture {
 	t.Helper()
 	if len(schema) == 0 {
 		schema = []string{
@@ -89,51 +89,53 @@ func newFamily(t *testing.T, server *devstack.MySQL, schema ...string) *family {
 		}
 	}
 
-	f := &family{database: newDatabase(t, server, append(schema, "CREATE TABLE done (id int PRIMARY KEY)")...)}
-	f.source = f.following(t, f.selector(columns{"children": nil, "done": nil}))
+	f := &cascadeFixture{database: newDatabase(t, server, append(schema, "CREATE TABLE done (id int PRIMARY KEY)")...)}
+	f.source = f.newCascadeSource(t, f.selector(columns{"children": nil, "done": nil}))
 	return f
 }
 
-func (f *family) start(t *testing.T) *family {
+func (f *cascadeFixture) start(t *testing.T) *cascadeFixture {
 	t.Helper()
-	f.reader = f.follow(t, f.source)
+	f.reader = f.startStreamOf(t, f.source)
 	return f
 }
 
 // restart closes the stream, runs statements, and resumes at the last position.
-func (f *family) restart(t *testing.T, statements ...string) {
+func (f *cascadeFixture) restart(t *testing.T, statements ...string) {
 	t.Helper()
 	_ = f.reader.stream.Close()
 	f.run(t, statements...)
-	f.reader = f.reads(t, f.source, f.reader.pos, f.reader.memory)
+	f.reader = f.openStream(t, f.source, f.reader.pos, f.reader.memory)
 }
 
-// after runs statements, and returns the changes up to the next checkpoint, sorted.
-func (f *family) after(t *testing.T, statements ...string) (lines []string) {
+// changesAfter runs statements, and returns the changes up to the next checkpoint, sorted.
+func (f *cascadeFixture) changesAfter(t *testing.T, statements ...string) (lines []string) {
 	t.Helper()
 	f.marks++
 	f.run(t, append(statements, fmt.Sprintf("INSERT INTO done VALUES (%d)", f.marks))...)
 
-	f.reader.readUntilDone(t, func(c *source.Change) { lines = append(lines, strings.TrimPrefix(lineOf(c), f.prefix())) })
+	f.reader.readUntilDone(t, func(c *source.Change) {
+		lines = append(lines, strings.TrimPrefix(formatChange(c), f.prefix()))
+	})
 	slices.Sort(lines)
 	return lines
 }
 
-func (f *family) status() source.Cascades {
+func (f *cascadeFixture) status() source.Cascades {
 	status, _ := f.source.Cascades()
 	return status
 }
 
 // awaitNewView returns once a view is open that began after the call, and after all that was read.
-func (f *family) awaitNewView(t *testing.T) {
+func (f *cascadeFixture) awaitNewView(t *testing.T) {
 	t.Helper()
-	f.after(t)
+	f.changesAfter(t)
 	since := time.Now()
 
 	devtest.Eventually(t, time.Minute, func() string {
-		f.after(t)
+		f.changesAfter(t)
 		if status := f.status(); status.Views == 0 || status.OldestView > time.Since(since) {
-			return fmt.Sprintf("got %+v", status)
+			return fmt.Sprintf("got %+v, want a new view", status)
 		}
 		return ""
 	})
@@ -141,10 +143,12 @@ func (f *family) awaitNewView(t *testing.T) {
 
 // wantMiss checks that children has a gap with a cause, and that its stores were told. An empty
 // cause stands for neither.
-func (f *family) wantMiss(t *testing.T, cause string) {
+func (f *cascadeFixture) wantMiss(t *testing.T, cause string) {
 	t.Helper()
 	gaps := f.reader.memory.Gaps()
-	told := slices.ContainsFunc(f.reader.altered, func(a source.Alteration) bool { return a.Table == f.prefix()+"children" })
+	told := slices.ContainsFunc(f.reader.altered, func(a source.Alteration) bool {
+		return a.Table == f.prefix()+"children"
+	})
 
 	if cause == "" {
 		if len(gaps) > 0 || f.status().Missed > 0 {
@@ -171,7 +175,7 @@ func TestCascades_OnMariaDB(t *testing.T) {
 func TestCascades_OnMySQL(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	runCascadeCases(t, nativeMySQL(t))
+	runCascadeCases(t, startNativeMySQL(t))
 }
 
 func runCascadeCases(t *testing.T, server *devstack.MySQL) {
@@ -195,16 +199,21 @@ func runCascadeCases(t *testing.T, server *devstack.MySQL) {
 }
 
 func eachChildArrivesOnce(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server).start(t)
+	f := newCascadeFixture(t, server).start(t)
 
-	wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 1"), "children d <- id=11", "children d <- id=12")
-	wantLines(t, f.after(t, "UPDATE parents SET id = 4 WHERE id = 2"), "children u id=21 <- id=21")
+	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 1"), "children d <- id=11", "children d <- id=12")
+	wantLines(t, f.changesAfter(t, "UPDATE parents SET id = 4 WHERE id = 2"), "children u id=21 <- id=21")
 
 	// No view has this child, and the application deletes the other one itself.
-	got := f.after(t, "BEGIN", "INSERT INTO children VALUES (32, 3)", "DELETE FROM children WHERE id = 31", "DELETE FROM parents WHERE id = 3", "COMMIT")
+	got := f.changesAfter(t,
+		"BEGIN",
+		"INSERT INTO children VALUES (32, 3)",
+		"DELETE FROM children WHERE id = 31",
+		"DELETE FROM parents WHERE id = 3",
+		"COMMIT")
 	wantLines(t, got, "children c id=32", "children d <- id=31", "children d <- id=32")
 
-	wantLines(t, f.after(t, "SET foreign_key_checks = 0", "DELETE FROM parents", "SET foreign_key_checks = 1"))
+	wantLines(t, f.changesAfter(t, "SET foreign_key_checks = 0", "DELETE FROM parents", "SET foreign_key_checks = 1"))
 
 	f.wantMiss(t, "")
 	if got := f.status().Followed; got != 3 {
@@ -213,16 +222,18 @@ func eachChildArrivesOnce(t *testing.T, server *devstack.MySQL) {
 }
 
 func lookupsReadOnlyTheChildren(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server)
-	f.run(t, "INSERT INTO parents SELECT n + 100 FROM "+numbers+" WHERE n < 1000", "INSERT INTO children SELECT n + 100, n DIV 10 + 100 FROM "+numbers)
+	f := newCascadeFixture(t, server)
+	f.run(t,
+		"INSERT INTO parents SELECT n + 100 FROM "+numbers+" WHERE n < 1000",
+		"INSERT INTO children SELECT n + 100, n DIV 10 + 100 FROM "+numbers)
 	f.start(t)
 
-	if got := f.after(t, "DELETE FROM parents WHERE id = 500"); len(got) != 10 || f.status().RowsRead != 10 {
+	if got := f.changesAfter(t, "DELETE FROM parents WHERE id = 500"); len(got) != 10 || f.status().RowsRead != 10 {
 		t.Errorf("got %d changes for %d rows read, want 10 and 10", len(got), f.status().RowsRead)
 	}
 
 	// More than one batch holds.
-	if got := f.after(t, "DELETE FROM parents WHERE id >= 100"); len(slices.Compact(got)) != 9990 {
+	if got := f.changesAfter(t, "DELETE FROM parents WHERE id >= 100"); len(slices.Compact(got)) != 9990 {
 		t.Errorf("got %d changes, want 9990", len(got))
 	}
 	f.wantMiss(t, "")
@@ -246,16 +257,18 @@ func keysOfEveryTypeAreFollowed(t *testing.T, server *devstack.MySQL) {
 		{"enum('2','1')", "'1'", "'1'"},
 	}
 	if server.Flavour() == mysql.MariaDB {
-		keys = append(keys, [3]string{"uuid", "'123e4567-e89b-12d3-a456-426614174000'", "'123E4567-E89B-12D3-A456-426614174000'"})
+		keys = append(keys, [3]string{
+			"uuid", "'123e4567-e89b-12d3-a456-426614174000'", "'123E4567-E89B-12D3-A456-426614174000'",
+		})
 	}
 
 	for _, key := range keys {
-		f := newFamily(t, server,
+		f := newCascadeFixture(t, server,
 			"CREATE TABLE parents (k "+key[0]+" NOT NULL PRIMARY KEY)",
 			"CREATE TABLE children (id int, k "+key[0]+" NOT NULL, PRIMARY KEY (id, k), FOREIGN KEY (k) REFERENCES parents (k) ON DELETE CASCADE)",
 			"INSERT INTO parents VALUES ("+key[1]+")", "INSERT INTO children VALUES (1, "+key[2]+")").start(t)
 
-		got := f.after(t, "BEGIN", "INSERT INTO children VALUES (2, "+key[2]+")", "DELETE FROM parents", "COMMIT")
+		got := f.changesAfter(t, "BEGIN", "INSERT INTO children VALUES (2, "+key[2]+")", "DELETE FROM parents", "COMMIT")
 		if len(got) != 3 {
 			t.Fatalf("%s: got %q and the gaps %v, want an insert and two deletes", key[0], got, f.reader.memory.Gaps())
 		}
@@ -264,26 +277,36 @@ func keysOfEveryTypeAreFollowed(t *testing.T, server *devstack.MySQL) {
 		wantLines(t, got[1:], "children d <- id=1"+value, "children d <- id=2"+value)
 
 		// A living row is found by its key.
-		got = f.after(t, "BEGIN", "INSERT INTO parents VALUES ("+key[1]+")", "INSERT INTO children VALUES (3, "+key[2]+")", "DELETE FROM parents",
-			"INSERT INTO parents VALUES ("+key[1]+")", "INSERT INTO children VALUES (3, "+key[2]+")", "COMMIT")
+		got = f.changesAfter(t,
+			"BEGIN",
+			"INSERT INTO parents VALUES ("+key[1]+")",
+			"INSERT INTO children VALUES (3, "+key[2]+")",
+			"DELETE FROM parents",
+			"INSERT INTO parents VALUES ("+key[1]+")",
+			"INSERT INTO children VALUES (3, "+key[2]+")",
+			"COMMIT")
 		wantLines(t, got, "children c id=3"+value, "children c id=3"+value)
 		_ = f.reader.stream.Close()
 	}
 }
 
 func takenMessageKeyIsNotDeleted(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server)
-	f.run(t, "ALTER TABLE children ADD sku int", "UPDATE children SET sku = id", "ALTER TABLE children MODIFY sku int NOT NULL, ADD UNIQUE (sku)")
-	f.source = f.following(t, f.selector(columns{"children": {"sku", "id"}, "done": nil}))
+	f := newCascadeFixture(t, server)
+	f.run(t,
+		"ALTER TABLE children ADD sku int",
+		"UPDATE children SET sku = id",
+		"ALTER TABLE children MODIFY sku int NOT NULL, ADD UNIQUE (sku)")
+	f.source = f.newCascadeSource(t, f.selector(columns{"children": {"sku", "id"}, "done": nil}))
 	f.start(t)
 
-	got := f.after(t, "BEGIN", "DELETE FROM parents WHERE id = 2", "INSERT INTO children VALUES (99, 1, 21)", "COMMIT")
+	got := f.changesAfter(t, "BEGIN", "DELETE FROM parents WHERE id = 2", "INSERT INTO children VALUES (99, 1, 21)",
+		"COMMIT")
 	wantLines(t, got, "children c sku=21 id=99", "children u sku=21 id=99 <- sku=21 id=21")
 }
 
 func tooManyChildrenAreMissed(t *testing.T, server *devstack.MySQL) {
 	for _, large := range []bool{false, true} {
-		f := newFamily(t, server)
+		f := newCascadeFixture(t, server)
 		f.run(t, "INSERT INTO children SELECT n + 100, 1 + n % 2 FROM "+numbers, "ANALYZE TABLE children")
 		f.source.CascadeLimits().Rows = 100
 		if large {
@@ -291,7 +314,7 @@ func tooManyChildrenAreMissed(t *testing.T, server *devstack.MySQL) {
 		}
 		f.start(t)
 
-		wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 1"))
+		wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 1"))
 		if got := f.status(); got.RowsRead != 101 || got.Missed != 1 {
 			t.Errorf("got %+v, want one miss after 101 rows", got)
 		}
@@ -301,75 +324,85 @@ func tooManyChildrenAreMissed(t *testing.T, server *devstack.MySQL) {
 		case !large:
 			f.wantMiss(t, "too many rows")
 		case len(notices) != 1 || len(f.reader.memory.Gaps()) > 0 || len(f.reader.altered) != 1:
-			t.Errorf("got the notices %v, the gaps %v and the alterations %v, want 1, 0 and 1", notices, f.reader.memory.Gaps(), f.reader.altered)
+			t.Errorf("got the notices %v, the gaps %v and the alterations %v, want 1, 0 and 1",
+				notices, f.reader.memory.Gaps(), f.reader.altered)
 		}
 
 		f.awaitNewView(t)
-		wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 3"), "children d <- id=31")
+		wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 3"), "children d <- id=31")
 	}
 }
 
 func fullMemoryIsMissed(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server)
+	f := newCascadeFixture(t, server)
 	f.source.CascadeLimits().MemoryBytes = 10_000
 	f.start(t)
 
-	f.after(t, "BEGIN", "INSERT INTO children SELECT n + 100, 1 FROM "+numbers+" WHERE n < 500", "DELETE FROM parents WHERE id = 1", "COMMIT")
+	f.changesAfter(t,
+		"BEGIN",
+		"INSERT INTO children SELECT n + 100, 1 FROM "+numbers+" WHERE n < 500",
+		"DELETE FROM parents WHERE id = 1",
+		"COMMIT")
 	f.wantMiss(t, "no read view")
 }
 
 func restartIsMissed(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server).start(t)
+	f := newCascadeFixture(t, server).start(t)
 
 	f.restart(t, "INSERT INTO children VALUES (13, 1)")
-	f.after(t)
+	f.changesAfter(t)
 	f.wantMiss(t, "")
 
 	f.restart(t, "DELETE FROM parents WHERE id = 1")
-	wantLines(t, f.after(t))
+	wantLines(t, f.changesAfter(t))
 	f.wantMiss(t, "no read view")
 
-	wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
+	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
 }
 
 func droppedForeignKeyIsMissed(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server).start(t)
+	f := newCascadeFixture(t, server).start(t)
 
 	f.restart(t, "DELETE FROM parents WHERE id = 1", "ALTER TABLE children DROP FOREIGN KEY up")
-	f.after(t)
+	f.changesAfter(t)
 	f.wantMiss(t, "altered before")
 
-	f = newFamily(t, server).start(t)
+	f = newCascadeFixture(t, server).start(t)
 	f.restart(t, "DELETE FROM parents WHERE id = 1", "RENAME TABLE parents TO elders")
-	f.after(t)
+	f.changesAfter(t)
 	f.wantMiss(t, "altered before")
 }
 
 func newForeignKeyIsFollowed(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server).start(t)
+	f := newCascadeFixture(t, server).start(t)
 
-	f.after(t, "CREATE TABLE elders (id int PRIMARY KEY)", "INSERT INTO elders VALUES (1), (2), (3)",
+	f.changesAfter(t, "CREATE TABLE elders (id int PRIMARY KEY)", "INSERT INTO elders VALUES (1), (2), (3)",
 		"ALTER TABLE parents ADD FOREIGN KEY (id) REFERENCES elders (id) ON DELETE CASCADE")
 	f.awaitNewView(t)
-	wantLines(t, f.after(t, "DELETE FROM elders WHERE id = 2"), "children d <- id=21")
+	wantLines(t, f.changesAfter(t, "DELETE FROM elders WHERE id = 2"), "children d <- id=21")
 
-	f.after(t, "RENAME TABLE elders TO ancestors", "ALTER TABLE ancestors RENAME COLUMN id TO number")
+	f.changesAfter(t, "RENAME TABLE elders TO ancestors", "ALTER TABLE ancestors RENAME COLUMN id TO number")
 	f.awaitNewView(t)
-	wantLines(t, f.after(t, "DELETE FROM ancestors WHERE number = 3"), "children d <- id=31")
+	wantLines(t, f.changesAfter(t, "DELETE FROM ancestors WHERE number = 3"), "children d <- id=31")
 }
 
 func unreadRowsAreMissed(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server).start(t)
-	f.after(t, "SET binlog_format = STATEMENT", "DELETE FROM parents WHERE id = 1", "SET binlog_format = ROW")
+	f := newCascadeFixture(t, server).start(t)
+	f.changesAfter(t, "SET binlog_format = STATEMENT", "DELETE FROM parents WHERE id = 1", "SET binlog_format = ROW")
 	f.wantMiss(t, "statement")
 
-	f = newFamily(t, server).start(t)
-	f.after(t, "SET binlog_row_image = MINIMAL", "BEGIN", "UPDATE children SET parent_id = 2 WHERE id = 11", "DELETE FROM parents WHERE id = 2", "COMMIT")
+	f = newCascadeFixture(t, server).start(t)
+	f.changesAfter(t,
+		"SET binlog_row_image = MINIMAL",
+		"BEGIN",
+		"UPDATE children SET parent_id = 2 WHERE id = 11",
+		"DELETE FROM parents WHERE id = 2",
+		"COMMIT")
 	f.wantMiss(t, "no read view")
 
-	f = newFamily(t, server, "CREATE TABLE parents (id double PRIMARY KEY)", "INSERT INTO parents VALUES (1)",
+	f = newCascadeFixture(t, server, "CREATE TABLE parents (id double PRIMARY KEY)", "INSERT INTO parents VALUES (1)",
 		"CREATE TABLE children (id int PRIMARY KEY, k double, FOREIGN KEY (k) REFERENCES parents (id) ON DELETE CASCADE)").start(t)
-	f.after(t, "DELETE FROM parents")
+	f.changesAfter(t, "DELETE FROM parents")
 	f.wantMiss(t, "not supported")
 	if got := f.status().Problems; len(got) != 1 {
 		t.Errorf("got the problems %v, want the foreign key", got)
@@ -377,7 +410,7 @@ func unreadRowsAreMissed(t *testing.T, server *devstack.MySQL) {
 }
 
 func hiddenParentIsReported(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server)
+	f := newCascadeFixture(t, server)
 	user := "'" + f.name[max(0, len(f.name)-20):] + "'@'%'"
 	f.run(t, "CREATE USER "+user, "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+user,
 		"GRANT SELECT ON children TO "+user, "GRANT SELECT ON done TO "+user)
@@ -385,7 +418,7 @@ func hiddenParentIsReported(t *testing.T, server *devstack.MySQL) {
 
 	cfg := f.config()
 	cfg.URL = strings.Replace(cfg.URL, "root", strings.Split(user, "'")[1], 1)
-	f.source = followingAs(t, cfg, f.selector(columns{"children": nil, "done": nil}))
+	f.source = newCascadeSourceWith(t, cfg, f.selector(columns{"children": nil, "done": nil}))
 	f.start(t)
 
 	status := f.status()
@@ -393,28 +426,29 @@ func hiddenParentIsReported(t *testing.T, server *devstack.MySQL) {
 		t.Fatalf("got %+v, want one problem, and an incomplete graph", status)
 	}
 
-	f.after(t, "DELETE FROM parents WHERE id = 1")
+	f.changesAfter(t, "DELETE FROM parents WHERE id = 1")
 	f.wantMiss(t, "are unknown")
 
 	f.run(t, status.Problems[0].SQL)
 	devtest.Eventually(t, time.Minute, func() string {
-		if f.after(t); f.status().Incomplete {
-			return fmt.Sprintf("got %+v", f.status())
+		f.changesAfter(t)
+		if f.status().Incomplete {
+			return fmt.Sprintf("got %+v, want a complete graph", f.status())
 		}
 		return ""
 	})
 
 	f.awaitNewView(t)
-	wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
+	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
 }
 
 func viewsHoldUpNoDDL(t *testing.T, server *devstack.MySQL) {
-	f := newFamily(t, server)
+	f := newCascadeFixture(t, server)
 	*f.source.CascadeLimits() = cascade.DefaultLimits()
 	f.start(t)
 
 	// The server fails a statement that waits for longer.
-	f.after(t, "SET lock_wait_timeout = 5", "DELETE FROM parents WHERE id = 1")
+	f.changesAfter(t, "SET lock_wait_timeout = 5", "DELETE FROM parents WHERE id = 1")
 	f.run(t, "ALTER TABLE children ADD n int")
 
 	if got := f.status().Views; got > 4 {
@@ -425,13 +459,13 @@ func viewsHoldUpNoDDL(t *testing.T, server *devstack.MySQL) {
 func TestCascades_WithoutGTIDsEachIsMissed(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	f := newFamily(t, nativeMySQL(t, "gtid_mode", "OFF", "enforce_gtid_consistency", "OFF")).start(t)
+	f := newCascadeFixture(t, startNativeMySQL(t, "gtid_mode", "OFF", "enforce_gtid_consistency", "OFF")).start(t)
 
 	if got := f.status(); got.Views > 0 || len(got.Problems) != 1 || !strings.Contains(got.Problems[0].Fix, "gtid_mode") {
 		t.Errorf("got %+v, want no view, and a problem with its fix", got)
 	}
 
-	wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 1"))
+	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 1"))
 	f.wantMiss(t, "no GTIDs")
 }
 
@@ -439,9 +473,11 @@ func TestCascades_WithoutGTIDsEachIsMissed(t *testing.T) {
 func TestCascades_AreFollowedOnNewerReplica(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	f := newFamily(t, nativeMySQL(t))
+	f := newCascadeFixture(t, startNativeMySQL(t))
 
-	replica, err := f.server.StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"loose_innodb_native_foreign_keys": "OFF"}})
+	replica, err := f.server.StartReplica(t.Context(), devstack.MySQLConfig{
+		Settings: map[string]string{"loose_innodb_native_foreign_keys": "OFF"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -457,12 +493,12 @@ func TestCascades_AreFollowedOnNewerReplica(t *testing.T) {
 
 	cfg := f.config()
 	cfg.URL = replica.URL("")
-	f.source = followingAs(t, cfg, f.selector(columns{"children": nil, "done": nil}))
+	f.source = newCascadeSourceWith(t, cfg, f.selector(columns{"children": nil, "done": nil}))
 	f.start(t)
 
-	f.after(t, "DELETE FROM parents WHERE id = 1")
+	f.changesAfter(t, "DELETE FROM parents WHERE id = 1")
 	f.wantMiss(t, "no read view")
 
 	f.awaitNewView(t)
-	wantLines(t, f.after(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
+	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
 }

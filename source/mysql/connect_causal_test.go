@@ -20,10 +20,10 @@ func TestStream_TurnsCausalReadsOffOnEveryConnection(t *testing.T) {
 
 	cfg := db.config()
 	cfg.URL = "mysql://root@" + startCutOffMember(t, server.Addr()) + "/?tls=disabled"
-	p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
+	p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil})))
 
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "t c id=1")
+	p.wantLines(t, "t c id=1")
 }
 
 // startCutOffMember returns the address of a proxy that fails each SELECT of a connection, until

@@ -18,35 +18,42 @@ import (
 func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	server := ownServer(t, "MariaDB", nil)
+	server := startServer(t, "MariaDB", nil)
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
-	p := db.begin(t, columns{"t": nil})
-	since := func() time.Time {
+	p := db.startStream(t, columns{"t": nil})
+	lastPoll := func() time.Time {
 		_, at := p.stream.(source.LagReporter).Behind()
 		return at
 	}
+
 	made := make(chan error, 1)
 	go func() {
 		made <- server.Exec(t.Context(), db.name, "CREATE TABLE made (PRIMARY KEY (id)) SELECT 1 AS id, SLEEP(600) AS slept")
 	}()
+
 	running := func(statement string) [][]string {
 		return db.query(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+statement+"%'")
 	}
+
 	const lists = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"
 	var listing [][]string
 	// The stream must take any listing from before CREATE TABLE before the next one starts.
 	p.readUntil(t, func() bool {
 		// Count only a listing that waits for the lock; any other may be about to finish.
-		listing = db.query(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+lists+"%' AND STATE = 'Waiting for table metadata lock'")
+		listing = db.query(t,
+			"SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+lists+"%' AND STATE = 'Waiting for table metadata lock'")
 		return len(listing) == 1
 	})
+
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "t c id=1")
-	before := since()
-	eventually(t, func() bool { return since().After(before) })
+	p.wantLines(t, "t c id=1")
+
+	before := lastPoll()
+	eventually(t, func() bool { return lastPoll().After(before) })
 	if now := running(lists); !reflect.DeepEqual(now, listing) {
-		t.Errorf("got the listings %q after the next look, want still %q", now, listing)
+		t.Errorf("got the listings %q after the next poll, want still %q", now, listing)
 	}
+
 	db.run(t, "KILL QUERY "+running("CREATE TABLE made")[0][0])
 	<-made
 }
@@ -57,32 +64,34 @@ func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T)
 func TestCapture_WaitsForCreateTableToFinishCommitting(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	server := ownServer(t, "MySQL", nil)
+	server := startServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"
 	listedEarly := func(t *testing.T, id string) (p *streamReader, owner, unlogged *database) {
 		owner = newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil}
-		p = owner.begin(t, wanted)
-		if err := p.stream.Close(); err != nil {
-			t.Fatal(err)
-		}
+		p = owner.startStream(t, wanted)
+		p.close(t)
+
 		unlogged = &database{server: server, name: owner.name}
 		unlogged.connect(t)
 		owner.run(t, "INSERT INTO t VALUES (1)", "SET gtid_next = '"+id+"'")
 		unlogged.run(t, "SET sql_log_bin = 0", create)
-		p = owner.reopen(t, wanted, p.pos, p.memory) // lists the tables
-		p.wants(t, "t c id=1")                       // reaches gtid_executed
+
+		p = owner.resumeStream(t, wanted, p.pos, p.memory) // lists the tables
+		p.wantLines(t, "t c id=1")                         // reaches gtid_executed
 		p.wantGaps(t)
 		return p, owner, unlogged
 	}
+
 	t.Run("the statement is committed", func(t *testing.T) {
 		p, owner, unlogged := listedEarly(t, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1")
 		unlogged.run(t, "DROP TABLE made")
 		owner.run(t, "CREATE TABLE made (id int PRIMARY KEY)", "SET gtid_next = AUTOMATIC", "INSERT INTO made VALUES (1)")
-		p.wants(t, "made c id=1")
+		p.wantLines(t, "made c id=1")
 		p.wantCovered(t, "made", "t")
 		p.wantGaps(t)
 	})
+
 	t.Run("the GTID is rolled back", func(t *testing.T) {
 		p, owner, _ := listedEarly(t, "3e11fa47-71ca-11e1-9e33-c80aa9429562:2")
 		owner.run(t, "ROLLBACK", "SET gtid_next = AUTOMATIC")
@@ -98,6 +107,7 @@ func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	defer cancel()
+
 	failed := make(chan error, 1)
 	reads.Go(func() {
 		for ctx.Err() == nil {
@@ -107,6 +117,7 @@ func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 			}
 		}
 	})
+
 	eventually(t, func() bool {
 		if len(failed) > 0 {
 			t.Fatalf("Next: %v", <-failed)
@@ -122,13 +133,19 @@ func TestCapture_RecordsMissedChangesIfTableAccessIsGrantedLater(t *testing.T) {
 	for name, server := range flavours {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db := newDatabase(t, server(t), "CREATE TABLE hidden (id int PRIMARY KEY)", "CREATE TABLE bare (id int PRIMARY KEY)", "INSERT INTO hidden VALUES (1)")
+			db := newDatabase(t, server(t),
+				"CREATE TABLE hidden (id int PRIMARY KEY)",
+				"CREATE TABLE bare (id int PRIMARY KEY)",
+				"INSERT INTO hidden VALUES (1)")
+
 			user := "shown_" + db.server.Flavour()
 			db.run(t, fmt.Sprintf("CREATE USER %s IDENTIFIED BY 'p'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO %[1]s", user))
 			t.Cleanup(func() { db.run(t, "DROP USER "+user) })
+
 			cfg := db.config()
-			cfg.URL, cfg.Password = fmt.Sprintf("%s://%s@%s/", db.server.Flavour(), user, db.server.Addr()), "p"
-			p := db.follow(t, open(t, cfg, db.selector(columns{"hidden": nil, "bare": nil})))
+			cfg.URL = fmt.Sprintf("%s://%s@%s/", db.server.Flavour(), user, db.server.Addr())
+			cfg.Password = "p"
+			p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"hidden": nil, "bare": nil})))
 			p.wantCovered(t)
 
 			db.run(t, "GRANT SELECT ON *.* TO "+user)
@@ -142,16 +159,21 @@ func TestCapture_RecordsMissedChangesIfTableAccessIsGrantedLater(t *testing.T) {
 func TestCapture_RecordsMissedChangesForTablesRestoredFromDump(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
+	db := newDatabase(t, startServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}
-	p := db.follow(t, db.open(t, db.selector(tables)))
+	p := db.startStreamOf(t, db.newSource(t, db.selector(tables)))
+
 	// Open returns when the dump request is sent. The server compares the request with gtid_purged
 	// later, and would refuse it after the restore. A first change shows that the server accepted.
 	db.run(t, "INSERT INTO t VALUES (0)")
-	p.wants(t, "t c id=0")
+	p.wantLines(t, "t c id=0")
+
 	// The table appears with its row: a listing between a CREATE TABLE and an INSERT would find it
 	// empty, and an empty table has no gap.
-	db.run(t, "SET sql_log_bin = 0", "SET GLOBAL gtid_purged = '+3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5'", "INSERT INTO t VALUES (1)",
+	db.run(t,
+		"SET sql_log_bin = 0",
+		"SET GLOBAL gtid_purged = '+3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5'",
+		"INSERT INTO t VALUES (1)",
 		"CREATE TABLE restored (id int PRIMARY KEY) SELECT 1 AS id")
 	p.readUntil(t, func() bool {
 		missing := map[string]bool{}
@@ -164,7 +186,7 @@ func TestCapture_RecordsMissedChangesForTablesRestoredFromDump(t *testing.T) {
 
 	// The next run does not mistake these GTIDs for purged binlog.
 	db.run(t, "SET sql_log_bin = 1", "INSERT INTO restored VALUES (2)")
-	p.wants(t, "restored c id=2")
+	p.wantLines(t, "restored c id=2")
 	db.run(t, "INSERT INTO restored VALUES (3)")
-	db.reopen(t, tables, p.pos, p.memory).wants(t, "restored c id=3")
+	db.resumeStream(t, tables, p.pos, p.memory).wantLines(t, "restored c id=3")
 }

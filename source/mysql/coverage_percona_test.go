@@ -31,12 +31,12 @@ func TestSwap_FollowsRealPerconaToolkitUnderWrites(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	devtest.InstallComponents(t, devstack.ComponentPerconaToolkit)
 
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		for id := 4; id < 1000; id++ {
 			db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d, 'old')", id))
 		}
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 		for round, options := range [][]string{
 			{},
@@ -58,8 +58,11 @@ func TestSwap_FollowsRealPerconaToolkitUnderWrites(t *testing.T) {
 			written := stop()
 
 			p.lines = nil
-			db.readThrough(t, p)
-			if !slices.ContainsFunc(p.lines, func(line string) bool { return strings.Contains(line, " d <- ") && !strings.HasPrefix(line, "t ") }) {
+			db.readToMarker(t, p)
+			isDeleteInCopy := func(line string) bool {
+				return strings.Contains(line, " d <- ") && !strings.HasPrefix(line, "t ")
+			}
+			if !slices.ContainsFunc(p.lines, isDeleteInCopy) {
 				t.Errorf("%q: got no delete in the copy, want writes during the migration", options)
 			}
 
@@ -72,7 +75,7 @@ func TestSwap_FollowsRealPerconaToolkitUnderWrites(t *testing.T) {
 		}
 
 		db.runPercona(t, "--no-check-unique-key-change", "--alter=ADD UNIQUE (name)")
-		db.readThrough(t, p)
+		db.readToMarker(t, p)
 		p.wantGaps(t, "t")
 	})
 }
@@ -87,9 +90,14 @@ func (db *database) runPercona(t *testing.T, options ...string) {
 	}
 
 	// The version check would ask Percona's server for updates.
-	options = append(options, "--execute", "--no-version-check", "--recursion-method=none", "--chunk-size=100", "--sleep=0.02",
-		"--no-check-plan", "--max-load=Threads_running=1000", "--critical-load=Threads_running=1000", fmt.Sprintf("h=%s,P=%s,u=root,D=%s,t=t", host, port, db.name))
-	if out, err := exec.CommandContext(t.Context(), "pt-online-schema-change", options...).CombinedOutput(); err != nil {
+	options = append(options, "--execute", "--no-version-check", "--recursion-method=none", "--chunk-size=100",
+		"--sleep=0.02",
+		"--no-check-plan",
+		"--max-load=Threads_running=1000",
+		"--critical-load=Threads_running=1000",
+		fmt.Sprintf("h=%s,P=%s,u=root,D=%s,t=t", host, port, db.name))
+	out, err := exec.CommandContext(t.Context(), "pt-online-schema-change", options...).CombinedOutput()
+	if err != nil {
 		t.Fatalf("pt-online-schema-change %q: %v\n%s", options, err, out)
 	}
 }

@@ -31,14 +31,14 @@ func copyByGhost(base, alter string) string {
 		drop /* gh-ost */ table %[1]s_ghc`, base, alter)
 }
 
-// readThrough inserts a row into the table done, and reads up to that row.
-func (db *database) readThrough(t *testing.T, p *streamReader) {
+// readToMarker inserts a row into the table done, and reads up to that row.
+func (db *database) readToMarker(t *testing.T, p *streamReader) {
 	t.Helper()
 
-	last := fmt.Sprintf("done c id=%d", serial.Add(1))
+	last := fmt.Sprintf("done c id=%d", nextID.Add(1))
 	db.run(t, "INSERT INTO done VALUES ("+strings.TrimPrefix(last, "done c id=")+")")
 	for !slices.Contains(p.lines, last) {
-		p.read(t, len(p.lines)+1)
+		p.readLines(t, len(p.lines)+1)
 	}
 }
 
@@ -68,18 +68,41 @@ func TestSwap_ResendsTableUnlessBinlogShowedOnlineSchemaChange(t *testing.T) {
 	}{
 		{"pt-online-schema-change", []string{percona, writes, swap}, false},
 		{"drop_swap", []string{percona, writes, "DROP TABLE IF EXISTS t", "RENAME TABLE _t_new TO t"}, false},
-		{"new-table-name", []string{copyByTriggers("pt_osc_shop_t", "next", "ADD color int"), "RENAME TABLE t TO _t_old, next TO t"}, false},
-		{"LHM with two steps", []string{lhm, writes, "ALTER TABLE t RENAME lhma_2027_01_01_12_00_00_000_t", "ALTER TABLE lhmn_t RENAME t"}, false},
+		{
+			"new-table-name",
+			[]string{copyByTriggers("pt_osc_shop_t", "next", "ADD color int"), "RENAME TABLE t TO _t_old, next TO t"},
+			false,
+		},
+		{
+			"LHM with two steps",
+			[]string{lhm, writes, "ALTER TABLE t RENAME lhma_2027_01_01_12_00_00_000_t", "ALTER TABLE lhmn_t RENAME t"},
+			false,
+		},
 		{"gh-ost", []string{ghost, "DELETE FROM t WHERE id = 2; DELETE FROM _t_gho WHERE id = 2", ghostSwap}, false},
 		{"timestamp-old-table", []string{ghost, "rename /* gh-ost */ table t to _t_20270101120000_del, _t_gho to t"}, false},
 		{
 			"two-step with force-table-names",
-			[]string{copyByGhost("_x", "ADD color int"), "alter /* gh-ost */ table t rename _x_del", "alter /* gh-ost */ table _x_gho rename t"},
+			[]string{
+				copyByGhost("_x", "ADD color int"),
+				"alter /* gh-ost */ table t rename _x_del",
+				"alter /* gh-ost */ table _x_gho rename t",
+			},
 			false,
 		},
 
-		{"import", []string{"CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new ADD color int; INSERT INTO _t_new (id) VALUES (7)", swap}, true},
-		{"import into _t_gho", []string{"CREATE TABLE _t_gho LIKE t; INSERT INTO _t_gho (id) VALUES (7)", "RENAME TABLE t TO _t_20270101120000_del, _t_gho TO t"}, true},
+		{
+			"import",
+			[]string{"CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new ADD color int; INSERT INTO _t_new (id) VALUES (7)", swap},
+			true,
+		},
+		{
+			"import into _t_gho",
+			[]string{
+				"CREATE TABLE _t_gho LIKE t; INSERT INTO _t_gho (id) VALUES (7)",
+				"RENAME TABLE t TO _t_20270101120000_del, _t_gho TO t",
+			},
+			true,
+		},
 		{"the copy is purged", []string{percona, "DELETE FROM _t_new WHERE id = 1", swap}, true},
 		{"a unique index drops a row", []string{copyByGhost("_t", "ADD UNIQUE (name)"), ghostSwap}, true},
 		{"another table comes second", []string{percona, "DROP TABLE t", "CREATE TABLE t LIKE _t_new"}, true},
@@ -87,19 +110,19 @@ func TestSwap_ResendsTableUnlessBinlogShowedOnlineSchemaChange(t *testing.T) {
 		{"restart during gh-ost", []string{ghost, reconnect, ghostSwap}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+			onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 				db := newSwapDatabase(t, server)
-				p := db.follow(t, db.open(t, db.everything(t)))
+				p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 				for _, statements := range tt.run {
 					if statements != reconnect {
 						db.run(t, statements)
 						continue
 					}
-					db.readThrough(t, p)
-					p = db.reads(t, db.open(t, db.everything(t)), p.pos, p.memory)
+					db.readToMarker(t, p)
+					p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
 				}
-				db.readThrough(t, p)
+				db.readToMarker(t, p)
 
 				if tt.resent {
 					p.wantGaps(t, "t")
@@ -126,10 +149,10 @@ func (p *streamReader) wantOnlyShadowsDropped(t *testing.T) {
 // If the table counted as dropped between the steps, its running backfills would be deleted.
 func TestSwap_KeepsTableAndCheckpointBetweenTwoSteps(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		wanted := columns{"t": nil, "done": nil}
-		p := db.begin(t, wanted)
+		p := db.startStream(t, wanted)
 
 		db.run(t, copyByTriggers("pt_osc_shop_t", "_t_new", "ADD color int"), "DROP TABLE t", "INSERT INTO done VALUES (0)")
 		for len(p.lines) == 0 {
@@ -141,8 +164,8 @@ func TestSwap_KeepsTableAndCheckpointBetweenTwoSteps(t *testing.T) {
 
 		// The node crashes, and the table comes back empty.
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)")
-		p = db.reopen(t, wanted, p.pos, p.memory)
-		db.readThrough(t, p)
+		p = db.resumeStream(t, wanted, p.pos, p.memory)
+		db.readToMarker(t, p)
 		p.wantGaps(t, "t")
 	})
 }
@@ -161,23 +184,31 @@ func TestRename_IsFollowedAcrossDatabases(t *testing.T) {
 		{"into the default database", "ALTER TABLE $away.t RENAME TO u", []string{"$.u"}},
 		{"without a default database", "USE information_schema; RENAME TABLE $away.t TO $.u; USE $", []string{"$.u"}},
 		{"staging and live swap", "RENAME TABLE t TO tmp, $away.t TO t, tmp TO $away.t", []string{"$.t"}},
-		{"two captured tables swap", "RENAME TABLE t TO $away.tmp, $other.t TO t, $away.tmp TO $other.t", []string{"$.t", "$other.t"}},
+		{
+			"two captured tables swap", "RENAME TABLE t TO $away.tmp, $other.t TO t, $away.tmp TO $other.t",
+			[]string{"$.t", "$other.t"},
+		},
 		{"away and back", "RENAME TABLE t TO $away.u; DELETE FROM $away.u; RENAME TABLE $away.u TO t", []string{"$.t"}},
-		{"after a dropped database", "DROP DATABASE $other; CREATE DATABASE $other; RENAME TABLE $away.t TO $other.t", []string{"$other.t"}},
+		{
+			"after a dropped database",
+			"DROP DATABASE $other; CREATE DATABASE $other; RENAME TABLE $away.t TO $other.t",
+			[]string{"$other.t"},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+			onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 				db := newDatabase(t, server)
-				named := strings.NewReplacer("$away", devtest.DatabaseOnMySQL(t, server), "$other", devtest.DatabaseOnMySQL(t, server), "$", db.name).Replace
+				named := strings.NewReplacer("$away", devtest.DatabaseOnMySQL(t, server), "$other",
+					devtest.DatabaseOnMySQL(t, server), "$", db.name).Replace
 				db.run(t, named("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE $away.t LIKE t; CREATE TABLE $other.t LIKE t"))
 
 				wanted := columns{}
 				for _, table := range []string{"$.t", "$.u", "$other.t", "$other.u"} {
 					wanted[named(table)] = nil
 				}
-				p := db.follow(t, db.open(t, wanted))
+				p := db.startStreamOf(t, db.newSource(t, wanted))
 				db.run(t, named("INSERT INTO $away.t VALUES (1); INSERT INTO t VALUES (2); INSERT INTO $other.t VALUES (3)"))
-				p.wants(t, "t c id=2", named("$other.t c id=3"))
+				p.wantLines(t, "t c id=2", named("$other.t c id=3"))
 
 				db.run(t, named(tt.rename))
 				var lines, gaps []string
@@ -188,7 +219,7 @@ func TestRename_IsFollowedAcrossDatabases(t *testing.T) {
 					gaps = append(gaps, table)
 				}
 
-				p.wants(t, lines...)
+				p.wantLines(t, lines...)
 				p.wantGaps(t, gaps...)
 			})
 		})

@@ -22,11 +22,12 @@ func (w schemaSelector) Captures(table string) bool { return strings.HasPrefix(t
 // The session has binlog_format=STATEMENT, and changes no captured table.
 func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		audit := devtest.DatabaseOnMySQL(t, server)
 		db.run(t, fmt.Sprintf("CREATE TABLE %s.log (id int AUTO_INCREMENT PRIMARY KEY, t varchar(90))", audit))
-		p := db.follow(t, db.open(t, schemaSelector{columns{}, db.prefix()}))
+		p := db.startStreamOf(t, db.newSource(t, schemaSelector{columns{}, db.prefix()}))
+
 		db.run(t, "SET binlog_format = STATEMENT")
 		for _, statement := range []string{
 			"INSERT INTO %s.log (t) VALUES ('insert')",
@@ -41,32 +42,39 @@ func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
 		} {
 			db.run(t, fmt.Sprintf(statement, audit))
 		}
+
 		db.run(t, "SET binlog_format = ROW", "INSERT INTO t VALUES (7)")
-		p.wants(t, "t c id=7")
+		p.wantLines(t, "t c id=7")
 		p.wantGaps(t)
 	})
 }
 
 func TestStatementFormatDML_RecordsGapForIndirectlyChangedTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
 		db.run(t, "USE "+audit, "CREATE TABLE log (id int PRIMARY KEY)",
-			"CREATE TABLE triggers (id int PRIMARY KEY)", fmt.Sprintf("CREATE TRIGGER tr AFTER INSERT ON triggers FOR EACH ROW INSERT INTO %s.t VALUES (NEW.id)", db.name),
+			"CREATE TABLE triggers (id int PRIMARY KEY)",
+			fmt.Sprintf("CREATE TRIGGER tr AFTER INSERT ON triggers FOR EACH ROW INSERT INTO %s.t VALUES (NEW.id)", db.name),
 			fmt.Sprintf("CREATE VIEW v AS SELECT * FROM %s.t", db.name),
-			fmt.Sprintf("CREATE FUNCTION f(x int) RETURNS int DETERMINISTIC BEGIN INSERT INTO %s.t VALUES (x); RETURN x; END", db.name))
+			fmt.Sprintf("CREATE FUNCTION f(x int) RETURNS int DETERMINISTIC BEGIN INSERT INTO %s.t VALUES (x); RETURN x; END",
+				db.name))
+
 		for i, statement := range []string{
-			"INSERT INTO triggers VALUES (11)", "INSERT INTO v VALUES (12)", "INSERT INTO log VALUES (f(13))", "SELECT f(14)", "DELETE FROM v",
+			"INSERT INTO triggers VALUES (11)", "INSERT INTO v VALUES (12)",
+			"INSERT INTO log VALUES (f(13))", "SELECT f(14)", "DELETE FROM v",
 		} {
-			db.run(t, "SET binlog_format = STATEMENT", statement, "SET binlog_format = ROW", fmt.Sprintf("INSERT INTO %s.t VALUES (%d)", db.name, 100+i))
-			p.wants(t, fmt.Sprintf("t c id=%d", 100+i))
+			db.run(t, "SET binlog_format = STATEMENT", statement, "SET binlog_format = ROW",
+				fmt.Sprintf("INSERT INTO %s.t VALUES (%d)", db.name, 100+i))
+			p.wantLines(t, fmt.Sprintf("t c id=%d", 100+i))
 			p.wantGaps(t, slices.Repeat([]string{"t"}, i+1)...)
 		}
+
 		for _, g := range p.memory.Gaps() {
 			if !strings.Contains(g.Cause, "binlog_format") {
-				t.Errorf("got the cause %q, want the setting that is to blame", g.Cause)
+				t.Errorf("got the cause %q, want binlog_format in it", g.Cause)
 			}
 		}
 	})
@@ -76,22 +84,31 @@ func TestStatementFormatDML_RecordsGapForIndirectlyChangedTable(t *testing.T) {
 // the databases that it used. Only MySQL logs those databases.
 func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
 		db.run(t, fmt.Sprintf("CREATE TABLE %s.log (id int PRIMARY KEY)", audit))
-		user := fmt.Sprintf("plain%d", serial.Add(1))
-		plugin := map[string]string{"mysql": "caching_sha2_password", "mariadb": "mysql_native_password"}[server.Flavour()]
-		if err := server.CreateUser(t.Context(), user, plugin, "pass"); err != nil {
+
+		user := fmt.Sprintf("plain%d", nextID.Add(1))
+		if err := server.CreateUser(t.Context(), user, passwordPlugin(server), "pass"); err != nil {
 			t.Fatal(err)
 		}
 		grant := map[string]string{"mysql": "REPLICATION CLIENT", "mariadb": "BINLOG MONITOR"}[server.Flavour()]
-		db.run(t, fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO '%s'@'%%'", grant, user), fmt.Sprintf("GRANT SELECT ON %s.* TO '%s'@'%%'", db.name, user))
+		db.run(t,
+			fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO '%s'@'%%'", grant, user),
+			fmt.Sprintf("GRANT SELECT ON %s.* TO '%s'@'%%'", db.name, user))
+
 		cfg := db.config()
-		cfg.URL, cfg.Password = "mysql://"+user+"@"+server.Addr(), "pass"
-		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
-		db.run(t, "SET binlog_format = STATEMENT", fmt.Sprintf("INSERT INTO %s.log VALUES (1)", audit), "SET binlog_format = ROW", "INSERT INTO t VALUES (1)")
-		p.wants(t, "t c id=1")
+		cfg.URL = "mysql://" + user + "@" + server.Addr()
+		cfg.Password = "pass"
+		p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil})))
+
+		db.run(t,
+			"SET binlog_format = STATEMENT",
+			fmt.Sprintf("INSERT INTO %s.log VALUES (1)", audit),
+			"SET binlog_format = ROW",
+			"INSERT INTO t VALUES (1)")
+		p.wantLines(t, "t c id=1")
 		var gaps []string
 		if server.Flavour() == "mariadb" {
 			gaps = append(gaps, "t")
@@ -101,28 +118,45 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 		var emptied []string
 		if server.Flavour() == "mysql" {
 			// MySQL marks the DELETE with which it empties a MEMORY table.
-			db.run(t, "SET binlog_format = STATEMENT", "DELETE FROM t /* generated by server, implicitly emptying in-memory table */")
+			db.run(t,
+				"SET binlog_format = STATEMENT",
+				"DELETE FROM t /* generated by server, implicitly emptying in-memory table */")
 			emptied = append(emptied, "t t")
 		}
 		db.run(t, "SET binlog_format = ROW", "INSERT INTO t VALUES (5)")
-		p.wants(t, append(emptied, "t c id=5")...)
+		p.wantLines(t, append(emptied, "t c id=5")...)
 		p.wantGaps(t, gaps...)
 
-		db.run(t, "SET binlog_format = STATEMENT", "INSERT INTO other VALUES (1)", "SET binlog_format = ROW", "INSERT INTO t VALUES (2)")
-		p.wants(t, "t c id=2")
+		db.run(t,
+			"SET binlog_format = STATEMENT",
+			"INSERT INTO other VALUES (1)",
+			"SET binlog_format = ROW",
+			"INSERT INTO t VALUES (2)")
+		p.wantLines(t, "t c id=2")
 		p.wantGaps(t, append(gaps, "t")...)
-		db.run(t, fmt.Sprintf("GRANT TRIGGER ON %s.* TO '%s'@'%%'", db.name, user), "SET binlog_format = STATEMENT", "INSERT INTO other VALUES (2)", "SET binlog_format = ROW", "INSERT INTO t VALUES (3)")
-		p.wants(t, "t c id=3")
+
+		db.run(t,
+			fmt.Sprintf("GRANT TRIGGER ON %s.* TO '%s'@'%%'", db.name, user),
+			"SET binlog_format = STATEMENT",
+			"INSERT INTO other VALUES (2)",
+			"SET binlog_format = ROW",
+			"INSERT INTO t VALUES (3)")
+		p.wantLines(t, "t c id=3")
 		p.wantGaps(t, append(gaps, "t")...)
 	})
 }
 
 func TestLoggedStatement_MariaDBPrefixIsIgnored(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
-	p := db.begin(t, columns{"t": nil})
-	db.run(t, "SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")
-	p.wants(t, "t t", "t c id=11")
+	db := newDatabase(t, devtest.MariaDB(t),
+		"CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
+	p := db.startStream(t, columns{"t": nil})
+
+	db.run(t,
+		"SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t",
+		"SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a",
+		"INSERT INTO t VALUES (11)")
+	p.wantLines(t, "t t", "t c id=11")
 	p.wantGaps(t, "t")
 }
 
@@ -131,17 +165,33 @@ func TestStream_ParsesDDLWithCharsetAndSQLModeOfSessionThatRanIt(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
-		db := newDatabase(t, server, "SET NAMES utf8mb4", "CREATE TABLE größe (id int PRIMARY KEY)", "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
-		p := db.begin(t, columns{"größe": nil, "gbk": nil, "plain": nil})
+		db := newDatabase(t, server,
+			"SET NAMES utf8mb4",
+			"CREATE TABLE größe (id int PRIMARY KEY)",
+			"CREATE TABLE a (id int PRIMARY KEY)",
+			"CREATE TABLE b (id int PRIMARY KEY)")
+		p := db.startStream(t, columns{"größe": nil, "gbk": nil, "plain": nil})
 		p.wantCovered(t, "größe")
-		db.run(t, "TRUNCATE TABLE größe", "SET NAMES latin1", "TRUNCATE TABLE gr\xf6\xdfe", "SET NAMES gbk", "ALTER TABLE a COMMENT '\x95\\', RENAME TO gbk",
-			"SET NAMES utf8mb4", "SET sql_mode = 'ANSI_QUOTES'", `TRUNCATE TABLE "größe"`, "SET sql_mode = 'NO_BACKSLASH_ESCAPES'", `ALTER TABLE b COMMENT '\', RENAME TO plain`,
+
+		db.run(t,
+			"TRUNCATE TABLE größe",
+			"SET NAMES latin1",
+			"TRUNCATE TABLE gr\xf6\xdfe",
+			"SET NAMES gbk",
+			"ALTER TABLE a COMMENT '\x95\\', RENAME TO gbk",
+			"SET NAMES utf8mb4",
+			"SET sql_mode = 'ANSI_QUOTES'",
+			`TRUNCATE TABLE "größe"`,
+			"SET sql_mode = 'NO_BACKSLASH_ESCAPES'",
+			`ALTER TABLE b COMMENT '\', RENAME TO plain`,
 			"INSERT INTO größe VALUES (1)")
-		p.wants(t, "größe t", "größe t", "größe t", "größe c id=1")
+
+		p.wantLines(t, "größe t", "größe t", "größe t", "größe c id=1")
 		p.wantCovered(t, "gbk", "größe", "plain")
 	}
-	onBoth(t, test)
+
+	onSharedServers(t, test)
 	t.Run("a default charset that is not Unicode", func(t *testing.T) {
-		test(t, ownServer(t, "MariaDB", map[string]string{"character_set_server": "latin1"}))
+		test(t, startServer(t, "MariaDB", map[string]string{"character_set_server": "latin1"}))
 	})
 }

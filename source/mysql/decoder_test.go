@@ -34,6 +34,7 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 	raw[4] = byte(kind)
 	binary.LittleEndian.PutUint32(raw[sizeOffset:], uint32(cap(raw)))
 	binary.LittleEndian.PutUint16(raw[17:], flags)
+
 	e, err := events.New(append(raw, body...))
 	if err != nil {
 		t.Fatal(err)
@@ -103,11 +104,13 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
-				t.Errorf("%s: %v", tt.kind, err)
+				t.Errorf("%s: got %v, want no error", tt.kind, err)
 			}
 			continue
 		}
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "--new-slot") {
+
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), tt.want) ||
+			!strings.Contains(err.Error(), "--new-slot") {
 			t.Errorf("%s: got %v, want a stop that says %q", tt.kind, err, tt.want)
 		}
 	}
@@ -116,14 +119,18 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 // A backfill resends the tables that such an event may affect.
 func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 	for _, tt := range []struct {
-		name  string
-		kind  replication.EventType
-		open  map[uint64]*tableDefinition
-		wants []string
+		name string
+		kind replication.EventType
+		open map[uint64]*tableDefinition
+		want []string
 	}{
 		{"an incident", replication.INCIDENT_EVENT, nil, []string{"shop.t", "shop.u"}},
 		{"an event by itself", 250, nil, []string{"shop.t", "shop.u"}},
-		{"an event after the description of a table", 172, map[uint64]*tableDefinition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
+		{
+			"an event after the description of a table", 172,
+			map[uint64]*tableDefinition{7: {name: "shop.u"}, 8: {}},
+			[]string{"shop.u"},
+		},
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		memory := stateCapturing(t, "shop.t", "shop.u")
@@ -133,36 +140,45 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		}
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
 		*dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
+
 		var b source.Batch
 		if err := dec.processEvent(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
-		if got := tablesWithGaps(t, dec, memory); !slices.Equal(got, tt.wants) {
-			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.wants)
+
+		if got := tablesWithGaps(t, dec, memory); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.want)
 		}
+
 		var tx gtid.Set
 		tx.Add(id)
 		if ends := tt.kind == replication.INCIDENT_EVENT; dec.cursor.at.Set.Contains(tx) != ends {
-			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
+			t.Errorf("%s: got the transaction ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}
 }
 
 func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 	for _, kind := range []replication.EventType{
-		replication.GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT, replication.MARIADB_GTID_EVENT, replication.QUERY_EVENT, replication.ROTATE_EVENT,
-		replication.EXECUTE_LOAD_QUERY_EVENT, replication.FORMAT_DESCRIPTION_EVENT, replication.XID_EVENT, replication.XA_PREPARE_LOG_EVENT,
-		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
+		replication.GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT,
+		replication.MARIADB_GTID_EVENT, replication.QUERY_EVENT, replication.ROTATE_EVENT,
+		replication.EXECUTE_LOAD_QUERY_EVENT, replication.FORMAT_DESCRIPTION_EVENT,
+		replication.XID_EVENT, replication.XA_PREPARE_LOG_EVENT,
+		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2,
+		replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
 			dec := decoderAt(binlog.KindMySQL)
 			var b source.Batch
-			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
-				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
+			err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n)))
+			if err == nil {
+				t.Errorf("%s with a body of %d bytes: got no error, want one", kind, n)
 			}
+
 			dec.tx.open = true
-			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil && kind != replication.XID_EVENT {
-				t.Errorf("%s with a body of %d bytes, in a transaction: got no error", kind, n)
+			err = dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n)))
+			if err == nil && kind != replication.XID_EVENT {
+				t.Errorf("%s with a body of %d bytes, in a transaction: got no error, want one", kind, n)
 			}
 		}
 	}
@@ -170,9 +186,10 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 
 func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var said bytes.Buffer
+		var logs bytes.Buffer
 		dec := decoderAt(binlog.KindMySQL)
-		dec.cursor.log = slog.New(slog.NewTextHandler(&said, nil))
+		dec.cursor.log = slog.New(slog.NewTextHandler(&logs, nil))
+
 		for _, xid := range []string{"'first'", "'second'"} {
 			if err := dec.prepared.begin(xid); err != nil {
 				t.Fatal(err)
@@ -181,7 +198,9 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 			dec.cursor.warnIfXAStaysPrepared(t.Context())
 		}
 		dec.cursor.warnIfXAStaysPrepared(t.Context())
-		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
+
+		got := logs.String()
+		if strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
 	})
@@ -197,16 +216,24 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		}
 		return parsed
 	}
-	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
+	const (
+		us       = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
+		restored = "3e11fa47-71ca-11e1-9e33-c80aa9429563"
+	)
+
 	memory := stateCapturing(t, "shop.t")
 	dec := decoderWithState(binlog.KindMySQL, memory, false)
-	dec.cursor.file, dec.cursor.offset, dec.cursor.at.Set = "binlog.000001", 900, set(us+":1-5")
+	dec.cursor.file = "binlog.000001"
+	dec.cursor.offset = 900
+	dec.cursor.at.Set = set(us + ":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
 	s := &stream{cursor: dec.cursor, coverage: dec.coverage, monitor: &monitor{}}
+
 	for _, step := range []struct {
 		file, others string
 		applies      bool // without logging; the status reports that
@@ -217,9 +244,14 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), binlog.TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
+		s.monitor.purged.Store(&purgedGTIDs{
+			set(us + ":1-6," + restored + step.others),
+			binlog.TransactionEnd{File: "binlog.000002", Offset: 157},
+			step.applies,
+		})
 		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
+
 		if _, err := dec.coverage.Flush(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
@@ -235,6 +267,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
+
 	dec.discardOpenTransaction(t.Context(), &b)
 	if len(b.Changes) != 1 || b.Changes[0].Place != whole.Place || dec.tx.open {
 		t.Errorf("got %+v, want only the transaction before", b.Changes)
@@ -247,16 +280,21 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 	const table = "shop." + sourcetest.Items
 	memory := stateCapturing(t, table)
 	dec := decoderWithState(binlog.KindMariaDB, memory, false)
-	dec.tables.mariaDB, dec.statements.selector = true, sourcetest.Selector{Prefix: "shop."}
+	dec.tables.mariaDB = true
+	dec.statements.selector = sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	var b source.Batch
 	const sql = "DELETE FROM " + table
 	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := dec.statements.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
+
+	err := dec.statements.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit,
+		statusVars{}, sql)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if gaps := tablesWithGaps(t, dec, memory); len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(gaps) != 0 {
+	gaps := tablesWithGaps(t, dec, memory)
+	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(gaps) != 0 {
 		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, gaps)
 	}
 }
@@ -267,34 +305,41 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 	dec.cursor.file, dec.cursor.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
 	gtid[0] = 5 // sequence number, in domain 0
+
 	for _, step := range []struct {
-		what  string
-		kind  replication.EventType
-		flags uint16
-		body  []byte
-		says  uint32
-		want  uint64
-		pos   source.Position
+		what   string
+		kind   replication.EventType
+		flags  uint16
+		body   []byte
+		logPos uint32
+		want   uint64
+		pos    source.Position
 	}{
-		{"it names the transaction", replication.MARIADB_GTID_EVENT, 0, gtid, 1038, 1038, ""},
-		{"a remark in it", replication.MARIADB_ANNOTATE_ROWS_EVENT, 0, make([]byte, 31), 0, 1088, ""},
-		{"what the server makes up for us", replication.MARIADB_GTID_LIST_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, make([]byte, 11), 0, 1088, ""},
-		{"a sign of life", replication.HEARTBEAT_EVENT, 0, []byte("binlog.000001"), 1088, 1088, ""},
-		{"its end, which does not say where it is", replication.XID_EVENT, 0, make([]byte, 8), 0, 1115, "mariadb:0-0-5"},
-		{"the next one says it again", replication.MARIADB_GTID_EVENT, 0, gtid, 1153, 1153, ""},
+		{"a GTID event", replication.MARIADB_GTID_EVENT, 0, gtid, 1038, 1038, ""},
+		{"an annotation", replication.MARIADB_ANNOTATE_ROWS_EVENT, 0, make([]byte, 31), 0, 1088, ""},
+		{
+			"an artificial event", replication.MARIADB_GTID_LIST_EVENT,
+			replication.LOG_EVENT_ARTIFICIAL_F, make([]byte, 11), 0, 1088, "",
+		},
+		{"a heartbeat", replication.HEARTBEAT_EVENT, 0, []byte("binlog.000001"), 1088, 1088, ""},
+		{"a commit without an offset", replication.XID_EVENT, 0, make([]byte, 8), 0, 1115, "mariadb:0-0-5"},
+		{"the next GTID event", replication.MARIADB_GTID_EVENT, 0, gtid, 1153, 1153, ""},
 	} {
 		e := newEvent(t, step.kind, step.flags, step.body)
-		e.Header.LogPos = step.says
+		e.Header.LogPos = step.logPos
+
 		var b source.Batch
 		if err := dec.processEvent(t.Context(), &b, e); err != nil {
 			t.Fatalf("%s: %v", step.what, err)
 		}
+
 		pos := source.Position("")
 		if at, moved := dec.cursor.takeNextCheckpoint(); moved {
 			pos = at.At.Encode()
 		}
 		if dec.cursor.offset != step.want || pos != step.pos {
-			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.cursor.offset, pos, step.want, step.pos)
+			t.Errorf("%s: got the offset %d and the position %q, want %d and %q",
+				step.what, dec.cursor.offset, pos, step.want, step.pos)
 		}
 	}
 }
@@ -302,15 +347,22 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 // A restarted server starts a new file, and may purge the previous one before anything is written.
 func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
-		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{binlog.FirstOffset, 7: 0}, file...))
+		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F,
+			append([]byte{binlog.FirstOffset, 7: 0}, file...))
 	}
+
 	dec := decoderAt(binlog.KindFile)
 	dec.cursor.at.File = binlog.FilePosition{File: "binlog.000001", Offset: 900}
+
 	for _, step := range []struct {
 		file string
 		open bool
 		want string
-	}{{"binlog.000001", false, "binlog.000001:900"}, {"binlog.000002", true, "binlog.000001:900"}, {"binlog.000003", false, "binlog.000003:4"}} {
+	}{
+		{"binlog.000001", false, "binlog.000001:900"},
+		{"binlog.000002", true, "binlog.000001:900"},
+		{"binlog.000003", false, "binlog.000003:4"},
+	} {
 		dec.tx.open = step.open
 		var b source.Batch
 		if err := dec.processEvent(t.Context(), &b, rotate(step.file)); err != nil {
@@ -325,24 +377,34 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b,
+		newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body))
+	if kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := decoderAt(binlog.KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
-		t.Errorf("without GTIDs: %v", err)
+
+	err = decoderAt(binlog.KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body))
+	if err != nil {
+		t.Errorf("without GTIDs: got %v, want no error", err)
 	}
 }
 
 func TestParseStatusVars_ReadsVariables(t *testing.T) {
 	variables := "\x00\x00\x00\x00\x00\x01\x04\x00\x10\x00\x00\x00\x00\x00\x06\x03std\x03\x01\x00\x01\x00\x04\x08\x00\x08\x00\xff\x00\x05\x03UTC" +
 		"\x07\x00\x00\x08\x08\x00\x09\x00\x00\x00\x00\x00\x00\x00\x00\x0b\x04root\x09localhost\x0c\x02shop\x00audit\x00\x11\x05"
-	want := statusVars{dialect: ddl.Dialect{ANSI: true, Plain: true, Lenient: true}, charset: "latin1", databases: []string{"shop", "audit"}}
+	want := statusVars{
+		dialect: ddl.Dialect{ANSI: true, Plain: true, Lenient: true},
+		charset: "latin1", databases: []string{"shop", "audit"},
+	}
+
 	if got := parseStatusVars([]byte(variables), false); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+
 	for end := range variables { // truncate at every offset
 		parseStatusVars([]byte(variables[:end]), false)
 	}
+
 	if got := parseStatusVars([]byte("\x0c\xfe"), false); got.databases != nil {
 		t.Errorf("got %q, want no databases where there were too many", got.databases)
 	}
@@ -350,7 +412,9 @@ func TestParseStatusVars_ReadsVariables(t *testing.T) {
 
 // The variables of a statement, and its text, may be damaged.
 func FuzzOrigin(f *testing.F) {
-	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{sqlModeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0})
+	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{
+		sqlModeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0,
+	})
 	f.Fuzz(func(t *testing.T, sql, variables []byte) {
 		from := parseStatusVars(variables, len(sql)%2 == 0)
 		text := from.statementToUTF8(sql)

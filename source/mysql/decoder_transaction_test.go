@@ -17,10 +17,11 @@ import (
 // after XA COMMIT, so that is when they are published.
 func TestXA_PublishedAtCommit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := func(n int) string { return fmt.Sprintf("'%s','b%d'", db.name, n) }
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
+
 		db.run(t, "XA START "+id(1), "INSERT INTO t VALUES (1), (2)", "XA END "+id(1), "XA PREPARE "+id(1))
 		other := &database{server: server, name: db.name}
 		other.connect(t)
@@ -35,39 +36,48 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 
 		// A stream that begins here must still publish the prepared transaction.
 		behind := p.pos
+
 		db.run(t, "XA COMMIT "+id(1), "INSERT INTO t VALUES (4)")
-		p.more(t, "t c id=1", "t c id=2", "t c id=4")
+		p.wantMoreLines(t, "t c id=1", "t c id=2", "t c id=4")
 		if p.txPositions[1] == p.txPositions[0] || p.txPositions[1] != p.txPositions[2] {
-			t.Errorf("got the places %q, want one of the commit for both rows", p.txPositions)
+			t.Errorf("got the positions %q, want the commit's for both rows", p.txPositions)
 		}
-		again := db.reopen(t, columns{"t": nil}, behind, p.memory)
+
+		again := db.resumeStream(t, columns{"t": nil}, behind, p.memory)
 		want := []string{"t c id=1", "t c id=2", "t c id=4"}
 		if server.Flavour() == "mariadb" { // the stream begins before the prepared transaction
 			want = append([]string{"t c id=3"}, want...)
 		}
-		again.wants(t, want...)
+		again.wantLines(t, want...)
 
 		db.run(t, "XA START "+id(2), "INSERT INTO t VALUES (5)", "XA END "+id(2), "XA PREPARE "+id(2), "XA ROLLBACK "+id(2),
-			"XA START "+id(3), "INSERT INTO t VALUES (6)", "XA END "+id(3), "XA COMMIT "+id(3)+" ONE PHASE", "INSERT INTO t VALUES (7)")
-		again.wants(t, "t c id=6", "t c id=7")
+			"XA START "+id(3), "INSERT INTO t VALUES (6)", "XA END "+id(3),
+			"XA COMMIT "+id(3)+" ONE PHASE", "INSERT INTO t VALUES (7)")
+		again.wantLines(t, "t c id=6", "t c id=7")
 		if gaps := p.memory.Gaps(); len(gaps) != 0 {
 			t.Errorf("got the gaps %+v, want none", gaps)
 		}
-		last := db.reopen(t, columns{"t": nil}, again.pos, p.memory)
+
+		last := db.resumeStream(t, columns{"t": nil}, again.pos, p.memory)
 		db.run(t, "INSERT INTO t VALUES (8)")
-		last.wants(t, "t c id=8")
+		last.wantLines(t, "t c id=8")
 	})
 }
 
 // An application may have died, and left its transaction prepared for good.
 func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
-		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
-		p := db.begin(t, columns{"t": nil})
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server,
+			"CREATE TABLE t (id int PRIMARY KEY)",
+			"CREATE TABLE late (id int PRIMARY KEY)",
+			"INSERT INTO late VALUES (1)")
+		p := db.startStream(t, columns{"t": nil})
+
 		id := "'" + db.name + "'"
 		db.run(t, "XA START "+id, "INSERT INTO t VALUES (1)", "XA END "+id, "XA PREPARE "+id)
-		p = db.reopen(t, columns{"t": nil, "late": nil}, p.pos, p.memory)
+
+		p = db.resumeStream(t, columns{"t": nil, "late": nil}, p.pos, p.memory)
 		other := &database{server: server, name: db.name}
 		other.connect(t)
 		other.run(t, "INSERT INTO t VALUES (2)")
@@ -80,20 +90,22 @@ func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
 		p.readUntil(t, func() bool { return slices.Contains(p.covered(), "late") })
 		p.wantCovered(t, "late", "t")
 		p.wantGaps(t, "late")
+
 		db.run(t, "XA COMMIT "+id)
-		p.more(t, "t c id=1")
+		p.wantMoreLines(t, "t c id=1")
 	})
 }
 
 func TestXA_RecordsMissedChangesIfPreparedBeforeStreamStarted(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := "'" + db.name + "'"
 		db.run(t, "XA START "+id, "INSERT INTO t VALUES (1)", "XA END "+id, "XA PREPARE "+id)
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
+
 		db.run(t, "XA COMMIT "+id, "INSERT INTO t VALUES (2)")
-		p.wants(t, "t c id=2")
+		p.wantLines(t, "t c id=2")
 		gaps := p.memory.Gaps()
 		if len(gaps) != 1 || gaps[0].Table != db.prefix()+"t" || !strings.Contains(gaps[0].Cause, "prepared before") {
 			t.Errorf("got the gaps %+v, want one of the table", gaps)
@@ -103,11 +115,18 @@ func TestXA_RecordsMissedChangesIfPreparedBeforeStreamStarted(t *testing.T) {
 
 func TestXA_UncapturedTablesDoNotCountTowardBufferLimit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
-		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (10, 0), (20, 0)", "CREATE TABLE facts (id int PRIMARY KEY, body longblob)")
-		p := db.begin(t, columns{"t": nil})
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server,
+			"CREATE TABLE t (id int PRIMARY KEY, n int)",
+			"INSERT INTO t VALUES (10, 0), (20, 0)",
+			"CREATE TABLE facts (id int PRIMARY KEY, body longblob)")
+		p := db.startStream(t, columns{"t": nil})
 		id := "'" + db.name + "'"
-		for first, end := range map[int][]string{10: {"XA PREPARE " + id, "XA COMMIT " + id}, 20: {"XA COMMIT " + id + " ONE PHASE"}} {
+
+		for first, end := range map[int][]string{
+			10: {"XA PREPARE " + id, "XA COMMIT " + id},
+			20: {"XA COMMIT " + id + " ONE PHASE"},
+		} {
 			db.run(t, "XA START "+id)
 			for i := range 5 {
 				db.run(t, fmt.Sprintf("INSERT INTO facts VALUES (%d, REPEAT('x', 4000000))", first+i))
@@ -115,17 +134,19 @@ func TestXA_UncapturedTablesDoNotCountTowardBufferLimit(t *testing.T) {
 			// One statement, both tables.
 			db.run(t, fmt.Sprintf("UPDATE t STRAIGHT_JOIN facts ON t.id = facts.id SET n = 1, body = '' WHERE t.id = %d", first),
 				fmt.Sprintf("INSERT INTO t VALUES (%d, 2)", first+1), "XA END "+id)
+
 			db.run(t, end...)
-			p.wants(t, fmt.Sprintf("t u id=%d <- id=%[1]d", first), fmt.Sprintf("t c id=%d", first+1))
+			p.wantLines(t, fmt.Sprintf("t u id=%d <- id=%[1]d", first), fmt.Sprintf("t c id=%d", first+1))
 		}
 	})
 }
 
 func TestXA_StreamStopsIfPreparedTransactionExceedsBufferLimit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longblob)")
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
+
 		id := "'" + db.name + "'"
 		db.run(t, "XA START "+id)
 		for i := range 5 {
@@ -133,11 +154,14 @@ func TestXA_StreamStopsIfPreparedTransactionExceedsBufferLimit(t *testing.T) {
 		}
 		db.run(t, "XA END "+id, "XA PREPARE "+id)
 		defer db.run(t, "XA ROLLBACK "+id)
-		wantStop(t, p.fails(t), "16 MiB", "XA RECOVER", recoverCommand)
+
+		wantStop(t, p.readUntilError(t), "16 MiB", "XA RECOVER", recoverCommand)
 	})
 }
 
-const manyRows = "INSERT INTO t (id) WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20"
+const manyRows = "INSERT INTO t (id) " +
+	"WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) " +
+	"SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20"
 
 // MariaDB logs these transactions, with a ROLLBACK.
 func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
@@ -148,13 +172,29 @@ func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
 		undone    string // prefix of the rolled-back changes' lines
 		published bool   // some of them are certainly published
 	}{
-		{"a temporary table is dropped", []string{"BEGIN", "DELETE FROM t WHERE id = 1", "DROP TEMPORARY TABLE IF EXISTS passing", "ROLLBACK"}, "t d", false},
-		{"a temporary table is created", []string{"BEGIN", "UPDATE t SET n = 1 WHERE id = 1", "CREATE TEMPORARY TABLE passing (id int)", "ROLLBACK"}, "t u", false},
-		{"more rows than a batch has", []string{"BEGIN", manyRows, "DROP TEMPORARY TABLE IF EXISTS passing", "ROLLBACK"}, "t c", true},
+		{
+			"a temporary table is dropped",
+			[]string{"BEGIN", "DELETE FROM t WHERE id = 1", "DROP TEMPORARY TABLE IF EXISTS passing", "ROLLBACK"},
+			"t d", false,
+		},
+		{
+			"a temporary table is created",
+			[]string{"BEGIN", "UPDATE t SET n = 1 WHERE id = 1", "CREATE TEMPORARY TABLE passing (id int)", "ROLLBACK"},
+			"t u", false,
+		},
+		{
+			"more rows than a batch has",
+			[]string{"BEGIN", manyRows, "DROP TEMPORARY TABLE IF EXISTS passing", "ROLLBACK"},
+			"t c", true,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 0)", "CREATE TABLE u (id int PRIMARY KEY)")
-			p := db.begin(t, columns{"t": nil, "u": nil})
+			db := newDatabase(t, devtest.MariaDB(t),
+				"CREATE TABLE t (id int PRIMARY KEY, n int)",
+				"INSERT INTO t VALUES (1, 0)",
+				"CREATE TABLE u (id int PRIMARY KEY)")
+			p := db.startStream(t, columns{"t": nil, "u": nil})
+
 			db.run(t, c.run...)
 			db.run(t, "INSERT INTO u VALUES (99)")
 			for !slices.Contains(p.lines, "u c id=99") {
@@ -162,10 +202,12 @@ func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			published := slices.ContainsFunc(p.lines, func(line string) bool { return strings.HasPrefix(line, c.undone) })
 			missing := slices.ContainsFunc(p.memory.Gaps(), func(g source.Gap) bool { return g.Table == db.prefix()+"t" })
 			if published != missing || c.published && !published {
-				t.Errorf("changes that were rolled back: published %t, and a gap %t, want the same of both; after %d lines", published, missing, len(p.lines))
+				t.Errorf("after %d lines: got rolled-back changes: %t and a gap: %t, want both or neither",
+					len(p.lines), published, missing)
 			}
 		})
 	}
@@ -175,20 +217,33 @@ func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
 // rolled back.
 func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, n int)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE plain (id int PRIMARY KEY) ENGINE = MyISAM")
-	p := db.begin(t, columns{"t": nil, "u": nil, "plain": nil})
+	db := newDatabase(t, devtest.MariaDB(t),
+		"CREATE TABLE t (id int PRIMARY KEY, n int)",
+		"CREATE TABLE u (id int PRIMARY KEY)",
+		"CREATE TABLE plain (id int PRIMARY KEY) ENGINE = MyISAM")
+	p := db.startStream(t, columns{"t": nil, "u": nil, "plain": nil})
 	xid := "'" + db.name + "'"
+
 	for i, c := range []struct {
 		name      string
 		run       []string
 		valid     []string // lines, besides those of t
 		published bool     // some rows of t are certainly published before the rollback
 	}{
-		{"nothing", []string{"BEGIN", "INSERT INTO u VALUES (1)", "INSERT INTO plain VALUES (1)", "SAVEPOINT s", "ROLLBACK TO s", "COMMIT"}, []string{"plain c id=1", "u c id=1"}, false},
+		{
+			"nothing",
+			[]string{
+				"BEGIN", "INSERT INTO u VALUES (1)", "INSERT INTO plain VALUES (1)",
+				"SAVEPOINT s", "ROLLBACK TO s", "COMMIT",
+			},
+			[]string{"plain c id=1", "u c id=1"},
+			false,
+		},
 		{
 			"the later of two savepoints of one name",
 			[]string{
-				"BEGIN", "INSERT INTO plain VALUES (2)", "SAVEPOINT s", "INSERT INTO u VALUES (2)", "SAVEPOINT `S`", "INSERT INTO t VALUES (1, 1)", "SAVEPOINT later", "ROLLBACK TO s",
+				"BEGIN", "INSERT INTO plain VALUES (2)", "SAVEPOINT s", "INSERT INTO u VALUES (2)",
+				"SAVEPOINT `S`", "INSERT INTO t VALUES (1, 1)", "SAVEPOINT later", "ROLLBACK TO s",
 				"INSERT INTO u VALUES (3)", "COMMIT",
 			},
 			[]string{"plain c id=2", "u c id=2", "u c id=3"},
@@ -197,7 +252,8 @@ func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
 		{
 			"an XA transaction",
 			[]string{
-				"XA START " + xid, "INSERT INTO u VALUES (4)", "SAVEPOINT s", "INSERT INTO t VALUES (1, 1)", "INSERT INTO plain VALUES (3)", "ROLLBACK TO s", "XA END " + xid,
+				"XA START " + xid, "INSERT INTO u VALUES (4)", "SAVEPOINT s", "INSERT INTO t VALUES (1, 1)",
+				"INSERT INTO plain VALUES (3)", "ROLLBACK TO s", "XA END " + xid,
 				"XA PREPARE " + xid, "XA COMMIT " + xid,
 			},
 			[]string{"plain c id=3", "u c id=4"},
@@ -205,25 +261,32 @@ func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
 		},
 		{
 			"more rows than a batch has",
-			[]string{"BEGIN", "INSERT INTO u VALUES (5)", "INSERT INTO plain VALUES (4)", "SAVEPOINT s", manyRows, "ROLLBACK TO s", "INSERT INTO u VALUES (6)", "COMMIT"},
+			[]string{
+				"BEGIN", "INSERT INTO u VALUES (5)", "INSERT INTO plain VALUES (4)",
+				"SAVEPOINT s", manyRows, "ROLLBACK TO s", "INSERT INTO u VALUES (6)", "COMMIT",
+			},
 			[]string{"plain c id=4", "u c id=5", "u c id=6"},
 			true,
 		},
 	} {
 		p.lines = nil
 		before := len(p.memory.Gaps())
+
 		db.run(t, c.run...)
 		end := fmt.Sprintf("u c id=%d", 100+i)
 		db.run(t, fmt.Sprintf("INSERT INTO u VALUES (%d)", 100+i))
 		for !slices.Contains(p.lines, end) {
-			p.read(t, len(p.lines)+1) // up to a position, because a gap may be stored only then
+			p.readLines(t, len(p.lines)+1) // up to a position, because a gap may be stored only then
 		}
+
 		isOfT := func(line string) bool { return strings.HasPrefix(line, "t ") }
 		published := slices.ContainsFunc(p.lines, isOfT)
 		wantLines(t, slices.DeleteFunc(p.lines, isOfT), append(c.valid, end)...)
 		gaps := p.memory.Gaps()[before:]
-		if len(gaps) > 0 != published || slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Table != db.prefix()+"t" }) {
-			t.Errorf("%s: rows of t published %t, and the gaps %+v, want one of t if they were, and no other", c.name, published, gaps)
+		if len(gaps) > 0 != published ||
+			slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Table != db.prefix()+"t" }) {
+			t.Errorf("%s: got rows of t: %t and the gaps %+v, want a gap of t exactly if its rows were published",
+				c.name, published, gaps)
 		}
 		if c.published && !published {
 			t.Errorf("%s: got no row of t, want those of the first batch", c.name)

@@ -18,9 +18,10 @@ import (
 func (db *database) batchesAfter(t *testing.T, p *streamReader, statements string, each func(*source.Batch)) {
 	t.Helper()
 	db.run(t, statements)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	reached, err := db.open(t, columns{}).NewCaughtUpCheck(ctx, "")
+	reached, err := db.newSource(t, columns{}).NewCaughtUpCheck(ctx, "")
 	for b := new(source.Batch); err == nil && (b.Pos == "" || !reached(b.Pos)); {
 		if err = p.stream.Next(ctx, b); err == nil {
 			each(b)
@@ -33,9 +34,10 @@ func (db *database) batchesAfter(t *testing.T, p *streamReader, statements strin
 
 func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name text)")
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
+
 		for _, step := range []struct{ sql, want string }{
 			{"CREATE INDEX i ON t (name(9)); ANALYZE TABLE t; OPTIMIZE TABLE t; CREATE TABLE IF NOT EXISTS t (id int)", ""},
 			{"ALTER TABLE t DROP name, ADD name varchar(20)", "t"},
@@ -55,12 +57,14 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 						name = "function:" + a.Function
 					}
 
-					if got = append(got, strings.Replace(name, db.prefix(), "", 1)); a.Commit.Pos == "" {
-						t.Errorf("%s: got no commit", step.sql)
+					got = append(got, strings.Replace(name, db.prefix(), "", 1))
+					if a.Commit.Pos == "" {
+						t.Errorf("%s: got no commit position, want one", step.sql)
 					}
 					got = append(got, a.Added...)
 				}
 			})
+
 			if strings.Join(got, " ") != step.want {
 				t.Errorf("%s: got the altered tables %q, want %q", step.sql, got, step.want)
 			}
@@ -70,10 +74,11 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 
 func TestStream_FlagsChangeThatDecodedValuesHide(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
+	onPrivateServers(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4",
 			"CREATE TABLE t (id int PRIMARY KEY, vote enum('👍', '👎') COLLATE utf8mb4_bin, n int)",
 			"INSERT INTO t VALUES (1, '👍', 0)")
+
 		concealed := map[string]bool{"UPDATE t SET n = n + 1": false, "UPDATE t SET vote = '👎'": true}
 		if server.Flavour() == mysql.MariaDB {
 			db.run(t, "CREATE TABLE hidden (id int PRIMARY KEY, n int) WITH SYSTEM VERSIONING",
@@ -81,9 +86,11 @@ func TestStream_FlagsChangeThatDecodedValuesHide(t *testing.T) {
 					"PERIOD FOR SYSTEM_TIME (at, til)) WITH SYSTEM VERSIONING",
 				"INSERT INTO hidden VALUES (1, 0), (2, 0); INSERT INTO named (id) VALUES (1)")
 			concealed["UPDATE hidden SET n = 1 WHERE id = 1"] = false
-			concealed["DELETE FROM hidden WHERE id = 2"], concealed["DELETE FROM named"] = true, true
+			concealed["DELETE FROM hidden WHERE id = 2"] = true
+			concealed["DELETE FROM named"] = true
 		}
-		p := db.begin(t, columns{"t": {"id", "vote"}, "hidden": nil, "named": {"id"}})
+
+		p := db.startStream(t, columns{"t": {"id", "vote"}, "hidden": nil, "named": {"id"}})
 		for sql, want := range concealed {
 			var got []bool
 			db.batchesAfter(t, p, sql, func(b *source.Batch) {
@@ -96,6 +103,7 @@ func TestStream_FlagsChangeThatDecodedValuesHide(t *testing.T) {
 					}
 				}
 			})
+
 			if !slices.Equal(got, []bool{want}) {
 				t.Errorf("%s: got updates with Concealed %v, want one with %t", sql, got, want)
 			}

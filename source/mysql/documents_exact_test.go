@@ -25,25 +25,28 @@ var unrepresentable = regexp.MustCompile(`unsupported Unicode escape|0x00|date/t
 // The expected values are those of ordinary documents, which other tests compare with the server's.
 func TestLoader_CopiesEveryTypeToPostgresTable(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		_, tables := createTypeTables(t, db, server)
 		router, err := route.New("shop", []route.Rule{{Match: db.name + ".*"}}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		loader := db.open(t, router).NewLoader(func() source.Position { return "" })
+
+		loader := db.newSource(t, router).NewLoader(func() source.Position { return "" })
 		defer loader.Close(t.Context())
+
 		conn, err := pgx.Connect(t.Context(), devtest.Database(t)+"?timezone=UTC")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = conn.Close(context.Background()) }()
+
 		for i, table := range tables {
 			pgtabletest.CopyTableToTargetAndVerify(t, loader, router, table, conn, func(rejected map[string]error) {
 				for id, why := range rejected {
 					if !unrepresentable.MatchString(why.Error()) {
-						t.Errorf("%s, key %.100q: got the rejection %v", table, id, why)
+						t.Errorf("%s, key %.100q: got the rejection %v, want none", table, id, why)
 					}
 				}
 				if i == 0 {
@@ -60,6 +63,7 @@ func requireSameValues(t *testing.T, documents source.Documents, conn *pgx.Conn,
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var batch pgx.Batch
 	invalid := regexp.MustCompile(`\x00|\\u0000|^0000-|^\d{4}-(00|\d\d-00|02-3)`)
 	err = documents.Load(t.Context(), keys, func(i int, fields []source.Field, refused error) error {
@@ -79,17 +83,21 @@ func requireSameValues(t *testing.T, documents source.Documents, conn *pgx.Conn,
 			case timestamp.MatchString(want):
 				want = strings.NewReplacer("T", " ", "Z", "+00").Replace(want)
 			}
+
 			float := f.Value.Kind == source.Float
-			batch.Queue("SELECT " + fmt.Sprintf(got, f.Name) + " FROM copy.v WHERE id = " + keys[i]).QueryRow(func(row pgx.Row) error {
+			sql := "SELECT " + fmt.Sprintf(got, f.Name) + " FROM copy.v WHERE id = " + keys[i]
+			batch.Queue(sql).QueryRow(func(row pgx.Row) error {
 				var text string
 				if err := row.Scan(&text); err != nil || text != want && (!float || !sameFloat(text, want)) {
-					t.Errorf("row %s, column %s: got %.100q, %v and the rejection %v, want %.100q", keys[i], f.Name, text, err, rejected[keys[i]], want)
+					t.Errorf("row %s, column %s: got %.100q, %v and the rejection %v, want %.100q",
+						keys[i], f.Name, text, err, rejected[keys[i]], want)
 				}
 				return nil
 			})
 		}
 		return refused
 	})
+
 	if err != nil || batch.Len() < len(keys)/2 {
 		t.Fatalf("got %d values of %d rows and %v, want most rows to have one", batch.Len(), len(keys), err)
 	}

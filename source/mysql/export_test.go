@@ -23,8 +23,8 @@ func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.WriteTimeout = d }
 // SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
 func (s *Source) SetPatience(d time.Duration) { s.resumer.CatchUp.Limit = d }
 
-// AskOver runs a query on a reader's connection, to read that session's status counters.
-func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
+// QueryOnReader runs a query on a reader's connection, to read that session's status counters.
+func QueryOnReader(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
 	return r.(*backfill.Reader).Session.QueryStrings(ctx, "counting", sql)
 }
 
@@ -34,17 +34,20 @@ func LimitStatements(ctx context.Context, r source.Reader, limit time.Duration) 
 	return c.Set(ctx, "limiting statements", c.Server.StatementTimeoutSetting(limit))
 }
 
-// GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
-func GivesUpAfter(r source.Reader) (time.Duration, error) {
+// TCPUserTimeout returns the TCP_USER_TIMEOUT of a reader's connection.
+func TCPUserTimeout(r source.Reader) (time.Duration, error) {
 	greeted := reflect.ValueOf(r.(*backfill.Reader).Session.Conn.Conn.Conn).Elem()
 	raw, err := greeted.FieldByName("Conn").Interface().(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}
+
 	ms := 0
-	var refused error
-	err = raw.Control(func(fd uintptr) { ms, refused = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
-	return time.Duration(ms) * time.Millisecond, errors.Join(err, refused)
+	var sockoptErr error
+	err = raw.Control(func(fd uintptr) {
+		ms, sockoptErr = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+	})
+	return time.Duration(ms) * time.Millisecond, errors.Join(err, sockoptErr)
 }
 
 // IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.

@@ -22,9 +22,10 @@ type migrationCase struct {
 }
 
 const (
-	migratedTable = `CREATE TABLE $ (id int PRIMARY KEY, code int NOT NULL, name varchar(20), other varchar(20), price decimal(8, 2),
-		state enum('new', 'done'), twice int AS (code * 2)) CHARSET utf8mb4;
-		INSERT INTO $ (id, code, name, other, price, state) VALUES (1, 71, 'cup', 'x', 1.25, 'new'), (2, 72, 'pot', 'y', 2.5, 'done')`
+	migratedTable = `CREATE TABLE $ (id int PRIMARY KEY, code int NOT NULL, name varchar(20), other varchar(20),
+		price decimal(8, 2), state enum('new', 'done'), twice int AS (code * 2)) CHARSET utf8mb4;
+		INSERT INTO $ (id, code, name, other, price, state)
+			VALUES (1, 71, 'cup', 'x', 1.25, 'new'), (2, 72, 'pot', 'y', 2.5, 'done')`
 
 	// write makes the stream decode rows between two steps.
 	write = "UPDATE $ SET code = code + 100"
@@ -40,13 +41,36 @@ func migrationCases() []migrationCase {
 	}
 
 	return []migrationCase{
-		{"rails", false, alter("CHANGE `name` `name` varchar(20) DEFAULT 'x'", "CHANGE `name` `name` varchar(20) DEFAULT 'x' NOT NULL",
-			"CHANGE `name` `name` varchar(255) NOT NULL COMMENT 'a, b'", "ADD `seen_at` datetime AFTER id", "CHANGE seen_at seen_at datetime(6)")},
-		{"django", false, alter("ADD COLUMN `data` json NULL", "ADD COLUMN `done` bool DEFAULT b'0' NOT NULL", "ALTER COLUMN `done` DROP DEFAULT",
-			"MODIFY `data` json NULL COMMENT 'x'", "MODIFY `price` numeric(10, 2) NOT NULL", "MODIFY `code` integer UNSIGNED NOT NULL", "MODIFY `name` longtext")},
-		{"indexes", false, alter("ADD UNIQUE k (name)", "DROP INDEX k", "ADD CHECK (code > 0)", "ENGINE = InnoDB", "DROP PRIMARY KEY, ADD PRIMARY KEY (id)")},
-		{"wider", false, alter("MODIFY id bigint", "MODIFY state enum('new', 'open', 'done')", "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin")},
-		{"names", false, alter("RENAME COLUMN name TO aside", "RENAME COLUMN aside TO Name", "DROP other", "ADD color int FIRST")},
+		{"rails", false, alter(
+			"CHANGE `name` `name` varchar(20) DEFAULT 'x'",
+			"CHANGE `name` `name` varchar(20) DEFAULT 'x' NOT NULL",
+			"CHANGE `name` `name` varchar(255) NOT NULL COMMENT 'a, b'",
+			"ADD `seen_at` datetime AFTER id",
+			"CHANGE seen_at seen_at datetime(6)",
+		)},
+		{"django", false, alter(
+			"ADD COLUMN `data` json NULL",
+			"ADD COLUMN `done` bool DEFAULT b'0' NOT NULL",
+			"ALTER COLUMN `done` DROP DEFAULT",
+			"MODIFY `data` json NULL COMMENT 'x'",
+			"MODIFY `price` numeric(10, 2) NOT NULL",
+			"MODIFY `code` integer UNSIGNED NOT NULL",
+			"MODIFY `name` longtext",
+		)},
+		{
+			"indexes", false,
+			alter("ADD UNIQUE k (name)",
+				"DROP INDEX k", "ADD CHECK (code > 0)", "ENGINE = InnoDB", "DROP PRIMARY KEY, ADD PRIMARY KEY (id)"),
+		},
+		{
+			"wider", false,
+			alter("MODIFY id bigint", "MODIFY state enum('new', 'open', 'done')",
+				"CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
+		},
+		{
+			"names", false,
+			alter("RENAME COLUMN name TO aside", "RENAME COLUMN aside TO Name", "DROP other", "ADD color int FIRST"),
+		},
 
 		{"replaced", true, alter("ADD name_new text", "DROP name", "RENAME COLUMN name_new TO name")},
 		{"added_again", true, alter("DROP name, ADD NAME varchar(20) DEFAULT 'x'")},
@@ -55,7 +79,10 @@ func migrationCases() []migrationCase {
 		{"rounded_and_back", true, alter("MODIFY price decimal(8, 1)", "MODIFY price decimal(8, 2)")},
 		{"expression", true, alter("MODIFY twice int AS (code * 3)")},
 		{"label", true, alter("MODIFY state enum('NEW', 'done')")},
-		{"filled", true, []string{"UPDATE $ SET name = NULL", lenient + "ALTER TABLE $ MODIFY name varchar(20) NOT NULL" + strict}},
+		{
+			"filled", true,
+			[]string{"UPDATE $ SET name = NULL", lenient + "ALTER TABLE $ MODIFY name varchar(20) NOT NULL" + strict},
+		},
 		{"new_key", true, alter("DROP PRIMARY KEY, ADD PRIMARY KEY (id, code)")},
 		{"key_and_back", true, alter("DROP PRIMARY KEY, ADD PRIMARY KEY (code)", "DROP PRIMARY KEY, ADD PRIMARY KEY (id)")},
 		{"key_text", true, alter("MODIFY id decimal(10, 2)")},
@@ -74,8 +101,8 @@ func migrationCases() []migrationCase {
 // passes the first row, and has reached the position of that reading when it passes the second.
 func (db *database) catchUp(t *testing.T, p *streamReader) {
 	t.Helper()
-	db.readThrough(t, p)
-	db.readThrough(t, p)
+	db.readToMarker(t, p)
+	db.readToMarker(t, p)
 }
 
 // wantResent checks which tables have gaps, however many.
@@ -108,10 +135,10 @@ func runMigrations(t *testing.T, server *devstack.MySQL, mode string, cases []mi
 		}
 	}
 
-	p := db.follow(t, db.open(t, db.everything(t)))
+	p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 	restart := func() {
 		_ = p.stream.Close()
-		p = db.reads(t, db.open(t, db.everything(t)), p.pos, p.memory)
+		p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
 	}
 	if mode == "down" {
 		_ = p.stream.Close()
@@ -151,18 +178,18 @@ func testMigrations(t *testing.T, server *devstack.MySQL) {
 
 func TestMigration_ResendsExactlyTheTablesWhoseRowsChanged(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, testMigrations)
+	onSharedServers(t, testMigrations)
 }
 
 func TestMigration_NeedsNoColumnNamesInBinlog(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
+	onPrivateServers(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		testMigrations(t, server)
 
 		// These messages take nothing from the primary key.
 		db := newSwapDatabase(t, server)
-		p := db.begin(t, columns{"t": {"name"}, "done": nil})
+		p := db.startStream(t, columns{"t": {"name"}, "done": nil})
 		db.run(t, "UPDATE t SET name = id", "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id, name)")
 		db.catchUp(t, p)
 		p.wantGaps(t)
@@ -215,7 +242,7 @@ func TestMigration_ResendsEveryConversionThatChangesAValue(t *testing.T) {
 		{"set('a', 'b')", "set('b', 'a')", "'a,b'", ""},
 	}
 
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE done (id int PRIMARY KEY)", "SET NAMES utf8mb4")
 		modes := map[string]string{"strict": "STRICT_TRANS_TABLES", "lenient": ""}
 		for mode := range modes {
@@ -223,7 +250,7 @@ func TestMigration_ResendsEveryConversionThatChangesAValue(t *testing.T) {
 				db.run(t, fmt.Sprintf("CREATE TABLE %s%d (id int PRIMARY KEY, v %s) CHARSET utf8mb4; INSERT INTO %[1]s%[2]d VALUES (1, %[4]s)", mode, i, c.from, c.value))
 			}
 		}
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 		value := func(table string) string {
 			found, err := server.Query(t.Context(), db.name, "SELECT QUOTE(CONVERT(v USING utf8mb4)) FROM "+table)
@@ -252,7 +279,8 @@ func TestMigration_ResendsEveryConversionThatChangesAValue(t *testing.T) {
 
 		db.catchUp(t, p)
 		for table, want := range mustResend {
-			if got := slices.ContainsFunc(p.memory.Gaps(), func(g source.Gap) bool { return g.Table == db.prefix()+table }); got != want {
+			got := slices.ContainsFunc(p.memory.Gaps(), func(g source.Gap) bool { return g.Table == db.prefix()+table })
+			if got != want {
 				t.Errorf("got %s resent: %t, want %t", table, got, want)
 			}
 		}
@@ -280,11 +308,14 @@ func TestMigration_JudgesOnlineSchemaChangeAsItsAlter(t *testing.T) {
 
 		{"rounded", true, byGhost("FORCE", "MODIFY price decimal(8, 1)")},
 		{"required", true, byGhost("FORCE", "MODIFY name varchar(20) NOT NULL")},
-		{"collation", true, byGhost("MODIFY name varchar(20) COLLATE utf8mb4_bin UNIQUE", "MODIFY name varchar(20) COLLATE utf8mb4_general_ci")},
+		{
+			"collation", true,
+			byGhost("MODIFY name varchar(20) COLLATE utf8mb4_bin UNIQUE", "MODIFY name varchar(20) COLLATE utf8mb4_general_ci"),
+		},
 		{"shrunk_index", true, byGhost("ADD UNIQUE k (name, other)", "DROP INDEX k, DROP other")},
 	}
 
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, mode := range []string{"running", "down"} {
 			t.Run(mode, func(t *testing.T) { runMigrations(t, server, mode, cases) })
 		}
@@ -295,15 +326,15 @@ func TestMigration_JudgesOnlineSchemaChangeAsItsAlter(t *testing.T) {
 // already include.
 func TestMigration_IsNotAppliedTwiceAfterCrash(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 		checkpoint := p.pos
 
 		db.run(t, "ALTER TABLE t CHANGE name title varchar(30), ADD color int")
 		db.catchUp(t, p)
 
-		p = db.reads(t, db.open(t, db.everything(t)), checkpoint, p.memory)
+		p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), checkpoint, p.memory)
 		db.catchUp(t, p)
 		p.wantGaps(t)
 
@@ -316,16 +347,16 @@ func TestMigration_IsNotAppliedTwiceAfterCrash(t *testing.T) {
 // After an upgrade or a rollback, Raft has no definitions, and the catalog is ahead of the stream.
 func TestMigration_ResendsNothingForMissingDefinitions(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 		if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
 
 		db.run(t, "UPDATE t SET name = 'x'", "ALTER TABLE t CHANGE name title varchar(30), MODIFY id bigint, ADD color int")
 		for range 2 { // the second stream finds the definitions of the first
-			p = db.reads(t, db.open(t, db.everything(t)), p.pos, p.memory)
+			p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
 		}
 		db.catchUp(t, p)
 		p.wantGaps(t)
@@ -338,20 +369,22 @@ func TestMigration_ResendsNothingForMissingDefinitions(t *testing.T) {
 
 func TestMigration_FollowsKeyOfRule(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		payload := []route.Column{{Name: "id", Source: "id"}, {Name: "name", Source: "name"}}
 		withKey := func(key ...string) *mysql.Source {
-			return db.open(t, newRouter(t, route.Rule{Match: db.prefix() + "t", Key: key, Payload: payload}, route.Rule{Match: db.prefix() + "done"}))
+			return db.newSource(t,
+				newRouter(t, route.Rule{Match: db.prefix() + "t", Key: key, Payload: payload},
+					route.Rule{Match: db.prefix() + "done"}))
 		}
 
 		// The payload stays the same, but the message key does not.
-		p := db.follow(t, withKey())
+		p := db.startStreamOf(t, withKey())
 		db.run(t, "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id, name)")
 		db.catchUp(t, p)
 		p.wantGaps(t, "t")
 
-		p = db.reads(t, withKey("id"), p.pos, p.memory)
+		p = db.openStream(t, withKey("id"), p.pos, p.memory)
 		p.wantGaps(t, "t", "t")
 
 		db.run(t, "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (name, id)")
@@ -362,13 +395,16 @@ func TestMigration_FollowsKeyOfRule(t *testing.T) {
 
 func TestMigration_OfNewTableIsFollowed(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 		// The catalog never shows the first key of early.
-		db.run(t, "CREATE TABLE early (id datetime PRIMARY KEY); INSERT INTO early VALUES ('2027-01-01')", "ALTER TABLE early MODIFY id date",
-			"CREATE TABLE late LIKE t; INSERT INTO late VALUES (1, '07')", "ALTER TABLE late ADD color int")
+		db.run(t,
+			"CREATE TABLE early (id datetime PRIMARY KEY); INSERT INTO early VALUES ('2027-01-01')",
+			"ALTER TABLE early MODIFY id date",
+			"CREATE TABLE late LIKE t; INSERT INTO late VALUES (1, '07')",
+			"ALTER TABLE late ADD color int")
 		db.catchUp(t, p)
 		p.wantGaps(t, "early")
 
@@ -380,14 +416,14 @@ func TestMigration_OfNewTableIsFollowed(t *testing.T) {
 
 func TestMigration_IsJudgedOnceCatalogIsReachableAgain(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		proxy := newProxy(t, server.Addr())
 		cfg := db.config()
 		cfg.URL = "mysql://root@" + proxy.addr()
-		p := db.follow(t, open(t, cfg, db.everything(t)))
+		p := db.startStreamOf(t, newSource(t, cfg, db.allTablesRouter(t)))
 
-		db.readThrough(t, p)
+		db.readToMarker(t, p)
 		if err := proxy.listener.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -395,7 +431,7 @@ func TestMigration_IsJudgedOnceCatalogIsReachableAgain(t *testing.T) {
 		db.catchUp(t, p)
 		p.wantGaps(t)
 
-		p = db.reads(t, db.open(t, db.everything(t)), p.pos, p.memory)
+		p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
 		db.catchUp(t, p)
 		p.wantGaps(t, "t")
 	})
@@ -403,41 +439,44 @@ func TestMigration_IsJudgedOnceCatalogIsReachableAgain(t *testing.T) {
 
 func TestRepairTable_ResendsTableUnlessItIsInnoDB(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		db.run(t, "CREATE TABLE old (id int PRIMARY KEY) ENGINE = MyISAM")
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 		db.run(t, "REPAIR TABLE t, old")
-		db.readThrough(t, p)
+		db.readToMarker(t, p)
 		p.wantGaps(t, "old")
 	})
 }
 
 func TestCapture_TakesNoViewOrSequenceForTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		db.run(t, "CREATE VIEW mistaken AS SELECT 1")
-		p := db.follow(t, db.open(t, db.everything(t)))
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
 
 		mistaken := source.Coverage{Table: db.prefix() + "mistaken", ID: "binlog/" + db.prefix() + "mistaken"}
 		if err := p.memory.SaveCapturedTables(t.Context(), append(p.memory.CapturedTables(), mistaken), nil); err != nil {
 			t.Fatal(err)
 		}
-		p = db.reads(t, db.openWithSkips(t, db.config(), db.everything(t)), p.pos, p.memory)
+		p = db.openStream(t, db.newSourceWithSkips(t, db.config(), db.allTablesRouter(t)), p.pos, p.memory)
 
 		db.run(t, "CREATE VIEW next AS SELECT id, name FROM t; RENAME TABLE next TO names",
 			"CREATE VIEW next AS SELECT 1; RENAME TABLE next TO gone; DROP VIEW gone")
 		if server.Flavour() == mysql.MariaDB {
-			db.run(t, "CREATE SEQUENCE next; RENAME TABLE next TO numbers", "RENAME TABLE IF EXISTS missing TO nothing", "DROP VIEW IF EXISTS t")
+			db.run(t,
+				"CREATE SEQUENCE next; RENAME TABLE next TO numbers",
+				"RENAME TABLE IF EXISTS missing TO nothing",
+				"DROP VIEW IF EXISTS t")
 		}
-		db.readThrough(t, p)
+		db.readToMarker(t, p)
 		p.wantCovered(t, "done", "t")
 		p.wantGaps(t)
 
 		db.run(t, "SET binlog_format = STATEMENT; UPDATE names SET name = 'x'; SET binlog_format = ROW")
-		db.readThrough(t, p)
+		db.readToMarker(t, p)
 		p.wantCovered(t, "done", "t")
 		p.wantGaps(t, "done", "t")
 	})

@@ -27,8 +27,8 @@ type database struct {
 	conn   *client.Conn
 }
 
-// serial gives each reader its own server_id, because readers that share one disconnect each other.
-var serial atomic.Uint32
+// nextID gives each reader its own server_id, because readers that share one disconnect each other.
+var nextID atomic.Uint32
 
 func newDatabase(t *testing.T, server *devstack.MySQL, schema ...string) *database {
 	t.Helper()
@@ -63,15 +63,15 @@ func (db *database) run(t *testing.T, statements ...string) {
 }
 
 func (db *database) config() mysql.Config {
-	return mysql.Config{Flavour: db.server.Flavour(), URL: db.server.URL(""), ServerID: 9000 + serial.Add(1)}
+	return mysql.Config{Flavour: db.server.Flavour(), URL: db.server.URL(""), ServerID: 9000 + nextID.Add(1)}
 }
 
-func (db *database) open(t *testing.T, selector source.Selector) *mysql.Source {
+func (db *database) newSource(t *testing.T, selector source.Selector) *mysql.Source {
 	t.Helper()
-	return open(t, db.config(), selector)
+	return newSource(t, db.config(), selector)
 }
 
-func open(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
+func newSource(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
 	t.Helper()
 	s, err := mysql.New(cfg, mysql.Options{
 		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler),
@@ -86,9 +86,12 @@ func open(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Sourc
 // prefix returns the prefix of the database's table names.
 func (db *database) prefix() string { return db.name + "." }
 
-func (db *database) suite() sourcetest.Selector { return sourcetest.Selector{Prefix: db.prefix()} }
+// suiteSelector selects the tables of the conformance suite.
+func (db *database) suiteSelector() sourcetest.Selector {
+	return sourcetest.Selector{Prefix: db.prefix()}
+}
 
-func (db *database) Source(t *testing.T) source.Source       { return db.open(t, db.suite()) }
+func (db *database) Source(t *testing.T) source.Source       { return db.newSource(t, db.suiteSelector()) }
 func (db *database) Exec(t *testing.T, tx sourcetest.Tx)     { db.transact(t, tx, "COMMIT") }
 func (db *database) Rollback(t *testing.T, tx sourcetest.Tx) { db.transact(t, tx, "ROLLBACK") }
 
@@ -101,16 +104,27 @@ func (db *database) transact(t *testing.T, tx sourcetest.Tx, end string) {
 	db.run(t, end)
 }
 
+// passwordPlugin returns the default authentication plugin of a server's flavour.
+func passwordPlugin(server *devstack.MySQL) string {
+	if server.Flavour() == mysql.MariaDB {
+		return "mysql_native_password"
+	}
+	return "caching_sha2_password"
+}
+
 // flavours are the shared servers, one for each flavour.
 var flavours = map[string]func(testing.TB) *devstack.MySQL{"MySQL": devtest.MySQL, "MariaDB": devtest.MariaDB}
 
-// onBoth runs a test on both flavours in parallel.
-func onBoth(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
+// onSharedServers runs a test on both flavours in parallel.
+func onSharedServers(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()
-	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return flavours[flavour](t) })
+	onEachFlavour(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return flavours[flavour](t) })
 }
 
-func onEach(t *testing.T, test func(*testing.T, *devstack.MySQL), server func(t *testing.T, flavour string) *devstack.MySQL) {
+// onEachFlavour runs a test in parallel on the server of each flavour.
+func onEachFlavour(
+	t *testing.T, test func(*testing.T, *devstack.MySQL), server func(t *testing.T, flavour string) *devstack.MySQL,
+) {
 	t.Helper()
 	for flavour := range flavours {
 		t.Run(flavour, func(t *testing.T) {
@@ -120,19 +134,21 @@ func onEach(t *testing.T, test func(*testing.T, *devstack.MySQL), server func(t 
 	}
 }
 
-// ownServer starts a server that the test stops, restarts and configures.
-func ownServer(t *testing.T, flavour string, settings map[string]string) *devstack.MySQL {
+// startServer starts a server that the test stops, restarts and configures.
+func startServer(t *testing.T, flavour string, settings map[string]string) *devstack.MySQL {
 	t.Helper()
-	return ownServerWith(t, flavour, devstack.MySQLConfig{Settings: settings})
+	return startServerWith(t, flavour, devstack.MySQLConfig{Settings: settings})
 }
 
-func ownServerWith(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devstack.MySQL {
+func startServerWith(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devstack.MySQL {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.Component(strings.ToLower(flavour)))
+
 	start := devstack.StartMySQL
 	if flavour == "MariaDB" {
 		start = devstack.StartMariaDB
 	}
+
 	m, err := start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -145,10 +161,11 @@ func ownServerWith(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devs
 	return m
 }
 
-// onOwn is like onBoth, on servers that the test stops, restarts and configures.
-func onOwn(t *testing.T, settings map[string]string, test func(t *testing.T, server *devstack.MySQL)) {
+// onPrivateServers is like onSharedServers, on servers that the test stops, restarts and
+// configures.
+func onPrivateServers(t *testing.T, settings map[string]string, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()
-	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return ownServer(t, flavour, settings) })
+	onEachFlavour(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return startServer(t, flavour, settings) })
 }
 
 func TestSourceInterfaceConformance_MySQL(t *testing.T) {
@@ -164,20 +181,22 @@ func TestSourceInterfaceConformance_MariaDB(t *testing.T) {
 func TestSourceInterfaceConformance_Galera(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	runConformanceSuite(t, ownServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
+	runConformanceSuite(t,
+		startServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
 }
 
 func TestSourceInterfaceConformance_MySQLWithoutGTIDs(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	runConformanceSuite(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
+	runConformanceSuite(t,
+		startServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
 }
 
 // runConformanceSuite runs the tests that all sources share. Each of their databases has a unique
 // name, which the harness must know before the database exists.
 func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
-	name := "conform_" + strconv.Itoa(int(serial.Add(1)))
+	name := "conform_" + strconv.Itoa(int(nextID.Add(1)))
 	sourcetest.Run(t, sourcetest.Harness{
 		New: func(t *testing.T) sourcetest.Database {
 			if err := server.CreateDatabase(t.Context(), name); err != nil {
@@ -190,6 +209,7 @@ func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 					t.Error(err)
 				}
 			})
+
 			db := &database{server: server, name: name}
 			db.connect(t)
 			db.run(t, sourcetest.CreateTableStatements()...)
@@ -198,6 +218,6 @@ func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 		Prefix:     name + ".",
 		MaxChanges: source.MaxBatchChanges,
 		IdleWithin: 30 * time.Second,
-		Ahead:      ahead,
+		Ahead:      isAhead,
 	})
 }

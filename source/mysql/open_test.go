@@ -18,10 +18,14 @@ func TestSource_StopsOnPostgresPosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	const at = "7380012345678901234:1:0/16B3748"
+
 	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
 	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
-	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+
+	for name, err := range map[string]error{"Open": opened, "CheckLogRetained": guarded} {
+		if kafkasync.ClassOf(err) != kafkasync.Stop ||
+			!strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") ||
+			!strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
 			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
 		}
 	}

@@ -24,23 +24,33 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 		}
 		return p
 	}
-	j, m := decoderAt(binlog.KindMariaDB), new(monitor)
+
+	dec := decoderAt(binlog.KindMariaDB)
+	m := new(monitor)
 	for _, e := range []struct {
 		kind replication.EventType
 		body []byte
-	}{{replication.ROTATE_EVENT, append(binary.LittleEndian.AppendUint64(nil, 0), file...)}, {replication.MARIADB_ANNOTATE_ROWS_EVENT, make([]byte, 50000)}} {
-		if err := j.processEvent(t.Context(), new(source.Batch), newEvent(t, e.kind, 0, e.body)); err != nil {
+	}{
+		{replication.ROTATE_EVENT, append(binary.LittleEndian.AppendUint64(nil, 0), file...)},
+		{replication.MARIADB_ANNOTATE_ROWS_EVENT, make([]byte, 50000)},
+	} {
+		if err := dec.processEvent(t.Context(), new(source.Batch), newEvent(t, e.kind, 0, e.body)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.setStreamPosition(j.cursor.file, j.cursor.offset, at("mariadb:0-1-7"))
+
+	m.setStreamPosition(dec.cursor.file, dec.cursor.offset, at("mariadb:0-1-7"))
 	if binlogEndsBeforeReadPosition(binlog.TransactionEnd{File: file, Offset: 20000}, m.streamPosition()) {
-		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
+		t.Errorf("got the position %+v, want none past the end of the binlog", m.streamPosition())
 	}
+
 	for _, tt := range []struct {
 		last   binlog.TransactionEnd
 		behind int64
-	}{{binlog.TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0}, {binlog.TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500}} {
+	}{
+		{binlog.TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0},
+		{binlog.TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500},
+	} {
 		m.inferStreamOffset(tt.last)
 		m.files = []binlog.File{{Name: file, Size: tt.last.Offset}}
 		if got := m.lagBytes(); got != tt.behind {
@@ -50,9 +60,12 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 }
 
 func TestSemiSync_DoesNotDelayMariaDBPositionWithoutFileName(t *testing.T) {
-	if _, ok := newSemiSync(true).takeCommittedPosition(func() (binlog.TransactionEnd, bool) {
+	end := func() (binlog.TransactionEnd, bool) {
 		return binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}}, true
-	}); !ok {
-		t.Error("got no position, and no answer of the server could release it")
+	}
+
+	// No answer of the server could release such a position.
+	if _, ok := newSemiSync(true).takeCommittedPosition(end); !ok {
+		t.Error("got no position, want it at once")
 	}
 }

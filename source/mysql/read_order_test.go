@@ -24,7 +24,8 @@ func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 		words = append(words, fmt.Sprintf("'w%d'", i*7%100))
 		numbers = append(numbers, strconv.Itoa(i))
 	}
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		for _, k := range []struct {
 			columns, key string // of the table
@@ -43,8 +44,14 @@ func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 			{columns: "a timestamp(6)", values: "'2026-03-29' + INTERVAL n * 1000001 MICROSECOND"},
 			{columns: "a time(2)", values: "SEC_TO_TIME((n - 50) * 1000.25)"},
 			{columns: "a char(9)", values: "CONCAT(CHAR(65 + n MOD 26), 'é', n)"},
-			{columns: "a varchar(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", values: "CONCAT(IF(n MOD 2, '🍵', 'z,%'), n, ' ')"},
-			{columns: "a varchar(20) CHARACTER SET latin1 COLLATE latin1_german2_ci", values: "CONCAT(IF(n MOD 2, 'ß', 'ö'), n)"},
+			{
+				columns: "a varchar(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+				values:  "CONCAT(IF(n MOD 2, '🍵', 'z,%'), n, ' ')",
+			},
+			{
+				columns: "a varchar(20) CHARACTER SET latin1 COLLATE latin1_german2_ci",
+				values:  "CONCAT(IF(n MOD 2, 'ß', 'ö'), n)",
+			},
 			{columns: "a varchar(20) CHARACTER SET ucs2", values: "CONCAT('é', n)"},
 			{columns: "a varchar(20) CHARACTER SET cp932", values: "CONCAT('日本', n)"},
 			{columns: "a varbinary(9)", values: "UNHEX(LPAD(HEX(n * 211), 6, '0'))"},
@@ -55,11 +62,20 @@ func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 			// 0 is none of them, and reads as ''.
 			{columns: "a enum('x', '', 'y', 'z'), b int", key: "a, b", values: "n MOD 5, n"},
 			{columns: "a enum('x', '', 'y', 'z'), b int", key: "a DESC, b", values: "n MOD 5, n"},
-			{columns: "a int, b set('s" + strings.Join(numbers[1:64], "', 's") + "', 'last')", key: "a, b", values: "n DIV 10, 18446744073709551615 - n"},
-			{columns: "a uuid", only: "mariadb", values: "CONCAT('01932c07-209c-7b2a-a1', LPAD(HEX(n MOD 10), 2, '0'), '-', LPAD(HEX(n), 12, '0'))"},
+			{
+				columns: "a int, b set('s" + strings.Join(numbers[1:64], "', 's") + "', 'last')",
+				key:     "a, b", values: "n DIV 10, 18446744073709551615 - n",
+			},
+			{
+				columns: "a uuid", only: "mariadb",
+				values: "CONCAT('01932c07-209c-7b2a-a1', LPAD(HEX(n MOD 10), 2, '0'), '-', LPAD(HEX(n), 12, '0'))",
+			},
 			{columns: "a inet6", only: "mariadb", values: "CONCAT('2001:db8::', HEX(n))"},
 			{columns: "a inet4", only: "mariadb", values: "CONCAT('10.0.', n DIV 10, '.', n MOD 10)"},
-			{columns: "a int, b varchar(9), c date", key: "a, b, c", values: "n DIV 30, CHAR(65 + n DIV 10 MOD 3), '2026-01-01' + INTERVAL n MOD 10 DAY"},
+			{
+				columns: "a int, b varchar(9), c date", key: "a, b, c",
+				values: "n DIV 30, CHAR(65 + n DIV 10 MOD 3), '2026-01-01' + INTERVAL n MOD 10 DAY",
+			},
 			{columns: "a int, b int, c int", key: "a, b DESC, c", values: "n DIV 30, n DIV 10 MOD 3, n MOD 10"},
 			{columns: "a int", key: "a DESC", values: "n"},
 		} {
@@ -67,57 +83,67 @@ func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 				continue
 			}
 			k.key = cmp.Or(k.key, "a")
-			db.run(t, fmt.Sprintf(`SET time_zone = '+00:00', sql_mode = ''; DROP TABLE IF EXISTS k; CREATE TABLE k (%s, n int, KEY (n), PRIMARY KEY (%s));
+			db.run(t, fmt.Sprintf(`SET time_zone = '+00:00', sql_mode = ''; DROP TABLE IF EXISTS k;
+				CREATE TABLE k (%s, n int, KEY (n), PRIMARY KEY (%s));
 				INSERT INTO k WITH RECURSIVE r AS (SELECT 0 n UNION ALL SELECT n + 1 FROM r WHERE n < 99) SELECT %s, n FROM r`, k.columns, k.key, k.values))
+
 			var want []string
 			for _, row := range db.query(t, "SELECT n FROM k ORDER BY "+k.key) {
 				want = append(want, row[0])
 			}
-			got, inspected := db.oneByOne(t, "k")
+
+			got, inspected := db.readRowByRow(t, "k")
 			if len(want) != 100 || !slices.Equal(got, want) {
 				t.Errorf("%s: got the rows %v, want %v", k.columns, got, want)
 			}
 			if maxInspected := 10 * len(want); inspected > maxInspected {
-				t.Errorf("%s: the server has looked at %d rows for %d pages, want at most %d", k.columns, inspected, len(want), maxInspected)
+				t.Errorf("%s: got %d examined rows for %d pages, want at most %d",
+					k.columns, inspected, len(want), maxInspected)
 			}
 		}
 	})
 }
 
-// oneByOne reads the last column of a table, one row per page. After the first row, a second reader
-// takes over, as after a failover. inspected is the number of rows that the server examined for the
-// second reader.
-func (db *database) oneByOne(t *testing.T, table string) (rows []string, inspected int) {
+// readRowByRow reads the last column of a table, one row per page. After the first row, a second
+// reader takes over, as after a failover. inspected is the number of rows that the server examined
+// for the second reader.
+func (db *database) readRowByRow(t *testing.T, table string) (rows []string, inspected int) {
 	t.Helper()
 	open := func() source.Reader {
-		reader, err := db.open(t, sourcetest.Selector{}).Read(t.Context())
+		reader, err := db.newSource(t, sourcetest.Selector{}).Read(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = reader.Close() })
 		return reader
 	}
+
 	reader := open()
 	page := source.Page{Table: db.prefix() + table, Limit: 1}
 	var b source.Batch
 	for range 1000 {
 		progress, err := reader.Next(t.Context(), page, &b)
 		if err != nil {
-			t.Fatalf("Next behind %q: %v", page.After, err)
+			t.Fatalf("Next after %q: %v", page.After, err)
 		}
 		if len(b.Changes) == 0 {
 			break
 		}
+
 		row := b.Changes[0].New
-		rows, page.After = append(rows, string(row[len(row)-1].Bytes)), progress.Last
+		rows = append(rows, string(row[len(row)-1].Bytes))
+		page.After = progress.Last
 		if len(rows) == 1 {
 			reader = open()
 		}
 	}
-	counts, err := mysql.AskOver(t.Context(), reader, "SHOW SESSION STATUS WHERE Variable_name IN ('Handler_read_first', 'Handler_read_key', 'Handler_read_next', 'Handler_read_prev')")
+
+	counts, err := mysql.QueryOnReader(t.Context(), reader,
+		"SHOW SESSION STATUS WHERE Variable_name IN ('Handler_read_first', 'Handler_read_key', 'Handler_read_next', 'Handler_read_prev')")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, count := range counts {
 		n, err := strconv.Atoi(count[1])
 		if err != nil {

@@ -17,7 +17,7 @@ func TestStream_ReportsLagOfReplica(t *testing.T) {
 	t.Parallel()
 	const lag = 4 * time.Second
 
-	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		target := newCheckTarget(t, primary)
 		writer := &database{server: primary, name: target.database}
 		writer.connect(t)
@@ -40,7 +40,7 @@ func TestStream_ReportsLagOfReplica(t *testing.T) {
 		db.run(t, "STOP REPLICA", heartbeats, "START REPLICA")
 
 		target.cfg.URL = strings.Replace(target.cfg.URL, primary.Addr(), replica.Addr(), 1)
-		p := db.follow(t, open(t, target.cfg, db.selector(columns{"products": nil})))
+		p := db.startStreamOf(t, newSource(t, target.cfg, db.selector(columns{"products": nil})))
 		reporter := p.stream.(source.ReplicaLagReporter)
 
 		awaitLag := func(lags bool) {

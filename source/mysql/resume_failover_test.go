@@ -15,55 +15,62 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// wantBehindIsWaitedFor reads a row, and opens the binlog of a replica that has received it and not
-// applied it yet.
-func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, p *streamReader) {
+// wantLaggingReplicaAwaited reads a row, and opens the binlog of a replica that has received it and
+// not applied it yet.
+func wantLaggingReplicaAwaited(t *testing.T, db *database, replica *devstack.MySQL, p *streamReader) {
 	t.Helper()
-	apply := func(verb string) {
+	sqlThread := func(verb string) {
 		t.Helper()
 		what := map[string]string{mysql.MySQL: " REPLICA SQL_THREAD", mysql.MariaDB: " SLAVE SQL_THREAD"}[replica.Flavour()]
 		if err := replica.Exec(t.Context(), "", verb+what); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	executed, err := db.server.ExecutedGTIDs(t.Context())
 	if err := errors.Join(err, replica.WaitForGTIDs(t.Context(), executed)); err != nil {
 		t.Fatal(err)
 	}
 	before := source.Position(replica.Flavour() + ":" + executed)
-	apply("STOP")
+
+	sqlThread("STOP")
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "t c id=1")
-	s := (&database{server: replica, name: db.name}).open(t, db.selector(columns{"t": nil}))
+	p.wantLines(t, "t c id=1")
+
+	s := (&database{server: replica, name: db.name}).newSource(t, db.selector(columns{"t": nil}))
 	s.SetPatience(time.Minute)
-	inspect := func() error {
+	tryOpen := func() error {
 		stream, err := s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		if err == nil {
 			err = stream.Close()
 		}
 		return err
 	}
-	wantFault(t, inspect(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
-	skipping := func(from source.Position) error {
+
+	wantFault(t, tryOpen(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
+
+	tryOpenWithSkips := func(from source.Position) error {
 		one := &database{server: replica, name: db.name}
 		memory := olderPosition{sourcetest.NewStateAfterCrashInSetup(), before}
-		stream, err := one.openWithSkips(t, one.config(), db.selector(columns{"t": nil})).Open(t.Context(), from, memory)
+		stream, err := one.newSourceWithSkips(t, one.config(), db.selector(columns{"t": nil})).Open(t.Context(), from, memory)
 		if err == nil {
 			err = stream.Close()
 		}
 		return err
 	}
-	wantStop(t, skipping(p.pos), "lacks transactions")
-	apply("START")
+	wantStop(t, tryOpenWithSkips(p.pos), "lacks transactions")
+
+	sqlThread("START")
 	eventually(t, func() bool {
-		err := inspect()
+		err := tryOpen()
 		if err != nil {
 			wantFault(t, err, kafkasync.Wait, "does not yet have all transactions")
 		}
 		return err == nil
 	})
-	if err := skipping(p.pos + "000"); err != nil {
-		t.Errorf("got %v, want that a running replica resumes without transactions that a failover has lost", err)
+
+	if err := tryOpenWithSkips(p.pos + "000"); err != nil {
+		t.Errorf("got %v, want a running replica to resume without the transactions that a failover has lost", err)
 	}
 }
 
@@ -75,9 +82,10 @@ func wantBestServerIsKept(t *testing.T, current *devstack.MySQL, stale *database
 	db.connect(t)
 	db.run(t, "SET GLOBAL read_only = ON")
 	defer db.run(t, "SET GLOBAL read_only = OFF")
+
 	cfg := db.config()
 	cfg.URL = "mysql://root@" + newProxy(t, db.server.Addr(), stale.server.Addr()).addr() + "/"
-	if _, err := open(t, cfg, db.suite()).CheckLogRetained(t.Context(), p.pos, time.Now()); err != nil {
+	if _, err := newSource(t, cfg, db.suiteSelector()).CheckLogRetained(t.Context(), p.pos, time.Now()); err != nil {
 		t.Errorf("got %v, want the server that has the position", err)
 	}
 }
@@ -91,9 +99,9 @@ type olderPosition struct {
 
 func (o olderPosition) PositionMinutesAgo() source.Position { return o.at }
 
-// oldPrimaryComesBack makes the former primary writable again, as after a restart without read_only
-// in its option file. That server is first in the URL. p reads its successor.
-func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
+// wantOldPrimaryAvoided makes the former primary writable again, as after a restart without
+// read_only in its option file. That server is first in the URL. p reads its successor.
+func wantOldPrimaryAvoided(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
 	t.Helper()
 	run := func(server *devstack.MySQL, sql string) {
 		t.Helper()
@@ -101,36 +109,47 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 			t.Fatal(err)
 		}
 	}
+
 	wantBestServerIsKept(t, replaced, old, p)
 	run(old.server, "SET GLOBAL read_only = OFF")
+
 	cfg := old.config()
 	cfg.URL = "mysql://root@" + old.server.Addr() + "," + replaced.Addr() + "/"
-	again := old.reads(t, open(t, cfg, old.selector(columns{"t": nil})), p.pos, p.memory)
+	again := old.openStream(t, newSource(t, cfg, old.selector(columns{"t": nil})), p.pos, p.memory)
 	run(replaced, "INSERT INTO t VALUES (3)")
-	again.wants(t, "t c id=3")
+	again.wantLines(t, "t c id=3")
+
 	checkpoint := func(context.Context) (source.Position, error) { return again.pos, nil }
-	found := mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
+	found := mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{
+		Pipeline: "shop", Checkpoint: checkpoint,
+	})
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
 		return f.ID == "M16" && strings.Contains(f.What, "has the binlog from the checkpoint onward")
 	}) {
-		t.Errorf("got %+v, want that the server which is read has what follows the checkpoint", found)
+		t.Errorf("got %+v, want M16 to find the checkpoint on the new primary", found)
 	}
 
-	wantOneTimeoutIsOutlasted(t, old, replaced, again)
+	wantNewPrimaryDespiteTimeout(t, old, replaced, again)
 
 	// Once something is written to it, each server lacks what the other one has.
 	run(old.server, "INSERT INTO t VALUES (4)")
-	_, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos, again.memory.AfterPipelineRestart())
-	wantFault(t, err, kafkasync.Wait, old.server.Addr(), replaced.Addr(), "each has transactions that the other lacks", "read_only = ON")
-	found = mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
-	if f := pick(t, found, fails, "M16", "each has transactions that the other lacks"); !strings.Contains(f.Fix, "read_only = ON") {
-		t.Errorf("got %+v, want the way out that the pipeline names", f)
+	_, err := newSource(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos,
+		again.memory.AfterPipelineRestart())
+	wantFault(t, err, kafkasync.Wait, old.server.Addr(), replaced.Addr(),
+		"each has transactions that the other lacks", "read_only = ON")
+
+	found = mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{
+		Pipeline: "shop", Checkpoint: checkpoint,
+	})
+	f := requireFinding(t, found, fails, "M16", "each has transactions that the other lacks")
+	if !strings.Contains(f.Fix, "read_only = ON") {
+		t.Errorf("got %+v, want the same fix as the pipeline's", f)
 	}
 }
 
-// wantOneTimeoutIsOutlasted opens a stream while the old primary is writable, and the first
+// wantNewPrimaryDespiteTimeout opens a stream while the old primary is writable, and the first
 // connection to the new primary gets no response.
-func wantOneTimeoutIsOutlasted(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
+func wantNewPrimaryDespiteTimeout(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
 	t.Helper()
 	for _, order := range []string{"NEW,OLD", "OLD,NEW"} {
 		stalled := newProxy(t, replaced.Addr())
@@ -140,7 +159,8 @@ func wantOneTimeoutIsOutlasted(t *testing.T, old *database, replaced *devstack.M
 
 		cfg := old.config()
 		cfg.URL = "mysql://root@" + strings.NewReplacer("NEW", stalled.addr(), "OLD", old.server.Addr()).Replace(order) + "/"
-		stream, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
+		stream, err := newSource(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), p.pos,
+			p.memory.AfterPipelineRestart())
 		if err != nil {
 			t.Errorf("hosts %s: got %v, want a stream from the new primary", order, err)
 			continue

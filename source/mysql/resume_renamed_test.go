@@ -18,15 +18,19 @@ type passCounter struct {
 	passes int
 }
 
-func (c *passCounter) ReconcileStores(context.Context) error { c.passes++; return nil }
-func (*passCounter) TruncatedTables() []string               { return nil }
+func (c *passCounter) ReconcileStores(context.Context) error {
+	c.passes++
+	return nil
+}
+
+func (*passCounter) TruncatedTables() []string { return nil }
 
 // A test cannot change the machine's host name, so it changes the identity that was saved.
 func TestResume_TellsRecreatedContainerFromFailover(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
 
-	primary := ownServer(t, "MariaDB", nil)
+	primary := startServer(t, "MariaDB", nil)
 	replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +47,7 @@ func TestResume_TellsRecreatedContainerFromFailover(t *testing.T) {
 		{"the same disk after a clean shutdown", primary, primary.Stop, 0},
 		{"a disk that was in use", primary, primary.Kill, 1},
 	} {
-		db, p := readOne(t, primary)
+		db, p := streamOneRow(t, primary)
 		if c.server == replica {
 			executed, err := primary.ExecutedGTIDs(t.Context())
 			if err := errors.Join(err, replica.WaitForGTIDs(t.Context(), executed)); err != nil {
@@ -60,7 +64,8 @@ func TestResume_TellsRecreatedContainerFromFailover(t *testing.T) {
 		memory.SetSourceSpecificState(source.Position(renamed))
 
 		there := &database{server: c.server, name: db.name}
-		stream, err := there.openWithSkips(t, there.config(), db.selector(columns{"t": nil})).Open(t.Context(), p.pos, memory)
+		stream, err := there.newSourceWithSkips(t, there.config(),
+			db.selector(columns{"t": nil})).Open(t.Context(), p.pos, memory)
 		if err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}

@@ -13,7 +13,7 @@ import (
 func TestFailover_RepairsCommitsLostAfterCheckpoint(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
 		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
@@ -23,18 +23,22 @@ func TestFailover_RepairsCommitsLostAfterCheckpoint(t *testing.T) {
 		if err := replica.Promote(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		cfg, selector := db.config(), db.selector(columns{"t": nil})
+
+		cfg := db.config()
+		selector := db.selector(columns{"t": nil})
 		cfg.URL = "mysql://root@" + primary.Addr() + "," + replica.Addr() + "/"
-		s := db.openWithSkips(t, cfg, selector)
-		p, other := db.follow(t, s), db.begin(t, columns{"t": nil})
+		s := db.newSourceWithSkips(t, cfg, selector)
+		p := db.startStreamOf(t, s)
+		other := db.startStream(t, columns{"t": nil})
 		checkpoint := p.pos
+
 		db.run(t, "INSERT INTO t VALUES (1)")
-		p.wants(t, "t c id=1")
+		p.wantLines(t, "t c id=1")
 		db.run(t, "SET GLOBAL read_only = ON")
 
-		db.reads(t, s, checkpoint, p.memory).wantGaps(t, "t")
+		db.openStream(t, s, checkpoint, p.memory).wantGaps(t, "t")
 		t.Log("a new leader must assume the loss")
-		db.reads(t, db.openWithSkips(t, cfg, selector), checkpoint, other.memory).wantGaps(t, "t")
+		db.openStream(t, db.newSourceWithSkips(t, cfg, selector), checkpoint, other.memory).wantGaps(t, "t")
 	})
 }
 
@@ -42,24 +46,29 @@ func TestFailover_RepairsCommitsLostAfterCheckpoint(t *testing.T) {
 func TestFailover_ResumesWithGapIfForkIsUnknown(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	db, p := readOne(t, ownServer(t, "MariaDB", nil))
+	db, p := streamOneRow(t, startServer(t, "MariaDB", nil))
 	checkpoint := p.pos + ",9-77-100"
+
 	open := func() (*source.LostError, bool) {
-		_, err := db.openWithSkips(t, db.config(), db.selector(columns{"t": nil})).Open(t.Context(), checkpoint, p.memory.AfterPipelineRestart())
+		_, err := db.newSourceWithSkips(t, db.config(), db.selector(columns{"t": nil})).Open(t.Context(), checkpoint,
+			p.memory.AfterPipelineRestart())
 		wantStop(t, err, "9-77-100")
 		return errors.AsType[*source.LostError](err)
 	}
+
 	p.memory.SetSourceSpecificState("")
 	p.memory.SetPositionMinutesAgo(p.pos)
 	if lost, ok := open(); ok {
-		t.Errorf("got %v, want that an old primary stops the pipeline", lost)
+		t.Errorf("got %v, want an old primary to stop the pipeline", lost)
 	}
+
 	db.run(t, "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos")
 	if lost, ok := open(); !ok || lost.After != p.pos {
 		t.Errorf("got %+v, want a gap up to %s", lost, p.pos)
 	}
+
 	p.memory.SetPositionMinutesAgo(checkpoint)
 	if lost, ok := open(); ok {
-		t.Errorf("got %v, want that an old copy stops the pipeline", lost)
+		t.Errorf("got %v, want an old copy to stop the pipeline", lost)
 	}
 }

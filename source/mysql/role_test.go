@@ -17,22 +17,25 @@ import (
 func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		target := newCheckTarget(t, primary)
 		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = replica.Close() })
+
 		target.cfg.URL = strings.Replace(target.cfg.URL, primary.Addr(), replica.Addr(), 1)
 		db := &database{server: replica, name: target.database}
 		db.connect(t)
+
 		stop := func(thread, want string) {
 			t.Helper()
-			s := open(t, target.cfg, db.selector(columns{"products": nil}))
-			p := db.follow(t, s)
+			s := newSource(t, target.cfg, db.selector(columns{"products": nil}))
+			p := db.startStreamOf(t, s)
 			defer p.stream.Close()
 			problem := func() error { return s.CaptureProblems()[db.prefix()+"products"] }
+
 			db.run(t, "STOP REPLICA "+thread)
 			eventually(t, func() bool { return strings.Contains(fmt.Sprint(problem()), want) })
 			_, err := s.NewCaughtUpCheck(t.Context(), p.pos)
@@ -45,18 +48,20 @@ func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
 				t.Errorf("got %v, want no error from a running replica", err)
 			}
 		}
+
 		if primary.Flavour() == mysql.MariaDB {
 			db.run(t, "SET sql_log_bin = 0", "REVOKE REPLICA MONITOR ON *.* FROM "+target.user)
 		}
 		stop("SQL_THREAD", "SQL thread is not running")
+
 		if primary.Flavour() == mysql.MariaDB {
 			db.run(t, "GRANT REPLICA MONITOR ON *.* TO "+target.user)
 		}
 		stop("IO_THREAD", "I/O thread is not connected")
 
 		const detached = "replicates from no other server"
-		s := open(t, target.cfg, db.selector(columns{"products": nil}))
-		p := db.follow(t, s)
+		s := newSource(t, target.cfg, db.selector(columns{"products": nil}))
+		p := db.startStreamOf(t, s)
 		problem := func() error { return s.CaptureProblems()[db.prefix()+"products"] }
 
 		db.run(t, "STOP REPLICA", "RESET REPLICA ALL")
@@ -80,14 +85,14 @@ func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
 func TestCaughtUpCheck_AcceptsReadOnlyServerThatNeverReplicated(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		target := newCheckTarget(t, server)
 		db := &database{server: server, name: target.database}
 		db.connect(t)
 		db.run(t, "SET GLOBAL read_only = ON")
 
-		s := open(t, target.cfg, db.selector(columns{"products": nil}))
-		p := db.follow(t, s)
+		s := newSource(t, target.cfg, db.selector(columns{"products": nil}))
+		p := db.startStreamOf(t, s)
 		eventually(t, func() bool { return errors.Is(s.CaptureProblems()[db.prefix()+"products"], source.ErrMayBeDemoted) })
 		target.wantProblem(t, warns, "M11", "is read-only")
 

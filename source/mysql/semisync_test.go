@@ -17,43 +17,51 @@ import (
 func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		ctx := t.Context()
 		replica, err := primary.StartReplica(ctx, devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = replica.Close() })
+
 		// Not dropped at the end, since the server is killed.
 		db := &database{server: primary, name: "shop"}
 		if err := primary.CreateDatabase(ctx, db.name); err != nil {
 			t.Fatal(err)
 		}
 		db.connect(t)
-		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "SET GLOBAL binlog_row_metadata = 'MINIMAL'")
-		p := db.begin(t, columns{"t": nil})
-		other := db.begin(t, columns{"u": nil})
+		db.run(t,
+			"CREATE TABLE t (id int PRIMARY KEY)",
+			"CREATE TABLE u (id int PRIMARY KEY)",
+			"SET GLOBAL binlog_row_metadata = 'MINIMAL'")
+
+		p := db.startStream(t, columns{"t": nil})
+		other := db.startStream(t, columns{"u": nil})
 		db.run(t, "INSERT INTO u VALUES (1)", "INSERT INTO t VALUES (1)")
-		p.wants(t, "t c id=1")
+		p.wantLines(t, "t c id=1")
+
 		if err := primary.SetSemiSync(ctx, true); err != nil {
 			t.Fatal(err)
 		}
 		// An open stream learns at its next poll that the server waits; a new stream knows
 		// immediately.
-		p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
+		p = db.resumeStream(t, columns{"t": nil}, p.pos, p.memory)
 
-		receive := func(verb string) {
+		ioThread := func(verb string) {
 			t.Helper()
 			what := map[string]string{mysql.MySQL: " REPLICA IO_THREAD", mysql.MariaDB: " SLAVE IO_THREAD"}[replica.Flavour()]
 			if err := replica.Exec(ctx, "", verb+what); err != nil {
 				t.Fatal(err)
 			}
 		}
-		hangs := func(sql string) <-chan error {
+
+		commitWithoutReplica := func(sql string) <-chan error {
 			t.Helper()
-			receive("STOP")
+			ioThread("STOP")
 			commit := make(chan error, 1)
 			go func() { commit <- primary.Exec(ctx, db.name, sql) }()
+
 			before := p.pos
 			for len(p.lines) == 0 {
 				if _, err := p.next(t); err != nil {
@@ -61,33 +69,36 @@ func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 				}
 			}
 			if p.pos != before {
-				t.Fatalf("got the position %s with %q, which no replica has", p.pos, p.lines)
+				t.Fatalf("got the position %s with %q, want %s until a replica has the transaction", p.pos, p.lines, before)
 			}
 			return commit
 		}
+
 		// A returning replica receives the transaction, and the position moves past it.
-		commit := hangs("INSERT INTO t VALUES (2)")
+		commit := commitWithoutReplica("INSERT INTO t VALUES (2)")
 		before := p.pos
-		reader := db.reader(t, columns{"t": nil})
-		wantUnsettled(t, reader)
-		receive("START")
+		reader := db.openReader(t, columns{"t": nil})
+		wantAwaitBlocks(t, reader)
+
+		ioThread("START")
 		if err := <-commit; err != nil {
 			t.Fatal(err)
 		}
-		p.wants(t, "t c id=2")
+		p.wantLines(t, "t c id=2")
 		if p.pos == before {
-			t.Fatal("the position has not moved with a transaction that a replica has")
+			t.Fatal("got the same position, want it past the transaction that the replica has")
 		}
+
 		if err := reader.AwaitOpenTransactions(ctx); err != nil {
 			t.Fatal(err)
 		}
-		wantLines(t, db.rows(t, reader, source.Page{Table: "t"}), "t r id=1", "t r id=2")
+		wantLines(t, db.readRows(t, reader, source.Page{Table: "t"}), "t r id=1", "t r id=2")
 
 		// A new binlog file does not mean that the transactions of the old file are committed.
-		commit = hangs("INSERT INTO t VALUES (3)")
+		commit = commitWithoutReplica("INSERT INTO t VALUES (3)")
 		flushed := make(chan error, 1)
 		go func() { flushed <- primary.Exec(ctx, "", "FLUSH BINARY LOGS") }()
-		wantUnsettled(t, reader)
+		wantAwaitBlocks(t, reader)
 
 		// Until then, SHOW MASTER STATUS blocks. On MariaDB every further commit has this effect,
 		// yet a table without column names in the binlog is still read.
@@ -102,38 +113,31 @@ func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-commit; err == nil {
-			t.Fatal("a commit that no replica has was acknowledged")
+			t.Fatal("got no error from a commit that no replica has, want one")
 		}
 		<-flushed
-		_ = p.fails(t)
-		if err := firstOf(
-			func() error { return replica.Promote(ctx) },
-			func() error { return replica.Exec(ctx, db.name, "INSERT INTO t VALUES (4)") },
-		); err != nil {
+		_ = p.readUntilError(t)
+
+		if err := replica.Promote(ctx); err != nil {
 			t.Fatal(err)
 		}
+		if err := replica.Exec(ctx, db.name, "INSERT INTO t VALUES (4)"); err != nil {
+			t.Fatal(err)
+		}
+
 		promoted := &database{server: replica, name: db.name}
-		next := promoted.reopen(t, columns{"t": nil}, p.pos, p.memory)
-		next.wants(t, "t c id=4")
+		next := promoted.resumeStream(t, columns{"t": nil}, p.pos, p.memory)
+		next.wantLines(t, "t c id=4")
 	})
 }
 
-// wantUnsettled fails if AwaitOpenTransactions returns while a replica lacks a transaction. It
+// wantAwaitBlocks fails if AwaitOpenTransactions returns while a replica lacks a transaction. It
 // waits for long enough that AwaitOpenTransactions asks the server several times.
-func wantUnsettled(t *testing.T, reader source.Reader) {
+func wantAwaitBlocks(t *testing.T, reader source.Reader) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := reader.AwaitOpenTransactions(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("Settle: got %v while a transaction waits for a replica, want that it waits, too", err)
+		t.Fatalf("got %v while a transaction waits for a replica, want a timeout", err)
 	}
-}
-
-func firstOf(steps ...func() error) error {
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
 }

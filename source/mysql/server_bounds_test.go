@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-func (db *database) session(t *testing.T) *server.Session {
+func (db *database) openSession(t *testing.T) *server.Session {
 	t.Helper()
 
 	d, err := server.NewDialer(db.config(), "shop", "kafkasync test", slog.New(slog.DiscardHandler))
@@ -36,19 +36,22 @@ func (db *database) session(t *testing.T) *server.Session {
 // end the statements of a killed process.
 func TestSession_HasServerSideTimeouts(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, m *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, m *devstack.MySQL) {
 		db := newDatabase(t, m)
-		c := db.session(t)
+		c := db.openSession(t)
 
 		sql := "SELECT @@max_execution_time DIV 1000, @@lock_wait_timeout"
 		if c.MariaDB {
 			sql = "SELECT @@max_statement_time DIV 1, @@lock_wait_timeout"
 		}
 
-		if got, err := c.QueryStrings(t.Context(), "asking", sql); err != nil || !slices.Equal(got[0], []string{"600", "660"}) {
+		got, err := c.QueryStrings(t.Context(), "asking", sql)
+		if err != nil || !slices.Equal(got[0], []string{"600", "660"}) {
 			t.Errorf("got the timeouts %q and %v, want 600 and 660 seconds", got, err)
 		}
-		if got, err := mysql.AskOver(t.Context(), db.reader(t, nil), sql); err != nil || !slices.Equal(got[0], []string{"60", "1"}) {
+
+		got, err = mysql.QueryOnReader(t.Context(), db.openReader(t, nil), sql)
+		if err != nil || !slices.Equal(got[0], []string{"60", "1"}) {
 			t.Errorf("a backfill: got the timeouts %q and %v, want 60 and 1 seconds", got, err)
 		}
 	})
@@ -57,15 +60,16 @@ func TestSession_HasServerSideTimeouts(t *testing.T) {
 // A backfill reacts to a timeout with a smaller page.
 func TestRead_ReportsServerTimeoutAsDeadline(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, m *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, m *devstack.MySQL) {
 		db := newDatabase(t, m, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)")
-		r := db.reader(t, columns{"t": nil})
-		db.rows(t, r, source.Page{Table: "t", Limit: 10}) // loads the table's definition
+		r := db.openReader(t, columns{"t": nil})
+		db.readRows(t, r, source.Page{Table: "t", Limit: 10}) // loads the table's definition
 		if err := mysql.LimitStatements(t.Context(), r, 100*time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
 
-		_, err := r.Next(t.Context(), source.Page{Table: db.prefix() + "t", Limit: 10, Where: "SLEEP(100 + id) = 0"}, new(source.Batch))
+		_, err := r.Next(t.Context(), source.Page{Table: db.prefix() + "t", Limit: 10, Where: "SLEEP(100 + id) = 0"},
+			new(source.Batch))
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a timeout", err)
 		}
@@ -76,9 +80,9 @@ func TestRead_ReportsServerTimeoutAsDeadline(t *testing.T) {
 func TestSession_OpensNoTransactionIfAutocommitIsOff(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, m *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, m *devstack.MySQL) {
 		db := newDatabase(t, m, "CREATE TABLE t (id int PRIMARY KEY)", "SET GLOBAL autocommit = 0")
-		c := db.session(t)
+		c := db.openSession(t)
 
 		if err := c.Exec(t.Context(), "reading", "SELECT * FROM "+db.prefix()+"t"); err != nil {
 			t.Fatal(err)
@@ -92,9 +96,12 @@ func TestSession_DoesNotPileUpBlockedStatements(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
 
-	m := ownServer(t, "MariaDB", nil)
-	db := newDatabase(t, m, "CREATE TABLE t (id int PRIMARY KEY)", "SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC",
-		"SET GLOBAL rpl_semi_sync_master_timeout = 3600000", "SET GLOBAL rpl_semi_sync_master_enabled = ON")
+	m := startServer(t, "MariaDB", nil)
+	db := newDatabase(t, m,
+		"CREATE TABLE t (id int PRIMARY KEY)",
+		"SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC",
+		"SET GLOBAL rpl_semi_sync_master_timeout = 3600000",
+		"SET GLOBAL rpl_semi_sync_master_enabled = ON")
 	running := func(sql string) int {
 		return len(db.query(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+sql+"%'"))
 	}
@@ -110,7 +117,7 @@ func TestSession_DoesNotPileUpBlockedStatements(t *testing.T) {
 		eventually(t, func() bool { return db.query(t, "SELECT @@gtid_binlog_pos")[0][0] != before })
 	}
 
-	r := db.reader(t, columns{"t": nil})
+	r := db.openReader(t, columns{"t": nil})
 	for attempts := 0; attempts < 3; attempts += min(1, running("SHOW MASTER STATUS")) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		err := r.AwaitOpenTransactions(ctx)

@@ -15,7 +15,8 @@ func TestMarkHistory_KeepsMarkOfMinutesAgo(t *testing.T) {
 		cluster     byte
 		seqno, want uint64
 	}{{0, 1, 10, 5}, {4, 1, 20, 5}, {5, 1, 30, 10}, {9, 1, 40, 10}, {10, 1, 50, 30}, {11, 2, 1, 1}} {
-		h.record(binlog.GaleraMark{Cluster: gtid.UUID{step.cluster}, Seqno: step.seqno}, time.Unix(1, 0).Add(step.minute*time.Minute))
+		h.record(binlog.GaleraMark{Cluster: gtid.UUID{step.cluster}, Seqno: step.seqno},
+			time.Unix(1, 0).Add(step.minute*time.Minute))
 		if got := h.minutesAgo(); got != (binlog.GaleraMark{Cluster: gtid.UUID{step.cluster}, Seqno: step.want}) {
 			t.Errorf("minute %d: got %+v, want the seqno %d", step.minute, got, step.want)
 		}

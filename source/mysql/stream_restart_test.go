@@ -20,18 +20,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// retry opens the binlog until that succeeds, as the supervisor does.
-func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.FakeState) *streamReader {
+// resumeWithRetries opens the binlog until that succeeds, as the supervisor does.
+func (db *database) resumeWithRetries(t *testing.T, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
 	p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 	eventually(t, func() bool {
 		var err error
-		p.stream, err = db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, p.memory)
+		p.stream, err = db.newSource(t, db.selector(columns{"t": nil})).Open(t.Context(), from, p.memory)
 		if kafkasync.ClassOf(err) == kafkasync.Stop {
 			t.Fatalf("Open: %v", err)
 		}
 		return err == nil
 	})
+
 	t.Cleanup(func() { _ = p.stream.Close() })
 	return p
 }
@@ -39,28 +40,32 @@ func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest
 func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
-		db, p := readOne(t, server)
+	onPrivateServers(t, nil, func(t *testing.T, server *devstack.MySQL) {
+		db, p := streamOneRow(t, server)
+
 		id := 1
 		for _, end := range []func() error{server.Stop, server.Kill} {
 			if err := end(); err != nil {
 				t.Fatal(err)
 			}
-			if err := p.fails(t); kafkasync.ClassOf(err) == kafkasync.Stop {
-				t.Fatalf("a server that is gone: got %v, want to try again", err)
+			if err := p.readUntilError(t); kafkasync.ClassOf(err) == kafkasync.Stop {
+				t.Fatalf("a server that is gone: got %v, want a retry", err)
 			}
-			_, err := db.open(t, db.suite()).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
+
+			_, err := db.newSource(t, db.suiteSelector()).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 			if !kafkasync.Unreachable(err) {
-				t.Errorf("got the error %v, want that nobody answers", err)
+				t.Errorf("got the error %v, want an unreachable server", err)
 			}
+
 			if err := server.Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			db.connect(t)
 			id++
 			db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d)", id))
-			p = db.retry(t, p.pos, p.memory)
-			p.wants(t, fmt.Sprintf("t c id=%d", id))
+
+			p = db.resumeWithRetries(t, p.pos, p.memory)
+			p.wantLines(t, fmt.Sprintf("t c id=%d", id))
 		}
 	})
 }
@@ -68,11 +73,12 @@ func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 // If the connection breaks inside a transaction, the transaction is reread from its first row.
 func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		// With the body, a few rows fill a batch, however fast they come.
 		wanted := columns{"t": {"id", "body"}}
-		p := db.begin(t, wanted)
+		p := db.startStream(t, wanted)
+
 		// More than the batch, the queue and the network hold, so that the server has not sent the
 		// end.
 		const rows = 60
@@ -83,20 +89,23 @@ func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 			want = append(want, fmt.Sprintf("t c id=%d body of 1000000 bytes", i))
 		}
 		db.run(t, "COMMIT")
+
 		from := p.pos
 		for len(p.lines) == 0 {
 			if _, err := p.next(t); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		db.run(t, "KILL "+dumpThread(t, db))
-		if err := p.fails(t); kafkasync.ClassOf(err) == kafkasync.Stop {
-			t.Fatalf("a connection that broke: got %v, want to try again", err)
+		if err := p.readUntilError(t); kafkasync.ClassOf(err) == kafkasync.Stop {
+			t.Fatalf("a connection that broke: got %v, want a retry", err)
 		}
 		if len(p.lines) >= rows || p.pos != from {
 			t.Fatalf("got %d rows and the position %s, want the connection to break before the end", len(p.lines), p.pos)
 		}
-		db.reopen(t, wanted, p.pos, p.memory).wants(t, want...)
+
+		db.resumeStream(t, wanted, p.pos, p.memory).wantLines(t, want...)
 	})
 }
 
@@ -104,13 +113,14 @@ func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 // The stream reports that only after returning all earlier changes.
 func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
-		s := db.open(t, db.selector(columns{"t": nil}))
+		s := db.newSource(t, db.selector(columns{"t": nil}))
 		s.SetWriteTimeout(time.Second)
-		p := db.follow(t, s)
+		p := db.startStreamOf(t, s)
 		head := p.pos
 		thread := dumpThread(t, db)
+
 		// One complete transaction, then more data than the queue and the network can buffer.
 		const rows = 80
 		db.run(t, "INSERT INTO t VALUES (0, '')", "BEGIN")
@@ -120,6 +130,7 @@ func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
 			want = append(want, fmt.Sprintf("t c id=%d", i+1))
 		}
 		db.run(t, "COMMIT")
+
 		eventually(t, func() bool {
 			rows, err := server.Query(t.Context(), "", "SELECT id FROM information_schema.processlist WHERE id = "+thread)
 			if err != nil {
@@ -127,14 +138,17 @@ func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
 			}
 			return len(rows) == 0
 		})
-		err := p.fails(t)
+
+		err := p.readUntilError(t)
 		if kafkasync.ClassOf(err) != kafkasync.Retry {
-			t.Fatalf("a server that did not wait: got %v, want to try again", err)
+			t.Fatalf("a server that did not wait: got %v, want a retry", err)
 		}
 		if len(p.lines) < 2 || len(p.lines) > rows || p.pos == head {
-			t.Fatalf("got %d rows and the position %s, want what had come, and the end of the first transaction", len(p.lines), p.pos)
+			t.Fatalf("got %d rows and the position %s, want the buffered rows, and the end of the first transaction",
+				len(p.lines), p.pos)
 		}
-		db.reopen(t, columns{"t": nil}, p.pos, p.memory).wants(t, want[1:]...)
+
+		db.resumeStream(t, columns{"t": nil}, p.pos, p.memory).wantLines(t, want[1:]...)
 	})
 }
 
@@ -144,7 +158,8 @@ func dumpThread(t *testing.T, db *database) string {
 	t.Helper()
 	var id string
 	eventually(t, func() bool {
-		rows, err := db.server.Query(t.Context(), "", "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' ORDER BY id DESC LIMIT 1")
+		rows, err := db.server.Query(t.Context(), "",
+			"SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' ORDER BY id DESC LIMIT 1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +174,7 @@ func dumpThread(t *testing.T, db *database) string {
 // If a network drops all packets, the connection does not break.
 func TestStream_TimesOutOnSilentServer(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		const limit = 5 * time.Second
 		took := readUntilTimeout(t, server)
 		if took > limit {
@@ -168,7 +183,7 @@ func TestStream_TimesOutOnSilentServer(t *testing.T) {
 			took = readUntilTimeout(t, server)
 		}
 		if took > limit {
-			t.Errorf("Close took %v: it has waited for a server that is gone", took)
+			t.Errorf("got a Close of %v on a silent server, want at most %v", took, limit)
 		}
 	})
 }
@@ -181,7 +196,8 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 	proxy := newProxy(t, server.Addr())
 	cfg := db.config()
 	cfg.URL = "mysql://root@" + proxy.addr()
-	stream := db.follow(t, open(t, cfg, db.selector(columns{"t": nil}))).stream
+	stream := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil}))).stream
+
 	db.run(t, "INSERT INTO t VALUES (1)")
 	var b source.Batch
 	for len(b.Changes) == 0 {
@@ -189,6 +205,7 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 			t.Fatal(err)
 		}
 	}
+
 	proxy.cut()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -197,8 +214,9 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 		err = stream.Next(ctx, &b)
 	}
 	if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "has sent nothing") {
-		t.Errorf("got the error %v, want that the server is silent", err)
+		t.Errorf("got the error %v, want a silent server reported", err)
 	}
+
 	began := time.Now()
 	if err := stream.Close(); err != nil {
 		t.Error(err)
@@ -209,7 +227,7 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 // A server that is silent on one connection may still be alive.
 func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		proxy := newProxy(t, server.Addr())
 		// The connections are those of PrepareFirstStart, Open and the dump, in that order.
@@ -217,9 +235,11 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 		cfg := db.config()
 		// So that each attempt is one connection.
 		cfg.URL = "mysql://root@" + proxy.addr() + "/?tls=disabled"
-		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
+		p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil})))
+
 		db.run(t, "INSERT INTO t VALUES (1)")
-		p.wants(t, "t c id=1")
+		p.wantLines(t, "t c id=1")
+
 		close(proxy.since)
 		db.run(t, "INSERT INTO t VALUES (2)")
 		// Longer than the timeout for an unreachable server.
@@ -228,35 +248,41 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 		var err error
 		for err == nil {
 			var b source.Batch
-			if err = p.stream.Next(ctx, &b); len(b.Changes) > 0 {
-				t.Fatal("got a row over a connection that brings nothing")
+			err = p.stream.Next(ctx, &b)
+			if len(b.Changes) > 0 {
+				t.Fatal("got a row over a silent connection, want none")
 			}
 		}
+
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("got the error %v, want to wait for a server that answers others", err)
+			t.Fatalf("got the error %v, want the stream to keep waiting", err)
 		}
+
 		close(proxy.until)
-		p.wants(t, "t c id=2")
+		p.wantLines(t, "t c id=2")
 	})
 }
 
 // The monitor's connection works, which must not count as a sign that the server is seeking.
 func TestStream_EndsIfConnectionIsSilentBeforeFirstEvent(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
-		proxy, cfg := newProxy(t, server.Addr()), db.config()
+		proxy := newProxy(t, server.Addr())
+		cfg := db.config()
 		proxy.dropDumpRequest.Store(true)
 		cfg.URL = "mysql://root@" + proxy.addr() + "/?tls=disabled"
-		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
+		p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil})))
+
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second) // less than a seek may take
 		defer cancel()
 		var err error
 		for err == nil {
 			err = p.stream.Next(ctx, new(source.Batch))
 		}
+
 		if !strings.Contains(err.Error(), "has sent nothing") {
-			t.Errorf("got the error %v, want that the connection is silent", err)
+			t.Errorf("got the error %v, want a silent connection reported", err)
 		}
 	})
 }
@@ -265,16 +291,17 @@ func TestStream_EndsIfConnectionIsSilentBeforeFirstEvent(t *testing.T) {
 func TestConnect_SetsTCPUserTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t))
-	if after, err := mysql.GivesUpAfter(db.reader(t, columns{})); err != nil || after != 30*time.Second {
+	if after, err := mysql.TCPUserTimeout(db.openReader(t, columns{})); err != nil || after != 30*time.Second {
 		t.Errorf("got a limit of %s (%v), want half a minute", after, err)
 	}
 }
 
 func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
-		db, p := readOne(t, server)
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		db, p := streamOneRow(t, server)
 		watched := p.stream.(source.LagReporter)
+
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var reading sync.WaitGroup
@@ -283,17 +310,25 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 			for p.stream.Next(ctx, &b) == nil {
 			}
 		})
+
 		var since time.Time
 		eventually(t, func() bool {
 			var left int64
 			left, since = watched.Behind()
 			return left == 0 && !since.IsZero()
 		})
-		eventually(t, func() bool { _, now := watched.Behind(); return now.After(since) })
+		eventually(t, func() bool {
+			_, now := watched.Behind()
+			return now.After(since)
+		})
+
 		cancel()
 		reading.Wait()
 		db.run(t, "INSERT INTO t VALUES (2)", "FLUSH LOGS", "INSERT INTO t SELECT id + 10 FROM t", "FLUSH LOGS")
-		eventually(t, func() bool { left, _ := watched.Behind(); return left > 300 })
+		eventually(t, func() bool {
+			left, _ := watched.Behind()
+			return left > 300
+		})
 	})
 }
 
@@ -302,8 +337,11 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	db := newDatabase(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}), "CREATE TABLE t (id int PRIMARY KEY)")
-	p := db.begin(t, columns{"t": nil})
+	db := newDatabase(t,
+		startServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}),
+		"CREATE TABLE t (id int PRIMARY KEY)")
+	p := db.startStream(t, columns{"t": nil})
+
 	var first time.Time
 	p.readUntil(t, func() bool { // The end of the binlog was polled twice.
 		left, since := p.stream.(source.LagReporter).Behind()
@@ -312,18 +350,24 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 		}
 		return left == 0 && since.After(first)
 	})
+
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "t c id=1")
+	p.wantLines(t, "t c id=1")
 
 	// A new file contains only its header, and all of that is read.
-	db.run(t, "SET sql_log_bin = 0", "CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)", "FLUSH BINARY LOGS")
+	db.run(t,
+		"SET sql_log_bin = 0",
+		"CREATE TABLE later (id int PRIMARY KEY)",
+		"INSERT INTO later VALUES (1)",
+		"FLUSH BINARY LOGS")
 	was := p.pos
 	for p.pos == was || strings.HasSuffix(string(p.pos), ":4") {
 		if _, err := p.next(t); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p = db.reopen(t, columns{"t": nil, "later": nil}, p.pos, p.memory)
+
+	p = db.resumeStream(t, columns{"t": nil, "later": nil}, p.pos, p.memory)
 	p.readUntil(t, func() bool { return len(p.memory.Gaps()) > 0 })
 	p.wantGaps(t, "later")
 }
@@ -331,16 +375,19 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 func TestFailover_StreamsFromWritableServer(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
+	onPrivateServers(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = replica.Close() })
+
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
 		both := "mysql://root@" + replica.Addr() + "," + primary.Addr() + "/"
+
 		begin := func(from source.Position, memory *sourcetest.FakeState) (*streamReader, error) {
-			s := open(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + serial.Add(1)}, db.selector(columns{"t": nil}))
+			s := newSource(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + nextID.Add(1)},
+				db.selector(columns{"t": nil}))
 			p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 			if from == "" {
 				head, err := s.PrepareFirstStart(t.Context(), p.memory)
@@ -349,17 +396,19 @@ func TestFailover_StreamsFromWritableServer(t *testing.T) {
 				}
 				from = head
 			}
+
 			var err error
 			if p.stream, err = s.Open(t.Context(), from, p.memory); err == nil {
 				t.Cleanup(func() { _ = p.stream.Close() })
 			}
 			return p, err
 		}
+
 		p, err := begin("", sourcetest.NewState())
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantBehindIsWaitedFor(t, db, replica, p)
+		wantLaggingReplicaAwaited(t, db, replica, p)
 
 		executed, err := primary.ExecutedGTIDs(t.Context())
 		if err != nil {
@@ -368,26 +417,32 @@ func TestFailover_StreamsFromWritableServer(t *testing.T) {
 		if err := replica.WaitForGTIDs(t.Context(), executed); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := primary.Exec(t.Context(), "", "SET GLOBAL read_only = ON"); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.fails(t); kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "no longer accepts writes") {
-			t.Fatalf("a primary that was demoted: got %v, want to look for the new one", err)
+		if err := p.readUntilError(t); kafkasync.ClassOf(err) != kafkasync.Retry ||
+			!strings.Contains(err.Error(), "no longer accepts writes") {
+			t.Fatalf("a primary that was demoted: got %v, want a retry on the new one", err)
 		}
+
 		_, err = begin(p.pos, p.memory)
 		wantFault(t, err, kafkasync.Wait, "accepts writes")
+
 		if err := replica.Promote(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := replica.Exec(t.Context(), db.name, "INSERT INTO t VALUES (2)"); err != nil {
 			t.Fatal(err)
 		}
+
 		next, err := begin(p.pos, p.memory)
 		if err != nil {
 			t.Fatal(err)
 		}
-		next.wants(t, "t c id=2")
-		oldPrimaryComesBack(t, db, replica, next)
+		next.wantLines(t, "t c id=2")
+
+		wantOldPrimaryAvoided(t, db, replica, next)
 	})
 }
 
@@ -412,8 +467,10 @@ func newProxy(t *testing.T, to ...string) *proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := &proxy{listener: l, dead: make(chan struct{}), since: make(chan struct{}), until: make(chan struct{})}
 	t.Cleanup(func() { _ = l.Close() })
+
 	go func() {
 		for i := 0; ; i++ {
 			from, err := l.Accept()
@@ -422,6 +479,7 @@ func newProxy(t *testing.T, to ...string) *proxy {
 			}
 			w.accepted.Add(1)
 			t.Cleanup(func() { _ = from.Close() })
+
 			server, err := new(net.Dialer).DialContext(t.Context(), "tcp", to[i%len(to)])
 			if err != nil {
 				return
@@ -454,10 +512,12 @@ func (w *proxy) pass(number int, from, to net.Conn) {
 			_ = to.Close()
 			return
 		}
+
 		const dump, dumpGTID = 0x12, 0x1e // commands, which follow the sequence number 0
 		if w.dropDumpRequest.Load() && number == 0 && n > 4 && buf[3] == 0 && (buf[4] == dump || buf[4] == dumpGTID) {
 			continue
 		}
+
 		select {
 		case <-w.dead:
 		default:

@@ -24,7 +24,10 @@ import (
 // columns is a selector: by table, the wanted columns; nil means the primary key.
 type columns map[string][]string
 
-func (c columns) Captures(table string) bool { _, ok := c[table]; return ok }
+func (c columns) Captures(table string) bool {
+	_, ok := c[table]
+	return ok
+}
 
 func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
 	if wanted := c[table]; wanted != nil {
@@ -43,8 +46,8 @@ func (c columns) Key(table string, primaryKey []string) []string {
 	return primaryKey
 }
 
-// streamReader reads a stream, and formats each change as a line without the database: "t u id=1 <-
-// id=1".
+// streamReader reads a stream, and formats each change as a line without the database name, such
+// as "t u id=1 <- id=1".
 type streamReader struct {
 	prefix      string
 	stream      source.Stream
@@ -55,24 +58,25 @@ type streamReader struct {
 	pos         source.Position
 }
 
-// begin takes the server's head and opens the stream there. The selector's tables have no database
-// yet.
-func (db *database) begin(t *testing.T, wanted columns) *streamReader {
+// startStream opens a stream at the server's current position, as a first start does. The table
+// names in wanted have no database prefix.
+func (db *database) startStream(t *testing.T, wanted columns) *streamReader {
 	t.Helper()
-	return db.follow(t, db.open(t, db.selector(wanted)))
+	return db.startStreamOf(t, db.newSource(t, db.selector(wanted)))
 }
 
-// follow is begin for a given source.
-func (db *database) follow(t *testing.T, s *mysql.Source) *streamReader {
+// startStreamOf is like startStream, for a given source.
+func (db *database) startStreamOf(t *testing.T, s *mysql.Source) *streamReader {
 	t.Helper()
 	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
-		t.Fatalf("Head: %v", err)
+		t.Fatalf("PrepareFirstStart: %v", err)
 	}
-	return db.reads(t, s, head, memory)
+	return db.openStream(t, s, head, memory)
 }
 
+// selector prefixes the table names in wanted with the database name.
 func (db *database) selector(wanted columns) columns {
 	named := columns{}
 	for table, c := range wanted {
@@ -81,21 +85,34 @@ func (db *database) selector(wanted columns) columns {
 	return named
 }
 
-// reopen opens a stream at a position, as the next run does.
-func (db *database) reopen(t *testing.T, wanted columns, from source.Position, memory *sourcetest.FakeState) *streamReader {
+// resumeStream opens a stream at a position, as the next run does.
+func (db *database) resumeStream(
+	t *testing.T, wanted columns, from source.Position, memory *sourcetest.FakeState,
+) *streamReader {
 	t.Helper()
-	return db.reads(t, db.open(t, db.selector(wanted)), from, memory)
+	return db.openStream(t, db.newSource(t, db.selector(wanted)), from, memory)
 }
 
-func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.FakeState) *streamReader {
+// openStream opens a stream of s at a position, with the state that survives a restart.
+func (db *database) openStream(
+	t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.FakeState,
+) *streamReader {
 	t.Helper()
 	p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 	var err error
 	if p.stream, err = s.Open(t.Context(), from, p.memory); err != nil {
 		t.Fatalf("Open: %v", err)
 	}
+
 	t.Cleanup(func() { _ = p.stream.Close() })
 	return p
+}
+
+func (p *streamReader) close(t *testing.T) {
+	t.Helper()
+	if err := p.stream.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // next reads one batch, and reports whether its position is past its changes.
@@ -103,23 +120,26 @@ func (p *streamReader) next(t *testing.T) (moved bool, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	var b source.Batch
 	if err := p.stream.Next(ctx, &b); err != nil {
 		return false, err
 	}
+
 	for i := range b.Changes {
-		p.lines = append(p.lines, strings.TrimPrefix(lineOf(&b.Changes[i]), p.prefix))
+		p.lines = append(p.lines, strings.TrimPrefix(formatChange(&b.Changes[i]), p.prefix))
 		p.txPositions = append(p.txPositions, b.Changes[i].Place)
 	}
 	if b.Pos != "" {
 		p.pos = b.Pos
 	}
-	return b.Pos != "" && (len(b.Changes) == 0 || !ahead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)), nil
+
+	return b.Pos != "" && (len(b.Changes) == 0 || !isAhead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)), nil
 }
 
-// ahead reports whether a change is past the position of its batch, because its transaction has not
-// ended yet.
-func ahead(t *testing.T, txPos string, pos source.Position) bool {
+// isAhead reports whether a change is past the position of its batch, because its transaction has
+// not ended yet.
+func isAhead(t *testing.T, txPos string, pos source.Position) bool {
 	t.Helper()
 	kind, text, _ := strings.Cut(string(pos), ":")
 	switch kind {
@@ -139,50 +159,50 @@ func ahead(t *testing.T, txPos string, pos source.Position) bool {
 		return !read.Reached(of)
 	default: // Server UUID, file and offset. A transaction's offset is that of its end.
 		_, text, _ = strings.Cut(text, ":")
-		return before(text, txPos)
+		return isBefore(text, txPos)
 	}
 }
 
-// before compares binlog file positions whose file numbers have the same length.
-func before(a, b string) bool {
+// isBefore compares binlog file positions whose file numbers have the same length.
+func isBefore(a, b string) bool {
 	fileA, atA, _ := strings.Cut(a, ":")
 	fileB, atB, _ := strings.Cut(b, ":")
 	return cmp.Or(strings.Compare(fileA, fileB), cmp.Compare(len(atA), len(atB)), strings.Compare(atA, atB)) < 0
 }
 
-// read reads until there are n lines and a position past them.
-func (p *streamReader) read(t *testing.T, n int) []string {
+// readLines reads until there are n lines and a position past them.
+func (p *streamReader) readLines(t *testing.T, n int) []string {
 	t.Helper()
-	for behind := false; len(p.lines) < n || !behind; {
+	for committed := false; len(p.lines) < n || !committed; {
 		moved, err := p.next(t)
 		if err != nil {
 			t.Fatalf("Next after %q: %v", p.lines, err)
 		}
-		behind = moved
+		committed = moved
 	}
 	return p.lines
 }
 
-// wants compares the next lines, and removes them.
-func (p *streamReader) wants(t *testing.T, want ...string) {
+// wantLines reads and compares the next lines, and then discards them.
+func (p *streamReader) wantLines(t *testing.T, want ...string) {
 	t.Helper()
-	if got := p.read(t, len(want)); !slices.Equal(got, want) {
+	if got := p.readLines(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
 	p.lines, p.txPositions = nil, nil
 }
 
-// more compares the lines that follow those that were read, and keeps them all.
-func (p *streamReader) more(t *testing.T, want ...string) {
+// wantMoreLines compares the lines that follow those that were read, and keeps them all.
+func (p *streamReader) wantMoreLines(t *testing.T, want ...string) {
 	t.Helper()
 	seen := len(p.lines)
-	if got := p.read(t, seen+len(want))[seen:]; !slices.Equal(got, want) {
+	if got := p.readLines(t, seen+len(want))[seen:]; !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
 }
 
-// fails reads until the stream ends, and returns the error.
-func (p *streamReader) fails(t *testing.T) error {
+// readUntilError reads until the stream ends, and returns the error.
+func (p *streamReader) readUntilError(t *testing.T) error {
 	t.Helper()
 	for {
 		if _, err := p.next(t); err != nil {
@@ -191,18 +211,18 @@ func (p *streamReader) fails(t *testing.T) error {
 	}
 }
 
-func lineOf(c *source.Change) string {
+func formatChange(c *source.Change) string {
 	text := c.Table.Name + " " + c.Op.String()
 	if c.New != nil {
-		text += rowOf(c.Table, c.New)
+		text += formatRow(c.Table, c.New)
 	}
 	if c.Old != nil {
-		text += " <-" + rowOf(c.Table, c.Old)
+		text += " <-" + formatRow(c.Table, c.Old)
 	}
 	return text
 }
 
-func rowOf(table *source.Table, row []source.Value) string {
+func formatRow(table *source.Table, row []source.Value) string {
 	const long = 100_000 // bytes
 	var text strings.Builder
 	for i, v := range row {
@@ -226,6 +246,7 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 	if err := os.WriteFile(file, []byte("50\tfile\n51\tfile\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		name string
 		run  []string
@@ -244,13 +265,17 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 		{
 			"REPLACE and ON DUPLICATE KEY",
 			[]string{
-				"REPLACE INTO u VALUES (1, 'replaced')", "INSERT INTO t VALUES (2, 'x'), (3, 'y') ON DUPLICATE KEY UPDATE name = 'again'",
+				"REPLACE INTO u VALUES (1, 'replaced')",
+				"INSERT INTO t VALUES (2, 'x'), (3, 'y') ON DUPLICATE KEY UPDATE name = 'again'",
 			},
 			[]string{"u u id=1 <- id=1", "t u id=2 <- id=2", "t c id=3"},
 		},
 		{
 			"one statement, two tables",
-			[]string{"UPDATE t STRAIGHT_JOIN u ON t.id = u.id SET t.name = 'j', u.name = 'j'", "DELETE t, u FROM t STRAIGHT_JOIN u ON t.id = u.id"},
+			[]string{
+				"UPDATE t STRAIGHT_JOIN u ON t.id = u.id SET t.name = 'j', u.name = 'j'",
+				"DELETE t, u FROM t STRAIGHT_JOIN u ON t.id = u.id",
+			},
 			[]string{"t u id=1 <- id=1", "u u id=1 <- id=1", "t d <- id=1", "u d <- id=1"},
 		},
 		{
@@ -265,17 +290,27 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 		},
 		{
 			"a table without transactions",
-			[]string{"CREATE TABLE made (id int PRIMARY KEY) ENGINE = MyISAM", "INSERT INTO made VALUES (1), (2)", "DELETE FROM made WHERE id = 2"},
+			[]string{
+				"CREATE TABLE made (id int PRIMARY KEY) ENGINE = MyISAM",
+				"INSERT INTO made VALUES (1), (2)",
+				"DELETE FROM made WHERE id = 2",
+			},
 			[]string{"made c id=1", "made c id=2", "made d <- id=2"},
 		},
 		{
 			"savepoints",
-			[]string{"BEGIN", "INSERT INTO t VALUES (20, 'a')", "SAVEPOINT s", "INSERT INTO t VALUES (21, 'b')", "ROLLBACK TO s", "INSERT INTO t VALUES (22, 'c')", "COMMIT"},
+			[]string{
+				"BEGIN", "INSERT INTO t VALUES (20, 'a')", "SAVEPOINT s", "INSERT INTO t VALUES (21, 'b')",
+				"ROLLBACK TO s", "INSERT INTO t VALUES (22, 'c')", "COMMIT",
+			},
 			[]string{"t c id=20", "t c id=22"},
 		},
 		{
 			"a trigger",
-			[]string{"CREATE TRIGGER tr AFTER INSERT ON ignored FOR EACH ROW INSERT INTO t VALUES (NEW.id, 'by trigger')", "INSERT INTO ignored VALUES (30)"},
+			[]string{
+				"CREATE TRIGGER tr AFTER INSERT ON ignored FOR EACH ROW INSERT INTO t VALUES (NEW.id, 'by trigger')",
+				"INSERT INTO ignored VALUES (30)",
+			},
 			[]string{"t c id=30"},
 		},
 		{
@@ -290,25 +325,38 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 		{
 			"a table that is swapped with a copy",
 			[]string{
-				"CREATE TABLE _t_gho LIKE t", "ALTER TABLE _t_gho ADD COLUMN extra int FIRST, ADD COLUMN more int", "INSERT INTO _t_gho (id, name) SELECT id, name FROM t",
-				"RENAME TABLE t TO _t_del, _t_gho TO t", "UPDATE t SET extra = 1 WHERE id = 2", "TRUNCATE t", "DROP TABLE _t_del",
+				"CREATE TABLE _t_gho LIKE t",
+				"ALTER TABLE _t_gho ADD COLUMN extra int FIRST, ADD COLUMN more int",
+				"INSERT INTO _t_gho (id, name) SELECT id, name FROM t",
+				"RENAME TABLE t TO _t_del, _t_gho TO t",
+				"UPDATE t SET extra = 1 WHERE id = 2", "TRUNCATE t", "DROP TABLE _t_del",
 			},
 			[]string{"t u id=2 <- id=2", "t t"},
 		},
 		{
 			"a key that changes",
-			[]string{"UPDATE t SET id = 7 WHERE id = 1", "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (name(10), id)", "UPDATE t SET name = 'n' WHERE id = 7"},
+			[]string{
+				"UPDATE t SET id = 7 WHERE id = 1",
+				"ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (name(10), id)",
+				"UPDATE t SET name = 'n' WHERE id = 7",
+			},
 			[]string{"t u id=7 <- id=1", "t u name=n id=7 <- name=one id=7"},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, server *devstack.MySQL) {
-				db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20))", "CREATE TABLE u (id int PRIMARY KEY, name varchar(20))",
-					"CREATE TABLE ignored (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 'one'), (2, 'two')", "INSERT INTO u VALUES (1, 'one')")
-				p := db.begin(t, columns{"t": nil, "u": nil, "made": nil})
+			onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+				db := newDatabase(t, server,
+					"CREATE TABLE t (id int PRIMARY KEY, name varchar(20))",
+					"CREATE TABLE u (id int PRIMARY KEY, name varchar(20))",
+					"CREATE TABLE ignored (id int PRIMARY KEY)",
+					"INSERT INTO t VALUES (1, 'one'), (2, 'two')",
+					"INSERT INTO u VALUES (1, 'one')")
+				p := db.startStream(t, columns{"t": nil, "u": nil, "made": nil})
+
 				db.run(t, tt.run...)
 				db.run(t, "INSERT INTO u VALUES (99, 'end')")
-				p.wants(t, append(tt.want, "u c id=99")...)
+
+				p.wantLines(t, append(tt.want, "u c id=99")...)
 			})
 		})
 	}
@@ -317,12 +365,14 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 // A session whose clock is set back logs the same times as a statement that has run for long.
 func TestStream_DatesSlowStatementByItsCommit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		opened := time.Now()
-		p := db.begin(t, columns{"t": nil})
+		p := db.startStream(t, columns{"t": nil})
+
 		db.run(t, "INSERT INTO t VALUES (0)")
-		p.wants(t, "t c id=0")
+		p.wantLines(t, "t c id=0")
+
 		p.readUntil(t, func() bool {
 			_, polled := p.stream.(source.LagReporter).Behind()
 			return !polled.IsZero()
@@ -347,9 +397,11 @@ func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE parent (id int PRIMARY KEY)",
 		"CREATE TABLE child (id int PRIMARY KEY, parent int, FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE CASCADE)",
 		"INSERT INTO parent VALUES (1)", "INSERT INTO child VALUES (10, 1), (11, 1)")
-	p := db.begin(t, columns{"child": nil})
+	p := db.startStream(t, columns{"child": nil})
+
 	db.run(t, "DELETE FROM parent")
-	p.wants(t, "child d <- id=10", "child d <- id=11")
+
+	p.wantLines(t, "child d <- id=10", "child d <- id=11")
 }
 
 func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
@@ -363,30 +415,32 @@ func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
 		none  bool // the table is not covered
 	}{
 		{
-			"columns that it compresses, and nobody wants",
+			"compressed columns that are not selected",
 			"CREATE TABLE t (note text COMPRESSED, id int PRIMARY KEY, code varchar(100) COMPRESSED, name decimal(10, 2))",
 			[]string{"INSERT INTO t VALUES (REPEAT('x', 1000), 1, REPEAT('y', 100), 7.5)", "DELETE FROM t"},
 			[]string{"t c id=1", "t d <- id=1"},
 			false,
 		},
 		{
-			"a sequence, which the log has as a table", "CREATE SEQUENCE t", []string{"SELECT NEXTVAL(t)", "SELECT SETVAL(t, 5000)"}, nil, true,
+			"a sequence, which the binlog has as a table", "CREATE SEQUENCE t",
+			[]string{"SELECT NEXTVAL(t)", "SELECT SETVAL(t, 5000)"},
+			nil, true,
 		},
 		{
-			"rows of the past", "CREATE TABLE t (id int PRIMARY KEY, name varchar(10)) WITH SYSTEM VERSIONING",
+			"system versioning", "CREATE TABLE t (id int PRIMARY KEY, name varchar(10)) WITH SYSTEM VERSIONING",
 			[]string{"INSERT INTO t VALUES (1, 'a')", "UPDATE t SET name = 'b'", "DELETE FROM t"},
 			[]string{"t c id=1", "t u id=1 <- id=1", "t c id=1", "t u id=1 <- id=1"},
 			false,
 		},
 		{
-			"rows of the past, by names of their own",
+			"system versioning with named period columns",
 			"CREATE TABLE t (id int, at timestamp(6) GENERATED ALWAYS AS ROW START, til timestamp(6) GENERATED ALWAYS AS ROW END, n int, PRIMARY KEY (n, id), PERIOD FOR SYSTEM_TIME (at, til)) WITH SYSTEM VERSIONING",
 			[]string{"INSERT INTO t (id, n) VALUES (1, 2)", "UPDATE t SET n = 3"},
 			[]string{"t c n=2 id=1", "t u n=3 id=1 <- n=2 id=1", "t c n=2 id=1"},
 			false,
 		},
 		{
-			"a key that ends with a time by itself", "CREATE TABLE t (id int, at timestamp(6), PRIMARY KEY (id, at))",
+			"an ordinary key that ends with a timestamp", "CREATE TABLE t (id int, at timestamp(6), PRIMARY KEY (id, at))",
 			[]string{"INSERT INTO t VALUES (1, '2026-11-30 10:00:00')"},
 			[]string{"t c id=1 at=2026-11-30T10:00:00Z"},
 			false,
@@ -394,10 +448,12 @@ func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			db := newDatabase(t, server, tt.table, "CREATE TABLE u (id int PRIMARY KEY)")
-			p := db.begin(t, columns{"t": nil, "u": nil})
+			p := db.startStream(t, columns{"t": nil, "u": nil})
+
 			db.run(t, tt.run...)
 			db.run(t, "INSERT INTO u VALUES (99)")
-			p.wants(t, append(tt.want, "u c id=99")...)
+			p.wantLines(t, append(tt.want, "u c id=99")...)
+
 			if tt.none {
 				p.wantCovered(t, "u")
 			} else {
@@ -411,30 +467,43 @@ func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
 func TestStream_ReadsTaggedGTIDs(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE t (id int PRIMARY KEY)")
-	p := db.begin(t, columns{"t": nil})
-	db.run(t, "SET gtid_next = 'AUTOMATIC:blue'", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)", "SET gtid_next = 'AUTOMATIC'", "INSERT INTO t VALUES (3)")
-	for i, line := range p.read(t, 3) {
+	p := db.startStream(t, columns{"t": nil})
+
+	db.run(t,
+		"SET gtid_next = 'AUTOMATIC:blue'",
+		"INSERT INTO t VALUES (1)",
+		"INSERT INTO t VALUES (2)",
+		"SET gtid_next = 'AUTOMATIC'",
+		"INSERT INTO t VALUES (3)")
+
+	for i, line := range p.readLines(t, 3) {
 		if got := p.txPositions[i]; strings.Contains(got, ":blue:") != (i < 2) {
-			t.Errorf("%s: got the place %q, want a tag in the first two", line, got)
+			t.Errorf("%s: got position %q, want a tag only in the first two changes", line, got)
 		}
 	}
 	if !strings.Contains(string(p.pos), ":blue:1-") {
 		t.Errorf("got the position %q, want one with the tag", p.pos)
 	}
-	again := db.reopen(t, columns{"t": nil}, p.pos, p.memory)
+
+	again := db.resumeStream(t, columns{"t": nil}, p.pos, p.memory)
 	db.run(t, "INSERT INTO t VALUES (4)")
-	again.wants(t, "t c id=4")
+	again.wantLines(t, "t c id=4")
 }
 
 func TestStream_ReadsPartialRowImages(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, image := range []string{"MINIMAL", "NOBLOB"} {
 			t.Run(image, func(t *testing.T) {
-				db := newDatabase(t, server, "CREATE TABLE t (a int, body text, n int, b int, PRIMARY KEY (b, a))", "INSERT INTO t VALUES (1, 'text', 5, 2)")
-				p := db.begin(t, columns{"t": {"b", "a", "n"}})
-				db.run(t, "SET binlog_row_image = "+image, "UPDATE t SET body = 'other'", "UPDATE t SET b = 3", "UPDATE t SET n = 6", "DELETE FROM t")
-				p.read(t, 4)
+				db := newDatabase(t, server,
+					"CREATE TABLE t (a int, body text, n int, b int, PRIMARY KEY (b, a))",
+					"INSERT INTO t VALUES (1, 'text', 5, 2)")
+				p := db.startStream(t, columns{"t": {"b", "a", "n"}})
+
+				db.run(t, "SET binlog_row_image = "+image, "UPDATE t SET body = 'other'", "UPDATE t SET b = 3",
+					"UPDATE t SET n = 6", "DELETE FROM t")
+				p.readLines(t, 4)
+
 				for i, want := range []string{"t u b=2 a=1", "t u b=3 a=1", "t u b=3 a=1 n=6", "t d <- b=3 a=1"} {
 					if !strings.HasPrefix(p.lines[i], want) {
 						t.Errorf("got %q, want %q", p.lines[i], want)
@@ -447,17 +516,19 @@ func TestStream_ReadsPartialRowImages(t *testing.T) {
 
 func TestStream_StopsIfRowImageLacksKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)")
-		p := db.begin(t, columns{"t": {"code"}})
+		p := db.startStream(t, columns{"t": {"code"}})
+
 		db.run(t, "SET binlog_row_image = MINIMAL", "DELETE FROM t")
-		wantStop(t, p.fails(t), `column "code"`, "binlog_row_image", "kafkasync recover shop --new-slot")
+
+		wantStop(t, p.readUntilError(t), `column "code"`, "binlog_row_image", "kafkasync recover shop --new-slot")
 	})
 }
 
 func TestStream_SplitsLargeTransaction(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, setting := range []string{"", "SET binlog_transaction_compression = ON"} {
 			if setting != "" && server.Flavour() == "mariadb" {
 				continue // which compresses by event
@@ -470,8 +541,11 @@ func TestStream_SplitsLargeTransaction(t *testing.T) {
 func wantBoundedBatches(t *testing.T, server *devstack.MySQL, setting string) {
 	t.Helper()
 	const rows = 300_000
-	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY AUTO_INCREMENT, name varchar(50))", "INSERT INTO t (name) VALUES ('a'), ('b'), ('c')")
-	p := db.begin(t, columns{"t": nil})
+	db := newDatabase(t, server,
+		"CREATE TABLE t (id int PRIMARY KEY AUTO_INCREMENT, name varchar(50))",
+		"INSERT INTO t (name) VALUES ('a'), ('b'), ('c')")
+	p := db.startStream(t, columns{"t": nil})
+
 	deep := "SET cte_max_recursion_depth = 1000000"
 	if server.Flavour() == "mariadb" {
 		deep = "SET max_recursive_iterations = 1000000"
@@ -479,8 +553,10 @@ func wantBoundedBatches(t *testing.T, server *devstack.MySQL, setting string) {
 	if setting != "" {
 		db.run(t, setting)
 	}
+
 	db.run(t, deep)
 	db.run(t, fmt.Sprintf("INSERT INTO t (id, name) WITH RECURSIVE n AS (SELECT 100 AS i UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i, LEFT(SHA2(i, 256), 50) FROM n", rows+99))
+
 	var b source.Batch
 	next, largest := 100, 0
 	for next < rows+100 {
@@ -489,16 +565,18 @@ func wantBoundedBatches(t *testing.T, server *devstack.MySQL, setting string) {
 			t.Fatal(err)
 		}
 		for i := range b.Changes {
-			if got := rowOf(b.Changes[i].Table, b.Changes[i].New); got != fmt.Sprintf(" id=%d", next) {
+			if got := formatRow(b.Changes[i].Table, b.Changes[i].New); got != fmt.Sprintf(" id=%d", next) {
 				t.Fatalf("got%s, want id=%d", got, next)
 			}
 			next++
 		}
+
 		largest = max(largest, len(b.Changes))
 		if before > 100 && next < rows+100 && b.Pos != "" {
-			t.Fatalf("got the position %s in the middle of a transaction", b.Pos)
+			t.Fatalf("got position %s in the middle of a transaction, want none", b.Pos)
 		}
 	}
+
 	if largest > 8192 || largest < 1000 {
 		t.Errorf("got batches of up to %d changes, want many, and at most 8192", largest)
 	}

@@ -40,13 +40,19 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = server.Close() })
-			db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE USER cdc IDENTIFIED BY 'pass' REQUIRE SSL", "GRANT ALL ON *.* TO cdc")
+
+			db := newDatabase(t, server,
+				"CREATE TABLE t (id int PRIMARY KEY)",
+				"CREATE USER cdc IDENTIFIED BY 'pass' REQUIRE SSL",
+				"GRANT ALL ON *.* TO cdc")
 			_, port, err := net.SplitHostPort(server.Addr())
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ca := "&ssl-ca=" + url.QueryEscape(server.CA())
-			strangers := writeUnrelatedCA(t)
+			unrelatedCA := writeUnrelatedCA(t)
+
 			for _, tt := range []struct{ host, query, want string }{
 				{"localhost", "tls=verify-full" + ca, ""},
 				{"127.0.0.1", "tls=verify-ca" + ca, ""},
@@ -55,13 +61,16 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 				{"127.0.0.1", "tls=verify-full" + ca, "the server's certificate is not valid for the host 127.0.0.1"},
 				{"localhost", "tls=verify-full", "not signed by a trusted CA"},
 				{"127.0.0.1", "tls=verify-ca", "not signed by a trusted CA"},
-				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), "not signed by a trusted CA"},
+				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(unrelatedCA), "not signed by a trusted CA"},
 				{"127.0.0.1", "tls=disabled", "rejects user cdc"}, // the user requires TLS
 			} {
 				cfg := mysql.Config{
-					Flavour: server.Flavour(), URL: "mysql://cdc@" + tt.host + ":" + port + "/?" + tt.query, Password: "pass", ServerID: 9000 + serial.Add(1),
+					Flavour: server.Flavour(), URL: "mysql://cdc@" + tt.host + ":" + port + "/?" + tt.query,
+					Password: "pass", ServerID: 9000 + nextID.Add(1),
 				}
-				s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
+
+				s := newSource(t, cfg, db.selector(columns{"t": nil}))
+				memory := sourcetest.NewState()
 				head, err := s.PrepareFirstStart(t.Context(), memory)
 				if tt.want != "" {
 					wantFault(t, err, kafkasync.Wait, tt.want)
@@ -71,10 +80,12 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 					t.Errorf("%s %s: %v", tt.host, tt.query, err)
 					continue
 				}
+
 				stream, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 				if err != nil {
 					t.Fatalf("%s %s: %v", tt.host, tt.query, err)
 				}
+
 				db.run(t, "INSERT INTO t VALUES (1)", "DELETE FROM t")
 				var b source.Batch
 				if err := stream.Next(t.Context(), &b); err != nil {
@@ -84,23 +95,27 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 					t.Error(err)
 				}
 			}
+
 			// A certificate is renewed at runtime.
 			cfg := mysql.Config{
-				Flavour: server.Flavour(), URL: "mysql://cdc@localhost:" + port + "/?tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), Password: "pass", ServerID: 9000 + serial.Add(1),
+				Flavour:  server.Flavour(),
+				URL:      "mysql://cdc@localhost:" + port + "/?tls=verify-full&ssl-ca=" + url.QueryEscape(unrelatedCA),
+				Password: "pass", ServerID: 9000 + nextID.Add(1),
 			}
-			s := open(t, cfg, db.selector(columns{"t": nil}))
+			s := newSource(t, cfg, db.selector(columns{"t": nil}))
 			_, err = s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 			wantFault(t, err, kafkasync.Wait, "not signed by a trusted CA")
-			replace(t, strangers, server.CA())
+
+			overwriteFile(t, unrelatedCA, server.CA())
 			if _, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
-				t.Errorf("with the authority in the file since: %v", err)
+				t.Errorf("after the CA file was replaced: got %v, want no error", err)
 			}
 		})
 	}
 }
 
-// replace gives a file the content of another one.
-func replace(t *testing.T, file, by string) {
+// overwriteFile gives a file the content of another one.
+func overwriteFile(t *testing.T, file, by string) {
 	t.Helper()
 	text, err := os.ReadFile(by)
 	if err == nil {
@@ -118,11 +133,15 @@ func writeUnrelatedCA(t *testing.T) (path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
+
+	cert := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
+	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path = filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
 		t.Fatal(err)
@@ -132,21 +151,25 @@ func writeUnrelatedCA(t *testing.T) (path string) {
 
 func TestConnect_ReportsServerWithoutTLS(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: server.Flavour(), URL: server.URL("") + "?tls=required", ServerID: 7400}
-		_, err := open(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
+		_, err := newSource(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		wantFault(t, err, kafkasync.Wait, "does not accept TLS", "tls=disabled")
 	})
 }
 
 func TestConfig_ValidatesURLs(t *testing.T) {
 	for _, text := range []string{
-		"mysql://cdc@db1", "mariadb://cdc@db1:3307,db2/shop?tls=disabled", "mysql://c%40dc:p%2Fw@[::1]:3306/?tls=required", "mysql://cdc:p@ss@db1/",
+		"mysql://cdc@db1",
+		"mariadb://cdc@db1:3307,db2/shop?tls=disabled",
+		"mysql://c%40dc:p%2Fw@[::1]:3306/?tls=required",
+		"mysql://cdc:p@ss@db1/",
 	} {
 		if err := validate(mysql.Config{Flavour: "mysql", URL: text, ServerID: 1}); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"postgres://cdc@db1":                         "begin with mysql://",
 		"db1:3306":                                   "begin with mysql://",
@@ -171,13 +194,22 @@ func TestConfig_ValidatesURLs(t *testing.T) {
 			t.Errorf("%s: got %v, want no password in it", text, err)
 		}
 	}
+}
+
+func TestConfig_RequiresServerIDAndKnownFlavour(t *testing.T) {
 	wantStop(t, validate(mysql.Config{Flavour: "mysql", URL: "mysql://cdc@db1"}), "server_id")
+
 	if err := validate(mysql.Config{Flavour: "oracle", URL: "mysql://cdc@db1", ServerID: 1}); err == nil {
-		t.Error("got no error for an unknown flavour")
+		t.Error("got no error for an unknown flavour, want one")
 	}
+}
+
+func TestConfig_HidesPassword(t *testing.T) {
 	cfg := mysql.Config{Flavour: "mysql", URL: "mysql://cdc:hidden@db1", Password: "hidden"}
+
 	marshaled, err := cfg.MarshalText()
-	if text := cfg.String() + cfg.GoString() + cfg.LogValue().String() + string(marshaled); err != nil || strings.Contains(text, "hidden") {
+	text := cfg.String() + cfg.GoString() + cfg.LogValue().String() + string(marshaled)
+	if err != nil || strings.Contains(text, "hidden") {
 		t.Errorf("got %q %v, want no secret", text, err)
 	}
 }

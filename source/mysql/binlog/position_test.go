@@ -91,6 +91,7 @@ func TestFilePosition_IsComparableOnlyWithPositionsOfSameServer(t *testing.T) {
 			t.Errorf("%s and %s: got %d %v, want %d", tt.b, tt.a, back, err, -tt.want)
 		}
 	}
+
 	here := offsetOf(t, serverA+":binlog.000003:157")
 	for other, want := range map[string]string{
 		serverB + ":binlog.000003:157":    "from different servers",
@@ -120,11 +121,13 @@ func TestPosition_TracksTransactionsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	at.Set.Add(gtid.ID{Source: source, Number: 7}) // a replica applies in parallel: 6 comes later
 	at.Set.Add(gtid.ID{Source: source, Tag: "blue", Number: 1})
 	if got, want := string(at.Encode()), "mysql:"+serverA+":1-5:7:blue:1"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+
 	if at, err = ParsePosition("mariadb:"); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +144,7 @@ func FuzzPosition(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		at, err := ParsePosition(source.Position(text))
 		if err == nil && at.Encode() != source.Position(text) {
-			t.Errorf("%q became %q", text, at.Encode())
+			t.Errorf("got %q, want %q", at.Encode(), text)
 		}
 	})
 }
@@ -168,14 +171,22 @@ func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 }
 
 func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
-	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
+	for name, want := range map[string]uint64{
+		"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1,
+		"binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0,
+	} {
 		if _, got, err := SplitFileName(name); got != want || (err == nil) != (want > 0) {
 			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
 		}
 	}
+
 	// A backfill that closes a gap waits for this.
 	done := Committed{File: 2, Offset: 20000}
-	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
+	for file, want := range map[string]bool{
+		"binlog-000000.ibb": true,
+		"binlog-000001.ibb": true,
+		"binlog-000002.ibb": false,
+	} {
 		if got := done.Includes(&TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: 20000}); got != want {
 			t.Errorf("%s is committed: got %t, want %t", file, got, want)
 		}

@@ -39,7 +39,8 @@ func TestTracker_WritesLongListOnceForTablesCreatedTogether(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c := NewState(nil, false, slog.New(slog.DiscardHandler)).NewTracker(memory, nil, &binlog.Position{}, &Listing{Tables: tables})
+		c := NewState(nil, false, slog.New(slog.DiscardHandler)).NewTracker(memory, nil, &binlog.Position{},
+			&Listing{Tables: tables})
 		for i := range created {
 			table := fmt.Sprintf("young.t%d", i)
 			if err := c.OnTableCreated(ctx, table, true); err != nil || !c.IsStored(table) {

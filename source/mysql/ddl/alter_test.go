@@ -11,20 +11,24 @@ func typeOf(sql string) *ColumnType { return new(ParseColumnType(sql)) }
 
 func TestParse_DescribesChangesOfColumnsAndKeys(t *testing.T) {
 	for clauses, want := range map[string]TableChange{
-		"ADD a int":                          {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}},
-		"ADD period int, DROP vector":        {Columns: []ColumnChange{{New: "period", Type: typeOf("int")}, {Old: "vector"}}},
-		"ADD COLUMN IF NOT EXISTS a bool":    {Columns: []ColumnChange{{New: "a", Type: typeOf("tinyint"), Optional: true}}},
-		"ADD a int DEFAULT first AFTER b":    {Columns: []ColumnChange{{New: "a", Type: typeOf("int"), After: "b"}}},
-		"DROP COLUMN IF EXISTS a CASCADE":    {Columns: []ColumnChange{{Old: "a", Optional: true}}},
-		"RENAME COLUMN a TO `first`":         {Columns: []ColumnChange{{Old: "a", New: "first"}}},
-		"CHANGE t.a b integer FIRST":         {Columns: []ColumnChange{{Old: "a", New: "b", Type: typeOf("int"), First: true}}},
-		"MODIFY a int PARTITION BY KEY (a)":  {Columns: []ColumnChange{{Old: "a", New: "a", Type: typeOf("int")}}},
-		"ADD a int UNIQUE KEY":               {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, UniqueKeys: [][]string{{"a"}}},
-		"ADD a int KEY":                      {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, PrimaryKey: []string{"a"}},
-		"ADD (a int, UNIQUE k (a, (b + 1)))": {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, UniqueKeys: [][]string{{"a", ""}}},
+		"ADD a int":                         {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}},
+		"ADD period int, DROP vector":       {Columns: []ColumnChange{{New: "period", Type: typeOf("int")}, {Old: "vector"}}},
+		"ADD COLUMN IF NOT EXISTS a bool":   {Columns: []ColumnChange{{New: "a", Type: typeOf("tinyint"), Optional: true}}},
+		"ADD a int DEFAULT first AFTER b":   {Columns: []ColumnChange{{New: "a", Type: typeOf("int"), After: "b"}}},
+		"DROP COLUMN IF EXISTS a CASCADE":   {Columns: []ColumnChange{{Old: "a", Optional: true}}},
+		"RENAME COLUMN a TO `first`":        {Columns: []ColumnChange{{Old: "a", New: "first"}}},
+		"CHANGE t.a b integer FIRST":        {Columns: []ColumnChange{{Old: "a", New: "b", Type: typeOf("int"), First: true}}},
+		"MODIFY a int PARTITION BY KEY (a)": {Columns: []ColumnChange{{Old: "a", New: "a", Type: typeOf("int")}}},
+		"ADD a int UNIQUE KEY":              {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, UniqueKeys: [][]string{{"a"}}},
+		"ADD a int KEY":                     {Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, PrimaryKey: []string{"a"}},
+		"ADD (a int, UNIQUE k (a, (b + 1)))": {
+			Columns: []ColumnChange{{New: "a", Type: typeOf("int")}}, UniqueKeys: [][]string{{"a", ""}},
+		},
 
-		"DROP PRIMARY KEY, ADD CONSTRAINT c PRIMARY KEY USING BTREE (a(10) DESC, b)": {PrimaryKey: []string{"a", "b"}, DropsIndex: true},
-		"CONVERT TO CHARACTER SET utf8 COLLATE utf8_bin":                             {Charset: "utf8mb3"},
+		"DROP PRIMARY KEY, ADD CONSTRAINT c PRIMARY KEY USING BTREE (a(10) DESC, b)": {
+			PrimaryKey: []string{"a", "b"}, DropsIndex: true,
+		},
+		"CONVERT TO CHARACTER SET utf8 COLLATE utf8_bin": {Charset: "utf8mb3"},
 	} {
 		want.Table = "shop.t"
 
@@ -38,21 +42,31 @@ func TestParse_DescribesChangesOfColumnsAndKeys(t *testing.T) {
 func TestParse_DiscardsRowsUnlessEveryClauseIsKnown(t *testing.T) {
 	for discards, all := range map[bool][]string{
 		false: {
-			"", "FORCE", "WAIT 5 ALGORITHM INSTANT, LOCK = DEFAULT", "ENGINE = 'InnoDB' ROW_FORMAT=DYNAMIC AUTO_INCREMENT 7 COMMENT 'ENGINE=BLACKHOLE'",
+			"",
+			"FORCE",
+			"WAIT 5 ALGORITHM INSTANT, LOCK = DEFAULT",
+			"ENGINE = 'InnoDB' ROW_FORMAT=DYNAMIC AUTO_INCREMENT 7 COMMENT 'ENGINE=BLACKHOLE'",
 			"DEFAULT CHARACTER SET = utf8mb4 DEFAULT COLLATE utf8mb4_bin", "`PAGE_COMPRESSED`='ON'", "ORDER BY a DESC, b",
 			"ALTER COLUMN a SET DEFAULT (1, 2), ALTER a DROP DEFAULT, ALTER INDEX i INVISIBLE", "RENAME KEY a TO b",
 			"ADD CONSTRAINT f FOREIGN KEY (a) REFERENCES u (id) ON DELETE SET NULL, DROP FOREIGN KEY g, DROP CHECK c",
 			"ADD FULLTEXT INDEX i (a) WITH PARSER ngram", "ADD VECTOR INDEX (a)", "ADD SYSTEM VERSIONING", "DROP PERIOD FOR p",
-			"ADD INDEX (a) PARTITION BY LIST (a) (PARTITION p VALUES IN (1))", "ADD a int REMOVE PARTITIONING", "COALESCE PARTITION 2",
-			"REORGANIZE PARTITION p, q INTO (PARTITION r VALUES LESS THAN MAXVALUE)", "ADD PARTITION (PARTITION p VALUES IN (1))",
+			"ADD INDEX (a) PARTITION BY LIST (a) (PARTITION p VALUES IN (1))",
+			"ADD a int REMOVE PARTITIONING",
+			"COALESCE PARTITION 2",
+			"REORGANIZE PARTITION p, q INTO (PARTITION r VALUES LESS THAN MAXVALUE)",
+			"ADD PARTITION (PARTITION p VALUES IN (1))",
 		},
 		true: {
-			"NOVELTY", "ADD INDEX (a), NOVELTY = 1", "COMMENT 'a' NOVELTY", "ENGINE = BLACKHOLE", "UNION = (a, b)", "MODIFY a", "ADD (a int", ")",
-			"REORGANIZE PARTITION p INTO (PARTITION p VALUES IN (1))", "REPAIR PARTITION p", "ALGORITHM = COPY, TRUNCATE PARTITION ALL",
+			"NOVELTY", "ADD INDEX (a), NOVELTY = 1", "COMMENT 'a' NOVELTY",
+			"ENGINE = BLACKHOLE", "UNION = (a, b)", "MODIFY a", "ADD (a int", ")",
+			"REORGANIZE PARTITION p INTO (PARTITION p VALUES IN (1))",
+			"REPAIR PARTITION p",
+			"ALGORITHM = COPY, TRUNCATE PARTITION ALL",
 		},
 	} {
 		for _, clauses := range all {
-			if got := Parse("ALTER TABLE t "+clauses, "shop", Dialect{}).Discard; slices.Equal(got, []string{"shop.t"}) != discards {
+			got := Parse("ALTER TABLE t "+clauses, "shop", Dialect{}).Discard
+			if slices.Equal(got, []string{"shop.t"}) != discards {
 				t.Errorf("%s: got discarded rows of %q, want them for the table: %t", clauses, got, discards)
 			}
 		}
@@ -60,7 +74,11 @@ func TestParse_DiscardsRowsUnlessEveryClauseIsKnown(t *testing.T) {
 }
 
 func TestParse_TakesModeOfStatementForLenient(t *testing.T) {
-	for prefix, want := range map[string]bool{"": false, "SET STATEMENT lock_wait_timeout = 1 FOR ": false, "SET STATEMENT sql_mode = '' FOR ": true} {
+	for prefix, want := range map[string]bool{
+		"": false,
+		"SET STATEMENT lock_wait_timeout = 1 FOR ": false,
+		"SET STATEMENT sql_mode = '' FOR ":         true,
+	} {
 		if got := Parse(prefix+"ALTER TABLE t MODIFY a int", "shop", Dialect{MariaDB: true}).Change.Lenient; got != want {
 			t.Errorf("%q: got lenient: %t, want %t", prefix, got, want)
 		}

@@ -22,7 +22,8 @@ func (a generator) pick(of ...string) string { return of[a.IntN(len(of))] }
 func (a generator) text() string {
 	var b strings.Builder
 	for range 1 + a.IntN(6) {
-		b.WriteString(a.pick("'", `"`, "`", `\`, "/*", "*/", "--", " -- ", "#", "(", ")", ",", ";", ".", "ü", "漢", " ", "\n", "select", "RENAME TO x", "FOR", "SET", "t", "7", "$", "_"))
+		b.WriteString(a.pick("'", `"`, "`", `\`, "/*", "*/", "--", " -- ", "#", "(", ")", ",", ";", ".", "ü", "漢",
+			" ", "\n", "select", "RENAME TO x", "FOR", "SET", "t", "7", "$", "_"))
 	}
 	return b.String()
 }
@@ -53,7 +54,8 @@ func (a generator) literal(text string) string {
 
 // space returns a random separator between two words.
 func (a generator) space() string {
-	return a.pick(" ", " ", "\n\t", "/**/", "/* "+strings.ReplaceAll(a.text(), "*", "")+"*/", " -- "+strings.ReplaceAll(a.text(), "\n", "")+"\n", "#'\n")
+	return a.pick(" ", " ", "\n\t", "/**/", "/* "+strings.ReplaceAll(a.text(), "*", "")+"*/",
+		" -- "+strings.ReplaceAll(a.text(), "\n", "")+"\n", "#'\n")
 }
 
 // write fills in a template: T and U are tables, S is a string; other words come in any case.
@@ -81,8 +83,10 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))
 	for range 2_000 {
 		a := generator{random, Dialect{MariaDB: random.IntN(2) == 0, ANSI: random.IntN(2) == 0, Plain: random.IntN(2) == 0}}
+
 		one, two := "x"+a.text(), "y"+a.text()
 		first, second := source.FullName("da.ta", one), source.FullName("shop", two)
+
 		for template, want := range map[string]Statement{
 			"TRUNCATE TABLE T":                                       {Verb: Truncate, Tables: []string{first}},
 			"ALTER TABLE U COMMENT = S , RENAME TO T":                {Verb: Rename, Altered: second, Old: []string{second}, Tables: []string{first}},
@@ -94,13 +98,15 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 			"UPDATE T AS q JOIN U SET q . a = S , q . b = S WHERE 1": {Verb: Rows, Edit: &Edit{Tables: []string{first}}},
 			"DELETE q FROM ( SELECT S ) z , U q WHERE a = S":         {Verb: Rows, Edit: &Edit{Tables: []string{second}}},
 			"ALTER TABLE U MODIFY x INT NOT NULL COMMENT S , DROP y": {Verb: Alter, Altered: second, Change: &TableChange{
-				Table: second, Columns: []ColumnChange{{Old: "x", New: "x", Type: &ColumnType{Name: "int", NotNull: true}}, {Old: "y"}},
+				Table:   second,
+				Columns: []ColumnChange{{Old: "x", New: "x", Type: &ColumnType{Name: "int", NotNull: true}}, {Old: "y"}},
 			}},
 			"ALTER TABLE U COMMENT S NOVELTY S": {Verb: Alter, Altered: second, Discard: []string{second}},
 			"LOAD DATA INFILE S INTO TABLE U":   {Verb: Rows, Edit: &Edit{Tables: []string{second}}},
 		} {
-			if sql := a.write(template, one, two); !reflect.DeepEqual(Parse(sql, "shop", a.Dialect), want) {
-				t.Fatalf("%+v: %q: got %+v, want %+v", a.Dialect, sql, Parse(sql, "shop", a.Dialect), want)
+			sql := a.write(template, one, two)
+			if got := Parse(sql, "shop", a.Dialect); !reflect.DeepEqual(got, want) {
+				t.Fatalf("%+v: %q: got %+v, want %+v", a.Dialect, sql, got, want)
 			}
 		}
 	}
@@ -109,7 +115,10 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 // Unclosed parentheses must not take more than linear time.
 func TestParse_HandlesDeepNesting(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	for _, sql := range []string{"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t ", "ALTER TABLE t ADD ", "ALTER TABLE t ADD a int AS "} {
+	for _, sql := range []string{
+		"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t ",
+		"ALTER TABLE t ADD ", "ALTER TABLE t ADD a int AS ",
+	} {
 		Parse(sql+strings.Repeat("(", 1_000_000), "shop", Dialect{})
 	}
 }
@@ -117,10 +126,13 @@ func TestParse_HandlesDeepNesting(t *testing.T) {
 // The parser terminates for every input.
 func FuzzStatement(f *testing.F) {
 	for _, sql := range []string{
-		"ALTER TABLE a RENAME TO b", "RENAME TABLE a TO b, c", "/*! TRUNCATE", "'\\", "`", "CREATE TABLE", "XA COMMIT X'61',X'',1", "SET STATEMENT a=", "ANALYZE FORMAT",
+		"ALTER TABLE a RENAME TO b", "RENAME TABLE a TO b, c", "/*! TRUNCATE", "'\\", "`",
+		"CREATE TABLE", "XA COMMIT X'61',X'',1", "SET STATEMENT a=", "ANALYZE FORMAT",
 		"UPDATE ((a JOIN {OJ b}) SET", "DELETE a.b.*, FROM", "INSERT INTO a.", "WITH x AS ((", "CREATE TABLE a (b) SELECT",
-		"CREATE DEFINER=a@b TRIGGER c.d AFTER INSERT ON e FOR EACH ROW DELETE FROM", "alter /* gh-ost */ table a add (b unique",
-		"ALTER TABLE a ADD (b enum('x', c), PRIMARY KEY ((d), e(1", "ALTER TABLE a CHANGE b c int AS (d) COLLATE '' AFTER, DEFAULT ENGINE =",
+		"CREATE DEFINER=a@b TRIGGER c.d AFTER INSERT ON e FOR EACH ROW DELETE FROM",
+		"alter /* gh-ost */ table a add (b unique",
+		"ALTER TABLE a ADD (b enum('x', c), PRIMARY KEY ((d), e(1",
+		"ALTER TABLE a CHANGE b c int AS (d) COLLATE '' AFTER, DEFAULT ENGINE =",
 	} {
 		f.Add(sql, len(sql)%2 == 0, true, true)
 	}

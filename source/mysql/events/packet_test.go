@@ -18,6 +18,7 @@ func newEvent(t *testing.T, kind replication.EventType, body []byte) *Event {
 	raw := make([]byte, replication.EventHeaderSize, replication.EventHeaderSize+len(body))
 	raw[4] = byte(kind)
 	binary.LittleEndian.PutUint32(raw[9:], uint32(cap(raw)))
+
 	e, err := New(append(raw, body...))
 	if err != nil {
 		t.Fatal(err)
@@ -31,9 +32,11 @@ func writePacket(t *testing.T, p *packetReceiver, kind replication.EventType, bo
 	raw := newEvent(t, kind, append(body, 0, 0, 0, 0)).Raw
 	end := len(raw) - replication.BinlogChecksumLength
 	binary.LittleEndian.PutUint32(raw[end:], crc32.ChecksumIEEE(raw[:end]))
+
 	if damage >= 0 {
 		raw[damage] ^= 1
 	}
+
 	for rest := append([]byte{0}, raw...); len(rest) > 0; rest = rest[min(chunk, len(rest)):] {
 		if _, err := p.Write(rest[:min(chunk, len(rest))]); err != nil {
 			t.Fatal(err)
@@ -43,40 +46,53 @@ func writePacket(t *testing.T, p *packetReceiver, kind replication.EventType, bo
 
 // unboundedPacket returns a packet that never waits for room.
 func unboundedPacket() packetReceiver {
-	return packetReceiver{reserve: func(int) error { return nil }, alloc: NewQueue(0).alloc, spill: func(size int) (*spool, error) { return newSpool("", size) }}
+	return packetReceiver{
+		reserve: func(int) error { return nil },
+		alloc:   NewQueue(0).alloc,
+		spill:   func(size int) (*spool, error) { return newSpool("", size) },
+	}
 }
 
 func TestPacketReceiver_ReassemblesEventOfAnySizeFromPartialWrites(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	p := unboundedPacket()
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT} {
-		for _, n := range []int{0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21, chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize} {
+		for _, n := range []int{
+			0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21,
+			chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize,
+		} {
 			for _, chunk := range []int{1 << 20, 4099, 7} {
 				if n > chunkSize/2 && chunk == 7 && n%chunkSize != 0 {
 					continue // too slow
 				}
+
 				body := make([]byte, n)
 				for i := range body {
 					body[i] = byte(i * 7)
 				}
+
 				writePacket(t, &p, kind, body, chunk, -1)
 				e, err := p.takeEvent(true)
 				if err != nil {
-					t.Fatalf("%s of %d bytes in bites of %d: %v", kind, n, chunk, err)
+					t.Fatalf("%s of %d bytes in chunks of %d: %v", kind, n, chunk, err)
 				}
+
 				if e.size() != replication.EventHeaderSize+n {
-					t.Errorf("%s of %d bytes in bites of %d: its size is %d", kind, n, chunk, e.size()-replication.EventHeaderSize)
+					t.Errorf("%s of %d bytes in chunks of %d: got the size %d, want %[2]d",
+						kind, n, chunk, e.size()-replication.EventHeaderSize)
 				}
 				got, err := io.ReadAll(io.MultiReader(bytes.NewReader(e.Body()), e.overflow))
 				if err != nil || !bytes.Equal(got, body) {
-					t.Errorf("%s of %d bytes in bites of %d: got %d bytes, want those that were sent", kind, n, chunk, len(got))
+					t.Errorf("%s of %d bytes in chunks of %d: got %d bytes, want those that were sent",
+						kind, n, chunk, len(got))
 				}
 			}
 		}
+
 		for _, at := range []int{30, chunkSize + 10, 2*chunkSize - 1} {
 			writePacket(t, &p, kind, make([]byte, 2*chunkSize), 4096, at)
 			if _, err := p.takeEvent(true); err == nil || !strings.Contains(err.Error(), "checksum") {
-				t.Errorf("%s, damaged at %d: got %v, want to be told", kind, at, err)
+				t.Errorf("%s, damaged at %d: got %v, want a checksum error", kind, at, err)
 			}
 			p = unboundedPacket()
 		}
@@ -92,14 +108,15 @@ func TestPacket_RejectsInvalidEvents(t *testing.T) {
 	} {
 		p := unboundedPacket()
 		if _, err := p.Write(bytes); err == nil {
-			t.Errorf("%s: got no error", name)
+			t.Errorf("%s: got no error, want one", name)
 		}
 	}
+
 	p := unboundedPacket()
 	if _, err := p.Write(append(make([]byte, 10), 40, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := p.takeEvent(false); err == nil {
-		t.Error("an event without its end: got no error")
+		t.Error("an event without its end: got no error, want one")
 	}
 }

@@ -19,15 +19,18 @@ func TestOpenPayload_DecompressesTransactionWrittenAtHighestZstdLevel(t *testing
 	}
 	const noFields = 0
 	e := newEvent(t, replication.TRANSACTION_PAYLOAD_EVENT, slices.Concat([]byte{noFields}, frame, inner))
+
 	p, err := OpenPayload(e)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer p.Close()
+
 	got, err := p.Peek()
 	if err != nil || got == nil || !bytes.Equal(got.Raw, inner) {
 		t.Fatalf("got %+v and the error %v, want the event inside", got, err)
 	}
+
 	p.ConsumePeekedEvent()
 	if got, err := p.Peek(); got != nil || err != nil {
 		t.Errorf("got %+v and the error %v after the last event, want the end", got, err)

@@ -13,12 +13,14 @@ func eventOfSize(n int) Event { return Event{Header: replication.EventHeader{Eve
 
 func TestQueue_BoundedInBytes(t *testing.T) {
 	q := NewQueue(100)
-	pops := func(want int) {
+
+	wantPop := func(want int) {
 		t.Helper()
 		if e, ok, err := q.Pop(); err != nil || ok != (want > 0) || e.declaredSize() != want {
 			t.Fatalf("got %d bytes, %v, %v, want %d", e.declaredSize(), ok, err, want)
 		}
 	}
+
 	fits := func(n int, want bool) {
 		t.Helper()
 		if got := q.tryReserve(n); got != want {
@@ -28,30 +30,34 @@ func TestQueue_BoundedInBytes(t *testing.T) {
 			q.push(eventOfSize(n))
 		}
 	}
+
 	for range 10 {
 		fits(10, true)
 	}
 	for range 10 {
 		fits(500, false)
-		pops(10)
+		wantPop(10)
 	}
+
 	fits(500, false) // the last event is still in use
-	pops(0)
+	wantPop(0)
 	fits(500, true) // a lone event may exceed the limit
 	fits(1, false)
-	pops(500)
+	wantPop(500)
 	fits(1, false)
-	pops(0)
+	wantPop(0)
 	fits(1, true)
 }
 
 func TestQueue_ReusesBuffers(t *testing.T) {
 	const size = 1<<13 + 20 // the server splits rows events at 8 KiB
 	q := NewQueue(100 * size)
+
 	allocated := testing.AllocsPerRun(10, func() {
 		for range 100 {
 			e := eventOfSize(size)
-			if e.Raw = q.alloc(size); !q.tryReserve(size) {
+			e.Raw = q.alloc(size)
+			if !q.tryReserve(size) {
 				t.Fatal("got no room for an event, want room for 100")
 			}
 			q.push(e)
@@ -60,6 +66,7 @@ func TestQueue_ReusesBuffers(t *testing.T) {
 			_, ok, _ = q.Pop()
 		}
 	})
+
 	if allocated > 0 {
 		t.Errorf("got %v allocations for 100 events, want none", allocated)
 	}
@@ -67,6 +74,7 @@ func TestQueue_ReusesBuffers(t *testing.T) {
 
 func TestQueue_DoesNotGrowIfNeverEmpty(t *testing.T) {
 	q := NewQueue(1000)
+
 	for range 100_000 {
 		for range 2 {
 			if q.tryReserve(10) {
@@ -74,9 +82,10 @@ func TestQueue_DoesNotGrowIfNeverEmpty(t *testing.T) {
 			}
 		}
 		if _, ok, err := q.Pop(); !ok || err != nil {
-			t.Fatalf("got no event, and %v", err)
+			t.Fatalf("got an event: %t and %v, want an event", ok, err)
 		}
 	}
+
 	if got := cap(q.events); got > 1000 {
 		t.Errorf("got room for %d events, want about the 100 that fit", got)
 	}
@@ -85,6 +94,7 @@ func TestQueue_DoesNotGrowIfNeverEmpty(t *testing.T) {
 func TestQueue_PreservesOrder(t *testing.T) {
 	q := NewQueue(100)
 	const events = 1000
+
 	go func() {
 		for i := range events {
 			if err := q.reserve(1 + i%200); err != nil {
@@ -95,6 +105,7 @@ func TestQueue_PreservesOrder(t *testing.T) {
 		}
 		q.End(io.EOF)
 	}()
+
 	for i := range events {
 		e, ok, err := q.Pop()
 		for ; !ok && err == nil; e, ok, err = q.Pop() {
@@ -104,13 +115,20 @@ func TestQueue_PreservesOrder(t *testing.T) {
 			t.Fatalf("event %d: got %d bytes and %v, want %d", i, e.declaredSize(), err, 1+i%200)
 		}
 	}
-	for err := error(nil); !errors.Is(err, io.EOF); {
-		if _, ok, got := q.Pop(); ok {
-			t.Fatal("got another event, want the reason that nothing comes")
-		} else if err = got; err == nil {
+
+	for {
+		_, ok, err := q.Pop()
+		if ok {
+			t.Fatal("got another event, want io.EOF")
+		}
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err == nil {
 			<-q.Filled
 		}
 	}
+
 	full := make(chan error, 1)
 	if err := q.reserve(100); err != nil {
 		t.Fatal(err)

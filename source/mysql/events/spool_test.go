@@ -27,33 +27,40 @@ func TestSpool_RoundTripsThroughUnlinkedFile(t *testing.T) {
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 		t.Errorf("got the files %v and %v, want none", files, err)
 	}
+
 	want := make([]byte, 200_000)
 	for i := range want {
 		want[i] = byte(i * 7)
 	}
 	for part := range slices.Chunk(want, 70_001) {
 		if n, err := s.Write(part); n != len(part) || err != nil {
-			t.Fatalf("wrote %d of %d bytes, %v", n, len(part), err)
+			t.Fatalf("got %d bytes written and %v, want %d", n, err, len(part))
 		}
 	}
+
 	sum, rest, err := s.updateCRC(crc32.ChecksumIEEE([]byte("before")), len(want)-3)
-	if all := crc32.Update(crc32.ChecksumIEEE([]byte("before")), crc32.IEEETable, want[:len(want)-3]); sum != all || !bytes.Equal(rest, want[len(want)-3:]) || err != nil {
-		t.Errorf("got the checksum %x, behind it %x, %v, want %x", sum, rest, err, all)
+	all := crc32.Update(crc32.ChecksumIEEE([]byte("before")), crc32.IEEETable, want[:len(want)-3])
+	if sum != all || !bytes.Equal(rest, want[len(want)-3:]) || err != nil {
+		t.Errorf("got the checksum %x, the rest %x and %v, want %x", sum, rest, err, all)
 	}
+
 	if left := s.trimEnd(3); left != 0 || s.size() != len(want)-3 {
-		t.Errorf("cut 3 bytes: %d were not there and %d are, want none and %d", left, s.size(), len(want)-3)
+		t.Errorf("trimming 3 bytes: got %d missing and the size %d, want 0 and %d", left, s.size(), len(want)-3)
 	}
+
 	if got, err := io.ReadAll(iotest.HalfReader(s)); err != nil || !bytes.Equal(got, want[:len(want)-3]) {
-		t.Errorf("read %d bytes and got %v, want those that were written but for the last 3", len(got), err)
+		t.Errorf("got %d bytes and %v, want all but the last 3", len(got), err)
 	}
+
 	if left := s.trimEnd(2); left != 2 {
-		t.Errorf("cut 2 bytes of nothing: %d were not there, want 2", left)
+		t.Errorf("trimming 2 bytes of an empty spool: got %d missing, want 2", left)
 	}
+
 	s.free()
 	// A stream frees the spool when it is closed, even if its transaction was read to the end.
 	s.free()
 	if n, err := s.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
-		t.Errorf("freed: read %d bytes and got %v, want the end", n, err)
+		t.Errorf("after free: got %d bytes and %v, want io.EOF", n, err)
 	}
 }
 
@@ -65,6 +72,7 @@ func TestSpool_FallsBackToMemory(t *testing.T) {
 		}
 		return &spool{file: file}
 	}
+
 	made := func(dir string, size int) *spool {
 		s, err := newSpool(dir, size)
 		if err != nil {
@@ -72,12 +80,14 @@ func TestSpool_FallsBackToMemory(t *testing.T) {
 		}
 		return s
 	}
+
 	begun := filepath.Join(t.TempDir(), "begun")
 	if err := os.WriteFile(begun, []byte("0123456789"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	broken := open(begun, os.O_RDONLY)
 	broken.from, broken.to = 2, 10
+
 	for _, c := range []struct {
 		name  string
 		s     *spool
@@ -88,11 +98,12 @@ func TestSpool_FallsBackToMemory(t *testing.T) {
 		{"the folder is missing", made(filepath.Join(t.TempDir(), "missing"), chunkSize), true, "abc"},
 		{"there is not enough room", made(t.TempDir(), 1<<60), true, "abc"},
 		{"there is no room any more", open("/dev/full", os.O_RDWR), true, "abc"},
-		{"it can be written to no more", broken, true, "23456789abc"},
+		{"the file is no longer writable", broken, true, "23456789abc"},
 	} {
 		if _, err := io.WriteString(c.s, "abc"); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
+
 		got, err := io.ReadAll(c.s)
 		if string(got) != c.want || err != nil || c.s.inMemory != c.moved {
 			t.Errorf("%s: got %q, %v, in memory %t, want %q, %t", c.name, got, err, c.s.inMemory, c.want, c.moved)
@@ -104,11 +115,13 @@ func TestSpool_FallsBackToMemory(t *testing.T) {
 // go-mysql returns only the text of Write's error.
 func TestQueue_ReceiveReturnsErrClosedAfterClose(t *testing.T) {
 	ours, theirs := net.Pipe()
+
 	q := NewQueue(2 << 20)
 	if err := q.reserve(1); err != nil {
 		t.Fatal(err)
 	}
 	q.Close()
+
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -117,11 +130,13 @@ func TestQueue_ReceiveReturnsErrClosedAfterClose(t *testing.T) {
 		// Length, sequence number and the OK byte.
 		head := []byte{byte(n), byte(n >> 8), byte(n >> 16), 0, mysql.OK_HEADER}
 		if _, err := theirs.Write(append(head, raw...)); err == nil {
-			t.Error("all of it was taken")
+			t.Error("got the whole event written, want an error")
 		}
 	}()
-	if err := q.receive(&client.Conn{Conn: wirepacket.NewConn(ours)}, "", func(replication.EventType) {}); !errors.Is(err, ErrClosed) {
-		t.Errorf("got %v, want that the stream was closed", err)
+
+	err := q.receive(&client.Conn{Conn: wirepacket.NewConn(ours)}, "", func(replication.EventType) {})
+	if !errors.Is(err, ErrClosed) {
+		t.Errorf("got %v, want ErrClosed", err)
 	}
 	if err := ours.Close(); err != nil {
 		t.Error(err)
@@ -135,10 +150,12 @@ func TestQueueFree_ClosesSpoolFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	q.push(Event{overflow: s})
 	q.Close()
 	q.Free()
+
 	if s.file != nil {
-		t.Error("the file of a transaction that nobody has read is open")
+		t.Error("got an open file for an unread transaction, want it closed")
 	}
 }

@@ -93,7 +93,9 @@ func (m *model) noteNames() {
 func (m *model) inCatalog() *catalog.Table {
 	t := new(catalog.Table)
 	for _, c := range m.columns {
-		t.Columns = append(t.Columns, catalog.Column{Name: c.name, Type: fmt.Sprintf("decimal(20,%d)", c.scale), Nullable: true})
+		t.Columns = append(t.Columns, catalog.Column{
+			Name: c.name, Type: fmt.Sprintf("decimal(20,%d)", c.scale), Nullable: true,
+		})
 		if c.origin == m.key {
 			t.Indexes = []catalog.Index{{Name: "PRIMARY", Parts: []catalog.IndexPart{{Column: c.name}}}}
 		}
@@ -106,7 +108,13 @@ func TestJudge_FindsGapExactlyIfConsumerIsStale(t *testing.T) {
 	outcomes := map[bool]int{}
 
 	for seed := range uint64(500) {
-		m := &model{Rand: rand.New(rand.NewPCG(seed, 7)), columns: []modelColumn{{"c1", 1, 2}, {"c2", 2, 2}, {"c3", 3, 2}}, key: 1, origins: 3, meant: map[string]int{}}
+		m := &model{
+			Rand:    rand.New(rand.NewPCG(seed, 7)),
+			columns: []modelColumn{{"c1", 1, 2}, {"c2", 2, 2}, {"c3", 3, 2}},
+			key:     1,
+			origins: 3,
+			meant:   map[string]int{},
+		}
 		m.noteNames()
 		j := &judge{selector: defaultRule{}, name: "shop.t"}
 		j.define(m.inCatalog())
@@ -148,7 +156,9 @@ func idsInOrder(j *judge) (ids []int) {
 // A definition can miss DDL that was not logged, so any statement may meet any table.
 func FuzzJudge(f *testing.F) {
 	for _, clauses := range []string{
-		"DROP id, DROP name", "CHANGE id name int AFTER name, ADD id text FIRST", "MODIFY missing int, ADD PRIMARY KEY (missing)",
+		"DROP id, DROP name",
+		"CHANGE id name int AFTER name, ADD id text FIRST",
+		"MODIFY missing int, ADD PRIMARY KEY (missing)",
 		"CONVERT TO CHARSET latin1, ADD a enum('x') AFTER a", "MODIFY id int AS (1), MODIFY id decimal(x), DROP id",
 	} {
 		f.Add(clauses, len(clauses)%2 == 0)

@@ -14,6 +14,7 @@ import (
 func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := CatchUpTimer{Limit: CatchUpTimeout}
+
 		for i, step := range []struct {
 			after time.Duration
 			lacks uint64 // 0: the server does not answer
@@ -31,6 +32,7 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 			{time.Second, 500, kafkasync.Wait}, // restarted, and making progress
 		} {
 			time.Sleep(step.after) //nolint:forbidigo // the bubble's time
+
 			err := errors.New("nobody answers")
 			if step.lacks > 0 {
 				err = &BehindError{server.LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
@@ -39,8 +41,9 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)
 			}
 		}
+
 		if err := p.asRetryableIfCatchingUp(nil); err != nil {
-			t.Errorf("a server that has all: got %v", err)
+			t.Errorf("a server that has caught up: got %v, want no error", err)
 		}
 	})
 }

@@ -28,7 +28,10 @@ type binlogDB struct {
 // onBothServers runs a test on both servers.
 func onBothServers(t *testing.T, test func(t *testing.T, r *binlogDB)) {
 	t.Helper()
-	for flavour, server := range map[string]func(testing.TB) *devstack.MySQL{"mysql": devtest.MySQL, "mariadb": devtest.MariaDB} {
+	for flavour, server := range map[string]func(testing.TB) *devstack.MySQL{
+		"mysql":   devtest.MySQL,
+		"mariadb": devtest.MariaDB,
+	} {
 		t.Run(flavour, func(t *testing.T) { test(t, newBinlogDB(t, server(t))) })
 	}
 }
@@ -49,6 +52,7 @@ func (r *binlogDB) end(t testing.TB) mysql.Position {
 	if r.mariaDB() {
 		sql = "SHOW BINLOG STATUS"
 	}
+
 	row := r.query(t, sql)[0]
 	at, err := strconv.ParseUint(row[1], 10, 32)
 	if err != nil {
@@ -83,7 +87,7 @@ type mappedRows struct {
 // events returns the database's rows events since the last call.
 func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
 	t.Helper()
-	r.follow(t, func(e *replication.BinlogEvent) {
+	r.readBinlog(t, func(e *replication.BinlogEvent) {
 		if m, ok := e.Event.(*replication.TableMapEvent); ok {
 			if err := FixCompressedColumnMeta(m, bodyOf(e)); err != nil {
 				t.Fatal(err)
@@ -96,8 +100,8 @@ func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
 	return found
 }
 
-// follow reads the binlog from where the last call ended.
-func (r *binlogDB) follow(t testing.TB, each func(*replication.BinlogEvent)) {
+// readBinlog reads the binlog from where the last call ended.
+func (r *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent)) {
 	t.Helper()
 	to := r.end(t)
 	host, port, err := net.SplitHostPort(r.server.Addr())
@@ -108,6 +112,7 @@ func (r *binlogDB) follow(t testing.TB, each func(*replication.BinlogEvent)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	syncer := replication.NewBinlogSyncer(replication.BinlogSyncerConfig{
 		ServerID: 4_000_000_000, Flavor: r.server.Flavour(), Host: host, Port: uint16(number), User: "root",
 		Logger: slog.New(slog.DiscardHandler), DisableRetrySync: true, VerifyChecksum: true, EventCacheCount: 1,
@@ -118,17 +123,20 @@ func (r *binlogDB) follow(t testing.TB, each func(*replication.BinlogEvent)) {
 		},
 	})
 	defer syncer.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stream, err := syncer.StartSync(r.from)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for {
 		e, err := stream.GetEvent(ctx)
 		if err != nil {
 			t.Fatalf("reading the log to %s: %v", to, err)
 		}
+
 		each(e)
 		if e.Header.LogPos >= to.Pos && e.Header.EventType != replication.FORMAT_DESCRIPTION_EVENT {
 			r.from = to
@@ -156,13 +164,12 @@ func (r *binlogDB) tryLayout(t testing.TB, e mappedRows, columns ...string) (*La
 	t.Helper()
 	info, named, err := TableInfoOf(e.table, r.mariaDB())
 	if err != nil || !named {
-		t.Fatalf("%s: the log does not describe it: %v", e.table.Table, err)
+		t.Fatalf("%s: got no column names and %v, want names in the binlog", e.table.Table, err)
 	}
+
 	var wanted []int
 	for i, c := range info.Columns {
-		if columns == nil {
-			wanted = append(wanted, i)
-		} else if slices.Contains(columns, c.Name) {
+		if columns == nil || slices.Contains(columns, c.Name) {
 			wanted = append(wanted, i)
 		}
 	}
@@ -179,6 +186,7 @@ func copyRows(l *Layout, e mappedRows) (rows []rowCopy, err error) {
 		}
 		return kept
 	}
+
 	err = l.DecodeRows(e.kind, e.body, func(old, now []source.Value) error {
 		rows = append(rows, rowCopy{keep(old), keep(now)})
 		return nil

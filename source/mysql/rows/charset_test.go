@@ -18,7 +18,8 @@ func codesOf(charset string) []string {
 	const from = " FROM n a JOIN n b WHERE "
 	switch charset {
 	case "gb18030": // Its four-byte codes, among others, are generated from Unicode.
-		codes = append(codes, "SELECT CONVERT(CONVERT(CHAR(256 * a.i + b.i USING utf32) USING gb18030) USING binary) raw"+from+"a.i NOT BETWEEN 0xd8 AND 0xdf AND b.i MOD 3 = 0",
+		codes = append(codes,
+			"SELECT CONVERT(CONVERT(CHAR(256 * a.i + b.i USING utf32) USING gb18030) USING binary) raw"+from+"a.i NOT BETWEEN 0xd8 AND 0xdf AND b.i MOD 3 = 0",
 			"SELECT CONVERT(CONVERT(CHAR(0x10000 + 256 * a.i + b.i USING utf32) USING gb18030) USING binary) raw"+from+"b.i MOD 16 = 0")
 	case "ujis", "eucjpms":
 		codes = append(codes, "SELECT CHAR(0x8f0000 + 256 * a.i + b.i USING binary) raw"+from+"a.i > 0xa0 AND b.i > 0xa0")
@@ -40,16 +41,19 @@ func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
 				t.Error(err)
 				continue
 			}
+
 			if charsForBytes128To255(charset) == "" && multiByteCharsetByName(charset) == nil && charset != "ascii" {
 				continue // bytes, or Unicode
 			}
+
 			compared := 0
 			for _, codes := range codesOf(charset) {
-				rows := r.query(t, fmt.Sprintf("SELECT HEX(raw), CONVERT(CONVERT(raw USING %s) USING utf8mb4) FROM (%s) r", charset, codes))
+				rows := r.query(t,
+					fmt.Sprintf("SELECT HEX(raw), CONVERT(CONVERT(raw USING %s) USING utf8mb4) FROM (%s) r", charset, codes))
 				compared += compareCharacters(t, charset, convert, rows)
 			}
 			if compared < 127 { // swe7 has one less than ASCII
-				t.Errorf("%s: %d characters were compared, want more", charset, compared)
+				t.Errorf("%s: got %d characters compared, want at least 127", charset, compared)
 			}
 		}
 	})
@@ -68,6 +72,7 @@ func compareCharacters(t *testing.T, charset string, convert decoder, rows [][]s
 		if utf8.RuneCountInString(row[1]) != 1 || row[1] == "?" && row[0] != "3F" {
 			continue
 		}
+
 		compared++
 		var a arena
 		got, err := convert(&a, raw)
@@ -85,10 +90,12 @@ func TestCharsetOf_KnowsServerCollations(t *testing.T) {
 		if r.mariaDB() {
 			sql = "SELECT id, character_set_name FROM information_schema.collation_character_set_applicability"
 		}
+
 		rows := r.query(t, sql)
 		if len(rows) < 200 {
-			t.Errorf("got %d collations, want more", len(rows))
+			t.Errorf("got %d collations, want at least 200", len(rows))
 		}
+
 		for _, row := range rows {
 			id, err := strconv.ParseUint(row[0], 10, 16)
 			if err != nil {
@@ -110,6 +117,9 @@ func TestTextDecoder_RejectsUnknownCharset(t *testing.T) {
 			t.Errorf("%q: got %v, want %s", charset, err, want)
 		}
 	}
+}
+
+func TestCharsetOf_ReturnsNothingForUnknownCollation(t *testing.T) {
 	for _, collation := range []uint64{0, 17, 900, 4000, 1 << 40, 1024} {
 		if got := CharsetOf(collation); got != "" {
 			t.Errorf("collation %d: got %q, want none", collation, got)
@@ -138,12 +148,16 @@ func TestTextDecoder_ReturnsValidUTF8ForCorruptText(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var a arena
 		got, err := convert(&a, []byte(c.wire))
 		if err != nil || got.Kind != source.Text || string(got.Bytes) != c.want {
 			t.Errorf("%s %q: got kind %d %+q %v, want %+q", c.charset, c.wire, got.Kind, got.Bytes, err, c.want)
 		}
 	}
+}
+
+func TestTextDecoder_RejectsPartOfWideCharacter(t *testing.T) {
 	for _, charset := range []string{"utf16", "utf16le", "ucs2", "utf32"} {
 		convert, err := textDecoder(charset)
 		if err != nil {

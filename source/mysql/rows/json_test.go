@@ -16,9 +16,11 @@ import (
 // jsonSamples returns SQL expressions that produce documents.
 func jsonSamples() []string {
 	samples := []string{
-		`'null'`, `'true'`, `'false'`, `'0'`, `'-32768'`, `'65535'`, `'-32769'`, `'65536'`, `'-2147483648'`, `'4294967295'`, `'4294967296'`,
+		`'null'`, `'true'`, `'false'`, `'0'`, `'-32768'`, `'65535'`, `'-32769'`,
+		`'65536'`, `'-2147483648'`, `'4294967295'`, `'4294967296'`,
 		`'9223372036854775807'`, `'-9223372036854775808'`, `'18446744073709551615'`, `'18446744073709551616'`,
-		`'1.0'`, `'-0.0'`, `'0.1'`, `'1e15'`, `'1e14'`, `'123456789012345.6'`, `'1234567890123456.7'`, `'1e-14'`, `'1e-15'`, `'1e-16'`, `'1.5e-15'`, `'1e23'`, `'5e-324'`, `'1.7976931348623157e308'`, `'-1.5e300'`,
+		`'1.0'`, `'-0.0'`, `'0.1'`, `'1e15'`, `'1e14'`, `'123456789012345.6'`, `'1234567890123456.7'`, `'1e-14'`,
+		`'1e-15'`, `'1e-16'`, `'1.5e-15'`, `'1e23'`, `'5e-324'`, `'1.7976931348623157e308'`, `'-1.5e300'`,
 		`'""'`, `'"a\\"b\\\\c\\n\\t\\b\\f\\r\\u0001\\u001f\\u007f€🍵/"'`, `'[]'`, `'{}'`, `'[1, [2, [3, {}]], null, true]'`,
 		`'{"b": 1, "a": {"x": [1, 2.50]}, "": "empty", "aa": "€", "k\\"": 1}'`,
 		`JSON_ARRAY(CAST(1.50 AS DECIMAL(10,2)), CAST(-123456789.987654321 AS DECIMAL(30,10)), CAST(0 AS DECIMAL))`,
@@ -33,6 +35,7 @@ func jsonSamples() []string {
 		// Inlined in four bytes.
 		`JSON_OBJECT('small', 1, 'large', REPEAT('x', 70000), 'i32', 70000, 'u32', 4294967295, 'i16', -1, 'n', NULL)`,
 	}
+
 	deep := "'" + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "'"
 	var many []string
 	for i := range 3000 {
@@ -46,6 +49,7 @@ func TestDecodeJSON_MatchesServerOutput(t *testing.T) {
 	r := newBinlogDB(t, devtest.MySQL(t))
 	sql := []string{"SET sql_mode = '', time_zone = '+00:00'", "CREATE TABLE j (id int PRIMARY KEY, v json)"}
 	samples := jsonSamples()
+
 	random := rand.New(rand.NewPCG(5, 6))
 	var doubles []string
 	for range 10_000 {
@@ -57,12 +61,14 @@ func TestDecodeJSON_MatchesServerOutput(t *testing.T) {
 			doubles = append(doubles, strconv.FormatFloat(f, 'e', -1, 64))
 		}
 	}
+
 	samples = append(samples, "'["+strings.Join(doubles, ",")+"]'")
 	for i, s := range samples {
 		sql = append(sql, fmt.Sprintf("INSERT INTO j VALUES (%d, %s)", i, s))
 	}
 	sql = append(sql, fmt.Sprintf("INSERT IGNORE INTO j SELECT %d, NULL", len(samples)))
 	r.run(t, strings.Join(sql, "; "))
+
 	printed := r.query(t, "SELECT v FROM j ORDER BY id")
 	seen := 0
 	for _, e := range r.events(t) {

@@ -14,6 +14,7 @@ func formatRow(row []source.Value) string {
 	if row == nil {
 		return "-"
 	}
+
 	var all []string
 	for _, v := range row {
 		switch v.Kind {
@@ -58,6 +59,7 @@ func TestRows_DecodesEveryRowImage(t *testing.T) {
 		write := `INSERT INTO a VALUES ('x', 1, 2, NULL), ('y', 2, 18446744073709551615, 's');
 			UPDATE a SET n = 3 WHERE id = 1; UPDATE a SET t = 'z', id = 9 WHERE id = 2; DELETE FROM a WHERE id = 9;
 			UPDATE a SET s = NULL, n = 4; INSERT INTO a (id) VALUES (7); DELETE FROM a`
+
 		for image, want := range map[string][]string{
 			"FULL": {
 				`- -> "x" 1 2n null`, `- -> "y" 2 18446744073709551615n "s"`,
@@ -69,7 +71,8 @@ func TestRows_DecodesEveryRowImage(t *testing.T) {
 				`- -> "x" 1 2n null`, `- -> "y" 2 18446744073709551615n "s"`,
 				`absent 1 2n null -> absent 1 3n null`, `absent 2 18446744073709551615n "s" -> "z" 9 18446744073709551615n "s"`,
 				`absent 9 18446744073709551615n "s" -> -`,
-				`absent 1 3n null -> absent 1 4n null`, `- -> absent 7 null null`, `absent 1 4n null -> -`, `absent 7 null null -> -`,
+				`absent 1 3n null -> absent 1 4n null`, `- -> absent 7 null null`,
+				`absent 1 4n null -> -`, `absent 7 null null -> -`,
 			},
 			"MINIMAL": {
 				`- -> "x" 1 2n null`, `- -> "y" 2 18446744073709551615n "s"`,
@@ -93,6 +96,7 @@ func TestRows_DecodesOnlyWantedColumns(t *testing.T) {
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (c char(3) CHARACTER SET swe7, id int, b blob, e enum('a', 'b'), PRIMARY KEY (id));
 			INSERT INTO a VALUES ('abc', 1, 'xyz', 'b')`)
+
 		got := r.changes(t, "id", "e")
 		if want := `- -> 1 "b"`; len(got) != 1 || got[0] != want {
 			t.Errorf("got %q, want %s", got, want)
@@ -101,10 +105,12 @@ func TestRows_DecodesOnlyWantedColumns(t *testing.T) {
 		// An observed column in a character set that cannot be read is no error.
 		r.run(t, `INSERT INTO a VALUES ('abc', 2, 'xyz', 'b')`)
 		e := r.events(t)[0]
+
 		info, _, _ := TableInfoOf(e.table, r.mariaDB())
 		info.Columns[0].Charset = "unknown"
 		l := r.layout(t, e, "id")
 		l.AddOptionalColumns(info, []string{"c", "e", "gone"})
+
 		rows, err := copyRows(l, e)
 		if want := `2 undecoded:616263 "b" absent`; err != nil || len(rows) != 1 || formatRow(rows[0].new) != want {
 			t.Errorf("got %v and %v, want %s", rows, err, want)

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
 
-// clarify reads from information_schema the column details that the binlog lacks.
-func (r *binlogDB) clarify(t testing.TB, table string, info *TableInfo) {
+// completeFromCatalog reads from information_schema the column details that the binlog lacks.
+func (r *binlogDB) completeFromCatalog(t testing.TB, table string, info *TableInfo) {
 	t.Helper()
 	now := new(TableInfo)
 	for _, c := range r.query(t, fmt.Sprintf("SELECT column_name, data_type, COALESCE(datetime_precision, 0) FROM information_schema.columns WHERE table_schema = '%s' AND table_name = '%s'", r.database, table)) {
@@ -32,8 +32,13 @@ func (r *binlogDB) clarify(t testing.TB, table string, info *TableInfo) {
 func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
-		kinds := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool { return k.Only != "" && k.Only != r.server.Flavour() })
-		columns, inserts, prints, samples := []string{"id int PRIMARY KEY"}, []string{}, []string{}, []sampleOf{}
+		kinds := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool {
+			return k.Only != "" && k.Only != r.server.Flavour()
+		})
+		columns := []string{"id int PRIMARY KEY"}
+		inserts := []string{}
+		prints := []string{}
+		samples := []sampleOf{}
 		for i := range kinds {
 			k := &kinds[i]
 			column := fmt.Sprintf("c%d", i)
@@ -44,10 +49,14 @@ func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
 				samples = append(samples, sampleOf{s, k, i + 1})
 			}
 			shown := strings.ReplaceAll(cmp.Or(k.Shown, "v"), "v", column)
-			prints = append(prints, fmt.Sprintf("SELECT id, CONVERT(%s USING utf8mb4) FROM v WHERE id BETWEEN %d AND %d", shown, first, len(samples)-1))
+			prints = append(prints,
+				fmt.Sprintf("SELECT id, CONVERT(%s USING utf8mb4) FROM v WHERE id BETWEEN %d AND %d",
+					shown, first, len(samples)-1))
 		}
+
 		// InnoDB has a limit for rows of so many columns, and MyISAM none that matters.
 		r.run(t, "SET sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00'; CREATE TABLE v ("+strings.Join(columns, ", ")+") ENGINE=MyISAM; "+strings.Join(inserts, "; "))
+
 		for _, row := range r.query(t, strings.Join(prints, " UNION ALL ")) {
 			id, err := strconv.Atoi(row[0])
 			if err != nil {
@@ -55,6 +64,7 @@ func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
 			}
 			samples[id].Want = cmp.Or(samples[id].Want, row[1])
 		}
+
 		seen := 0
 		for _, e := range r.events(t) {
 			for _, row := range r.rowsOf(t, e) {
@@ -62,6 +72,7 @@ func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
 				seen++
 			}
 		}
+
 		if seen != len(samples) {
 			t.Errorf("got %d rows, want %d", seen, len(samples))
 		}
@@ -79,7 +90,9 @@ type sampleOf struct {
 func (s *sampleOf) compare(t *testing.T, row []source.Value, id string) {
 	t.Helper()
 	for i, got := range row {
-		text, kind, want := string(got.Bytes), source.Null, ""
+		text := string(got.Bytes)
+		kind := source.Null
+		want := ""
 		switch i {
 		case 0:
 			kind, want = source.Int, id
@@ -90,7 +103,8 @@ func (s *sampleOf) compare(t *testing.T, row []source.Value, id string) {
 			}
 		}
 		if got.Kind != kind || text != want {
-			t.Errorf("%.40s, %.60s, column %d: got kind %d %.100q, want kind %d %.100q", s.kind.Name, s.SQL, i, got.Kind, text, kind, want)
+			t.Errorf("%.40s, %.60s, column %d: got kind %d %.100q, want kind %d %.100q",
+				s.kind.Name, s.SQL, i, got.Kind, text, kind, want)
 		}
 	}
 }
@@ -100,19 +114,21 @@ func (r *binlogDB) rowsOf(t *testing.T, e mappedRows) []rowCopy {
 	t.Helper()
 	info, named, err := TableInfoOf(e.table, r.mariaDB())
 	if err != nil || !named {
-		t.Fatalf("%s: the log does not describe it: %v", e.table.Table, err)
+		t.Fatalf("%s: got no column names and %v, want names in the binlog", e.table.Table, err)
 	}
 	if info.NeedsCatalog() {
-		r.clarify(t, string(e.table.Table), info)
+		r.completeFromCatalog(t, string(e.table.Table), info)
 	}
+
 	described := &TableInfo{Columns: slices.Clone(info.Columns)}
 	for i := range described.Columns {
 		described.Columns[i].ambiguous = true
 	}
-	r.clarify(t, string(e.table.Table), described)
+	r.completeFromCatalog(t, string(e.table.Table), described)
 	if _, err := NewLayout(e.table, described, allColumns(info)); err != nil {
-		t.Errorf("information_schema contradicts the log: %v", err)
+		t.Errorf("got %v, want information_schema to agree with the binlog", err)
 	}
+
 	l, err := NewLayout(e.table, info, allColumns(info))
 	if err != nil {
 		t.Fatal(err)

@@ -56,11 +56,26 @@ func TestDecoder_DecodesKnownBytes(t *testing.T) {
 		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 6, ColumnInfo{}}, "800000 000001", `"00:00:00.000001"`},
 		{mappedColumn{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "8000000000", `"0000-00-00 00:00:00"`},
 		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 3, ColumnInfo{Charset: charsetBinary}}, "02 6100", "610000"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "01 7f", `"7f000000-0000-0000-0000-000000000000"`},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "inet6"}}, "00", `"::"`},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 2, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0200", `"b"`},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "00", `""`},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 8, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0300000000000000", `"a,b"`},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}},
+			"01 7f", `"7f000000-0000-0000-0000-000000000000"`,
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "inet6"}},
+			"00", `"::"`,
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 2, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}},
+			"0200", `"b"`,
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}},
+			"00", `""`,
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 8, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}},
+			"0300000000000000", `"a,b"`,
+		},
 		// From before 5.0.
 		{mappedColumn{mysql.MYSQL_TYPE_STRING, 100, ColumnInfo{Charset: "latin1"}}, "01 e9", `"é"`},
 		{mappedColumn{mysql.MYSQL_TYPE_JSON, 4, ColumnInfo{}}, "00000000", `"null"`},
@@ -78,28 +93,40 @@ func TestDecoder_DecodesKnownBytes(t *testing.T) {
 		{mappedColumn{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "ffffffffffffffff", "error"},
 		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP2, 2, ColumnInfo{}}, "00000001 64", "error"},
 		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 2, ColumnInfo{Charset: charsetBinary}}, "03 616263", "error"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "11 0102030405060708090a0b0c0d0e0f1011", "error"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "03", "error"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "04", "error"},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}},
+			"11 0102030405060708090a0b0c0d0e0f1011", "error",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}},
+			"03", "error",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}},
+			"04", "error",
+		},
 		{mappedColumn{mysql.MYSQL_TYPE_VARCHAR, 80, ColumnInfo{Charset: "utf16"}}, "01 61", "error"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		convert, err := decoderOf(f, &c.column.info)
 		if err != nil {
 			if c.want != "refused" {
-				t.Errorf("type %d: %v", c.column.code, err)
+				t.Errorf("type %d: got %v, want no error", c.column.code, err)
 			}
 			continue
 		}
+
 		r := rowReader{rest: unhex(t, c.wire)}
 		wire := r.readRawValue(&f)
 		if r.broken || len(r.rest) != 0 {
-			t.Errorf("type %d, %s: got %d bytes", c.column.code, c.wire, len(wire))
+			t.Errorf("type %d, %s: got %d bytes, want the whole value", c.column.code, c.wire, len(wire))
 			continue
 		}
+
 		got, err := convert(&arena{bytes: []byte("of another column")}, wire)
 		if err != nil && c.want == "error" {
 			continue
@@ -115,24 +142,60 @@ func TestNewLayout_RejectsUndecodableColumns(t *testing.T) {
 		column mappedColumn
 		want   string
 	}{
-		{mappedColumn{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "in the binlog, the column has type 0, which is not supported"},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}},
+			"in the binlog, the column has type 0, which is not supported",
+		},
 		{mappedColumn{200, 0, ColumnInfo{}}, "in the binlog, the column has type 200, which is not supported"},
-		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(2,3)"},
-		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(66,0)"},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}},
+			"in the binlog, the column has the invalid type DECIMAL(2,3)",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}},
+			"in the binlog, the column has the invalid type DECIMAL(66,0)",
+		},
 		{mappedColumn{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, but only 1 to 4 are valid"},
-		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has a fractional seconds precision of 7, but the maximum is 6"},
-		{mappedColumn{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the BIT column has 65 bits, but the maximum is 64"},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}},
+			"in the binlog, the column has a fractional seconds precision of 7, but the maximum is 6",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}},
+			"in the binlog, the BIT column has 65 bits, but the maximum is 64",
+		},
 		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
 		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
 		{mappedColumn{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "the column's ENUM or SET values are unknown"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "the column's charset klingon cannot be converted"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}},
+			"the column's ENUM or SET values are unknown",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}},
+			"the column's charset klingon cannot be converted",
+		},
+		{mappedColumn{
+			mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1,
+			ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)},
+		}, "the " +
 			"column now has 9 ENUM or SET values, too many for its 1-byte width in the binlog"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column now has type uuid, but is 4 bytes wide in the binlog"},
-		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "the column's type macaddr is not supported"},
-		{mappedColumn{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
-		{mappedColumn{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, so its values cannot be read from the binlog"},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}},
+			"the column now has type uuid, but is 4 bytes wide in the binlog",
+		},
+		{
+			mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}},
+			"the column's type macaddr is not supported",
+		},
+		{
+			mappedColumn{typeBlobCompressed, 0, ColumnInfo{}},
+			"the column is COMPRESSED, and the binlog does not give its length",
+		},
+		{
+			mappedColumn{typeVarcharCompressed, 9, ColumnInfo{}},
+			"the column is COMPRESSED, so its values cannot be read from the binlog",
+		},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err == nil {
@@ -189,6 +252,7 @@ func TestDecodeJSON_BoundsExponentialExpansion(t *testing.T) {
 		size := 10*(30-level) + 4
 		wire = append(wire, 2, 0, byte(size), byte(size>>8), jsonSmallArray, 10, 0, jsonSmallArray, 10, 0)
 	}
+
 	wire = append(wire, 0, 0, 4, 0)
 	if got, err := decodeJSON(new(arena), wire); err == nil {
 		t.Errorf("got %d bytes, want an error", len(got.Bytes))

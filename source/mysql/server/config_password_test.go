@@ -10,10 +10,12 @@ import (
 
 func TestAddress_ReadsRotatedPasswordFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	to, err := Config{Flavour: MySQL, URL: "mysql://cdc@db/", ServerID: 1, Password: renewed.SecretFile(file)}.parseAddress()
+	cfg := Config{Flavour: MySQL, URL: "mysql://cdc@db/", ServerID: 1, Password: renewed.SecretFile(file)}
+	to, err := cfg.parseAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, step := range [][2]string{{"first\n", "first"}, {"", "first"}, {"second", "second"}} {
 		if err := os.WriteFile(file, []byte(step[0]), 0o600); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ func TestAuthFault_SaysThatPasswordEndsWithLineBreak(t *testing.T) {
 		got := d.authFault(&mysql.MyError{Code: mysql.ER_ACCESS_DENIED_ERROR}).Error()
 
 		if strings.Contains(got, "ends with a line break") != want || strings.Contains(got, "hunter2") {
-			t.Errorf("%q: got %q, want no password, and a word of the line break: %t", password, got, want)
+			t.Errorf("%q: got %q, want no password, and the line break mentioned: %t", password, got, want)
 		}
 	}
 }

@@ -58,8 +58,12 @@ func TestLagMeter_FollowsPolls(t *testing.T) {
 		return Role{Applies: true, progress: applierProgress{activity: activity, heartbeatPeriod: 30 * time.Second}}
 	}
 	member := func(committed, queued uint64) Role {
-		return Role{Galera: GaleraMember{On: true, Mark: binlog.GaleraMark{Seqno: committed}}, progress: applierProgress{queued: queued}}
+		return Role{
+			Galera:   GaleraMember{On: true, Mark: binlog.GaleraMark{Seqno: committed}},
+			progress: applierProgress{queued: queued},
+		}
 	}
+
 	type poll struct {
 		second  int
 		role    Role
@@ -68,9 +72,19 @@ func TestLagMeter_FollowsPolls(t *testing.T) {
 	}
 
 	for name, polls := range map[string][]poll{
-		"a replica that stops": {{0, reports(5), false, 5}, {10, Role{}, true, 15}, {20, Role{}, true, 25}, {21, reports(0), false, 0}},
-		"a stuck replica":      {{0, hidden("a"), false, 0}, {30, hidden("b"), false, 0}, {90, hidden("b"), false, 0}, {95, hidden("b"), false, 65}},
-		"a busy member":        {{0, member(0, 3), false, 0}, {1, member(50, 2), false, 1}, {2, member(99, 4), false, 1}},
+		"a replica that stops": {
+			{0, reports(5), false, 5},
+			{10, Role{}, true, 15},
+			{20, Role{}, true, 25},
+			{21, reports(0), false, 0},
+		},
+		"a stuck replica": {
+			{0, hidden("a"), false, 0},
+			{30, hidden("b"), false, 0},
+			{90, hidden("b"), false, 0},
+			{95, hidden("b"), false, 65},
+		},
+		"a busy member": {{0, member(0, 3), false, 0}, {1, member(50, 2), false, 1}, {2, member(99, 4), false, 1}},
 		"a desynced member": {
 			{0, member(10, 0), false, 0},
 			{1, member(10, 5), false, 1},

@@ -25,8 +25,10 @@ func TestRole_IsCutOffOutsideGroupMajority(t *testing.T) {
 		for state := range strings.FieldsSeq(c.states) {
 			members = append(members, groupMember{State: state, IsSelf: len(members) == 0})
 		}
+
 		r := c.role
-		if r.setMembership(members); (r.CutOff != "") != c.want {
+		r.setMembership(members)
+		if (r.CutOff != "") != c.want {
 			t.Errorf("%s, %+v: got the reason %q, want cut off: %t", c.states, c.role, r.CutOff, c.want)
 		}
 	}
@@ -47,7 +49,13 @@ func TestMariaDBStatus_ShowsWhetherServerIsReplicating(t *testing.T) {
 	for _, c := range []struct {
 		counter, value string
 		want           bool
-	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
+	}{
+		{"Slaves_running", "0", false},
+		{"Slaves_running", "1", true},
+		{"wsrep_cluster_size", "0", false},
+		{"wsrep_cluster_size", "1", false},
+		{"wsrep_cluster_size", "3", true},
+	} {
 		if got := statusShowsReplication(c.counter, c.value); got != c.want {
 			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
 		}
@@ -66,7 +74,8 @@ func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
 		{"9.7.4", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"10.6.1", MariaDB, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
-		if status, readers := (Info{Flavour: tt.flavour, version: tt.version}).ReplicationStatusQueries(); status != tt.status || readers != tt.readers {
+		status, readers := (Info{Flavour: tt.flavour, version: tt.version}).ReplicationStatusQueries()
+		if status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func supplying(rows ...[]string) *Session {
+func sessionReturning(rows ...[]string) *Session {
 	c := &Session{}
 	c.SupplyRows("sql", rows)
 	return c
@@ -26,7 +26,7 @@ func TestQuery_FillsFieldsInOrder(t *testing.T) {
 		",,0,NO":                    {},
 		",,,":                       {},
 	} {
-		got, err := QueryRow[row](t.Context(), supplying(strings.Split(columns, ",")), "asking", "sql")
+		got, err := QueryRow[row](t.Context(), sessionReturning(strings.Split(columns, ",")), "asking", "sql")
 		if err != nil || got != want {
 			t.Errorf("%s: got %+v and %v, want %+v", columns, got, err, want)
 		}
@@ -34,7 +34,7 @@ func TestQuery_FillsFieldsInOrder(t *testing.T) {
 }
 
 func TestQuery_RefusesTooFewColumns(t *testing.T) {
-	_, err := Query[struct{ A, B, C string }](t.Context(), supplying([]string{"a", "b"}), "asking", "sql")
+	_, err := Query[struct{ A, B, C string }](t.Context(), sessionReturning([]string{"a", "b"}), "asking", "sql")
 	if want := "asking: the server returned too few columns"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
