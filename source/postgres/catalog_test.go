@@ -21,20 +21,24 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t,
 		`CREATE SCHEMA "my shop"`,
-		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int, sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
+		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int,
+			sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
 		`ALTER TABLE "my shop"."Order.Lines" DROP COLUMN gone`,
 		`CREATE TEMP TABLE passing (id int)`,
 		`CREATE VIEW v AS SELECT 1`,
 		`CREATE TABLE parent (id int PRIMARY KEY)`,
 		`CREATE TABLE child () INHERITS (parent)`,
 	)
+
 	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := catalog.Names(found), []string{`my shop."Order.Lines"`, "public.child", "public.parent"}; !slices.Equal(got, want) {
-		t.Fatalf("got %v, want %v", got, want)
+	wantNames := []string{`my shop."Order.Lines"`, "public.child", "public.parent"}
+	if got := catalog.Names(found); !slices.Equal(got, wantNames) {
+		t.Fatalf("got %v, want %v", got, wantNames)
 	}
+
 	lines := found[0]
 	if got, want := lines.PrimaryKey(), []string{"order", "line"}; !slices.Equal(got, want) {
 		t.Errorf("got the primary key %v, want it in the order of the key, %v", got, want)
@@ -42,6 +46,7 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	if got, want := lines.QuotedName(), `"my shop"."Order.Lines"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+
 	var columns []string
 	for _, c := range lines.Columns {
 		text := c.Name + " " + c.TypeName
@@ -53,13 +58,18 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 		}
 		columns = append(columns, text)
 	}
-	want := []string{"line integer not null", "order uuid not null", "sum integer generated s", "note character varying(20) not null"}
+	want := []string{
+		"line integer not null", "order uuid not null",
+		"sum integer generated s", "note character varying(20) not null",
+	}
 	if !slices.Equal(columns, want) {
 		t.Errorf("got %q, want %q", columns, want)
 	}
+
 	if !lines.HasUsableReplicaIdentity() || found[1].HasUsableReplicaIdentity() || !found[2].HasUsableReplicaIdentity() {
-		t.Error("got a child that inherits usable, or its parent not; want each to stand for itself")
+		t.Error("got a usable replica identity on the child or none on a table with a key, want none inherited")
 	}
+
 	if _, none, err := catalog.List(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
 		t.Errorf("got %v, %v, want no table", none, err)
 	}
@@ -76,6 +86,7 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 		// The replica identities of partitioned tables themselves are never used.
 		`ALTER TABLE e REPLICA IDENTITY NOTHING`, `ALTER TABLE e_2 REPLICA IDENTITY NOTHING`,
 	)
+
 	inspect := func() catalog.Table {
 		t.Helper()
 		_, found, err := catalog.List(t.Context(), conn, all)
@@ -84,6 +95,7 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 		}
 		return found[0]
 	}
+
 	e := inspect()
 	var leaves []string
 	for _, l := range e.Leaves {
@@ -95,6 +107,7 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 	if got := e.IdentityColumns(); !e.HasUsableReplicaIdentity() || !slices.Equal(got, []string{"id", "day"}) {
 		t.Errorf("got usable %v, identity %v, want the key", e.HasUsableReplicaIdentity(), got)
 	}
+
 	for _, change := range []string{
 		`ALTER TABLE e_1 REPLICA IDENTITY FULL`,
 		`CREATE UNIQUE INDEX one ON old.e_2a (day)`, `ALTER TABLE old.e_2a REPLICA IDENTITY USING INDEX one`,
@@ -103,25 +116,32 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if e = inspect(); !e.HasUsableReplicaIdentity() || !slices.Equal(e.IdentityColumns(), []string{"day"}) {
-		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.HasUsableReplicaIdentity(), e.IdentityColumns())
+	e = inspect()
+	if !e.HasUsableReplicaIdentity() || !slices.Equal(e.IdentityColumns(), []string{"day"}) {
+		t.Errorf("got usable %v, identity %v, want what all leaves have: day",
+			e.HasUsableReplicaIdentity(), e.IdentityColumns())
 	}
+
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE old.e_2a REPLICA IDENTITY NOTHING`); err != nil {
 		t.Fatal(err)
 	}
-	if e = inspect(); e.HasUsableReplicaIdentity() {
-		t.Error("got usable, though one leaf has no replica identity")
+	e = inspect()
+	if e.HasUsableReplicaIdentity() {
+		t.Error("got a usable replica identity, want none because one leaf lacks it")
 	}
 }
 
 func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := pgtest.Connect(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`, `CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
+	conn := pgtest.Connect(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`,
+		`CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
+
 	other, err := pgx.ConnectConfig(t.Context(), conn.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close(t.Context(), other)
+
 	tx, err := other.Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -129,6 +149,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	if _, err := tx.Exec(t.Context(), `LOCK TABLE e, e_1 IN ACCESS EXCLUSIVE MODE`); err != nil {
 		t.Fatal(err)
 	}
+
 	// A query that waited for the lock would fail here.
 	if _, err := conn.Exec(t.Context(), `SET lock_timeout = '100ms'`); err != nil {
 		t.Fatal(err)
@@ -136,6 +157,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	if _, found, err := catalog.List(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
 		t.Errorf("got %+v, %v, want the table and its partition", found, err)
 	}
+
 	if err := tx.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +170,9 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	if s, err := slot.Find(t.Context(), conn, name); s != nil || err != nil {
 		t.Errorf("got %v, %v, want no slot and no error", s, err)
 	}
-	if _, err := conn.Exec(t.Context(), `SELECT pg_create_logical_replication_slot(current_database()::name, 'pgoutput')`); err != nil {
+
+	_, err := conn.Exec(t.Context(), `SELECT pg_create_logical_replication_slot(current_database()::name, 'pgoutput')`)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
@@ -156,11 +180,13 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	s, err := slot.Find(t.Context(), conn, name)
 	if err != nil || s == nil {
 		t.Fatalf("got %v, %v, want the slot", s, err)
 	}
-	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.WhyUnreadable() != "" {
+	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 ||
+		s.WALStatus != "reserved" || s.WhyUnreadable() != "" {
 		t.Errorf("got %+v, want a healthy slot of ours", s)
 	}
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
@@ -189,7 +215,8 @@ func (a *afterQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEnd
 
 func TestList_PartitionDroppedMeanwhileKeepsItsKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	application := pgtest.Connect(t, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)", "CREATE TABLE low PARTITION OF t DEFAULT")
+	application := pgtest.Connect(t,
+		"CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)", "CREATE TABLE low PARTITION OF t DEFAULT")
 
 	settings := application.Config()
 	tracer := &afterQuery{text: "WITH RECURSIVE tree", then: func() { pgtest.Exec(t, application, "DROP TABLE low") }}

@@ -29,11 +29,13 @@ func (p *checkFixture) backfill(t *testing.T, table, where string) (int, error) 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reader, err := s.Read(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reader.Close()
+
 	var b source.Batch
 	for rows, page := 0, (source.Page{Table: table, Where: where, Limit: 1}); ; rows += len(b.Changes) {
 		progress, err := reader.Next(t.Context(), page, &b)
@@ -55,50 +57,86 @@ func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 		tags    = "CREATE TABLE tags (id int); INSERT INTO tags VALUES (1), (2), (3); "
 		tagged  = "id IN (SELECT id FROM tags)"
 		parted  = `CREATE TABLE items (id int NOT NULL, day int, name text) PARTITION BY LIST (day);
-			CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (id)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items FOR VALUES IN (2);
+			CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (id)) FOR VALUES IN (1);
+			CREATE TABLE items_2 PARTITION OF items FOR VALUES IN (2);
 			INSERT INTO items VALUES (1, 1), (2, 2), (3, 1); `
 	)
+
 	for _, c := range []struct {
 		name, cause, table, where string
 		id, what                  string
 	}{
 		{"no SELECT", items, "public.items", "", "P32", "is not allowed to read public.items: the role lacks SELECT"},
-		{"SELECT on other columns", items + "GRANT SELECT (id) ON items TO %[1]s;", "public.items", "", "P32", "lacks SELECT"},
-		{"no USAGE on its schema", items + granted + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "lacks USAGE"},
-		{"row-level security", items + granted + fmt.Sprintf(hidden, "items"), "public.items", "", "P32", "row-level security"},
-		{"all of these", items + fmt.Sprintf(hidden, "items") + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "USAGE"},
-		{"no USAGE on the schema of the key's type", citext + "CREATE TABLE items (id ext.citext PRIMARY KEY, name text); " + names + granted, "public.items", "", "P32", "USAGE"},
+		{
+			"SELECT on other columns", items + "GRANT SELECT (id) ON items TO %[1]s;",
+			"public.items", "", "P32", "lacks SELECT",
+		},
+		{
+			"no USAGE on its schema", items + granted + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;",
+			"own.items", "", "P32", "lacks USAGE",
+		},
+		{
+			"row-level security", items + granted + fmt.Sprintf(hidden, "items"),
+			"public.items", "", "P32", "row-level security",
+		},
+		{
+			"all of these",
+			items + fmt.Sprintf(hidden, "items") + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;",
+			"own.items", "", "P32", "USAGE",
+		},
+		{
+			"no USAGE on the schema of the key's type",
+			citext + "CREATE TABLE items (id ext.citext PRIMARY KEY, name text); " + names + granted,
+			"public.items", "", "P32", "USAGE",
+		},
 		{
 			// The server accepts every page query, but rows are silently skipped.
 			"no USAGE on the schema of the type below a domain",
-			citext + `CREATE DOMAIN login AS ext.citext COLLATE "C"; CREATE TABLE items (id login PRIMARY KEY, name text); ` + names + granted, "public.items", "", "P32", "USAGE",
+			citext + `CREATE DOMAIN login AS ext.citext COLLATE "C"; CREATE TABLE items (id login PRIMARY KEY, name text); ` + names + granted,
+			"public.items", "", "P32", "USAGE",
 		},
-		{"no SELECT on the table of a subquery", items + granted + tags, "public.items", tagged, "P32", "permission denied for table tags"},
 		{
-			"row-level security in a subquery", items + granted + tags + "GRANT SELECT ON tags TO %[1]s; " + fmt.Sprintf(hidden, "tags"),
+			"no SELECT on the table of a subquery", items + granted + tags,
+			"public.items", tagged, "P32", "permission denied for table tags",
+		},
+		{
+			"row-level security in a subquery",
+			items + granted + tags + "GRANT SELECT ON tags TO %[1]s; " + fmt.Sprintf(hidden, "tags"),
 			"public.items", tagged, "P32", "a table or column that the WHERE condition for public.items uses",
 		},
-		{"no index", "CREATE TABLE items (id int NOT NULL, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "cannot be read"},
-		{"an index over a column that may be NULL", "CREATE TABLE items (id int UNIQUE, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "NOT NULL"},
+		{
+			"no index",
+			"CREATE TABLE items (id int NOT NULL, name text); INSERT INTO items VALUES (1), (2), (3); " + granted,
+			"public.items", "", "P33", "cannot be read",
+		},
+		{
+			"an index over a column that may be NULL",
+			"CREATE TABLE items (id int UNIQUE, name text); INSERT INTO items VALUES (1), (2), (3); " + granted,
+			"public.items", "", "P33", "NOT NULL",
+		},
 		{"a partition without an index", parted + granted, "public.items", "", "P33", "cannot be read"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newCheckFixture(t, sharedDatabase(t))
-			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
+			p.runSQL(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
 			p.rules = rules{payload: map[string][]string{c.table: {"name"}}, key: map[string][]string{c.table: {"id"}}}
 			if c.where != "" {
 				p.rules.conditions = []string{c.where}
 			}
+
 			if got := p.findingsWithFix(t, c.id); len(got) > 0 {
 				t.Errorf("got %+v without backfills, want nothing: no row is read", got)
 			}
+
 			p.rules.reread = c.table
 			fix := p.requireProblem(t, warns, c.id, c.what).Fix
 			var fault *kafkasync.Fault
-			if rows, err := p.backfill(t, c.table, c.where); !errors.As(err, &fault) || fault.Class != kafkasync.Wait || fault.Fix != fix {
-				t.Errorf("got %d rows and %v, want to wait with the fix %s", rows, err, fix)
+			rows, err := p.backfill(t, c.table, c.where)
+			if !errors.As(err, &fault) || fault.Class != kafkasync.Wait || fault.Fix != fix {
+				t.Errorf("got %d rows and %v, want a fault of class wait with the fix %s", rows, err, fix)
 			}
-			p.do(t, fix)
+
+			p.runSQL(t, fix)
 			if rows, err := p.backfill(t, c.table, c.where); rows != 3 || err != nil {
 				t.Errorf("after %s: got %d rows and %v, want 3", fix, rows, err)
 			}
@@ -113,8 +151,10 @@ func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
-	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
-	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.passedCheckText(t, "P32"), "can read") {
+	p.runSQL(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
+
+	rows, err := p.backfill(t, "public.products", "")
+	if rows != 1 || err != nil || !strings.Contains(p.passedCheckText(t, "P32"), "can read") {
 		t.Errorf("got %d rows, %v and %+v, want the row and no problem", rows, err, p.findingsWithFix(t, "P32"))
 	}
 }
@@ -124,10 +164,12 @@ func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
 func TestBackfill_RejectsKeyThatIsUniqueOnlyWithinPartitions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
-		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
+	p.runSQL(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
+		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1);
+		CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
 		INSERT INTO items VALUES (1, 1, 1), (2, 1, 2); GRANT SELECT ON items TO `+p.role)
 	p.rules = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}
+
 	if rows, err := p.backfill(t, "public.items", ""); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %d of 2 rows and %v, want to wait for an index", rows, err)
 	}
@@ -136,14 +178,19 @@ func TestBackfill_RejectsKeyThatIsUniqueOnlyWithinPartitions(t *testing.T) {
 func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, database18(t))
-	p.do(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL); ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
+	p.runSQL(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL);
+		ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
 		ALTER TABLE items REPLICA IDENTITY FULL; ALTER TABLE items OWNER TO `+p.role)
-	p.rules, p.options.Backfill = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}, true
+	p.rules = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}
+	p.options.Backfill = true
+
 	fix := p.requireProblem(t, fails, "P12", "may be NULL").Fix
-	if _, err := p.backfill(t, "public.items", ""); !strings.Contains(fix, `VALIDATE CONSTRAINT "filled"`) || !strings.Contains(fmt.Sprint(err), fix) {
-		t.Errorf("got the fix %s, and %v from a backfill, want that both validate the constraint", fix, err)
+	_, err := p.backfill(t, "public.items", "")
+	if !strings.Contains(fix, `VALIDATE CONSTRAINT "filled"`) || !strings.Contains(fmt.Sprint(err), fix) {
+		t.Errorf("got the fix %s, and %v from a backfill, want both to validate the constraint", fix, err)
 	}
-	p.do(t, "DELETE FROM items WHERE id IS NULL; "+fix)
+
+	p.runSQL(t, "DELETE FROM items WHERE id IS NULL; "+fix)
 	p.requireNoProblems(t)
 }
 
@@ -153,24 +200,32 @@ func TestCheck_SuggestedFixesResolveTouchProblems(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
-	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);
+	p.runSQL(t, `CREATE TABLE pairs (category_id int, product_id int);
+		CREATE TABLE categories (id int PRIMARY KEY, name text);
 		CREATE PUBLICATION shop FOR TABLE products, pairs, categories WITH (publish_via_partition_root = true);`)
+
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.products"},
-		{Match: "public.pairs", Unpublished: true, Touches: []route.TouchRule{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
+		{Match: "public.pairs", Unpublished: true, Touches: []route.TouchRule{
+			{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}},
+		}},
 		{Match: "public.categories", Unpublished: true, Touches: []route.TouchRule{
-			{Table: "public.products", Where: "id IN (SELECT product_id FROM pairs WHERE category_id = $id)", Changed: []string{"name"}},
+			{
+				Table: "public.products", Where: "id IN (SELECT product_id FROM pairs WHERE category_id = $id)",
+				Changed: []string{"name"},
+			},
 		}},
 	}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{"P35 P11 P32", ""} {
 		var got []string
 		for _, f := range postgres.Check(t.Context(), p.cfg, router, p.options) {
 			if f.Severity != kafkasync.SeverityOK {
 				got = append(got, f.ID)
-				p.do(t, f.Fix)
+				p.runSQL(t, f.Fix)
 			}
 		}
 		if strings.Join(got, " ") != want {

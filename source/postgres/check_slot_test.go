@@ -33,8 +33,8 @@ func (p *checkFixture) setCheckpoints(positions ...string) {
 	}
 }
 
-// at returns the slot's confirmed position, with timeline added to the server's timeline.
-func (p *checkFixture) at(t *testing.T, timeline int) string {
+// slotPosition returns the slot's confirmed position, with timeline added to the server's timeline.
+func (p *checkFixture) slotPosition(t *testing.T, timeline int) string {
 	t.Helper()
 	return query(t, p.adminURL, fmt.Sprintf(`SELECT system_identifier || ':' || timeline_id + %d || ':' || confirmed_flush_lsn
 		FROM pg_control_system(), pg_control_checkpoint(), pg_replication_slots WHERE slot_name = '%s'`, timeline, p.cfg.Slot))
@@ -53,77 +53,88 @@ func (p *checkFixture) passedCheckText(t *testing.T, id string) string {
 func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
-		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
+	p.createSlot(t)
+
 	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "available only from a running node") {
-		t.Errorf("without a node: got %q, want that nothing was compared", got)
+		t.Errorf("without a node: got %q, want a note that nothing was compared", got)
 	}
+
 	p.options.Checkpoint = func(context.Context) (source.Position, error) { return "", errors.New("no node answers") }
 	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "no node answers") {
 		t.Errorf("got %q, want why nothing was compared", got)
 	}
+
 	p.setCheckpoints("")
 	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "no checkpoint yet") {
-		t.Errorf("got %q, want that there is no checkpoint", got)
+		t.Errorf("got %q, want a note that there is no checkpoint", got)
 	}
-	before := p.at(t, 0)
+
+	before := p.slotPosition(t, 0)
 	p.setCheckpoints(before)
-	p.awaitUnread(t) // else the last check would be taken for the node
+	p.awaitSlotReleased(t) // else the last check would be taken for the node
 	p.requireNoProblems(t)
-	p.awaitUnread(t)
+	p.awaitSlotReleased(t)
 
 	// Another program reads the slot.
-	p.do(t, fmt.Sprintf(`SELECT pg_logical_emit_message(true, 'x', 'x');
+	p.runSQL(t, fmt.Sprintf(`SELECT pg_logical_emit_message(true, 'x', 'x');
 		SELECT pg_replication_slot_advance('%s', pg_current_wal_lsn());`, p.cfg.Slot))
-	if fix := p.requireProblem(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
-		t.Errorf("got the fix %q, want the command", fix)
+	fix := p.requireProblem(t, fails, "P18", "beyond the pipeline's checkpoint").Fix
+	if !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
+		t.Errorf("got the fix %q, want recover --adopt-slot", fix)
 	}
 
 	// A follower learns the latest checkpoint only after the leader has stalled: 12 polls later.
-	p.setCheckpoints(append(slices.Repeat([]string{before}, 12), p.at(t, 0))...)
+	p.setCheckpoints(append(slices.Repeat([]string{before}, 12), p.slotPosition(t, 0))...)
 	p.requireNoProblems(t)
-	p.awaitUnread(t)
+	p.awaitSlotReleased(t)
 
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{
 		// As after pg_upgrade.
 		"another server with the slot": {"1" + system + ":" + rest, "a different server", "--adopt-slot"},
-		"a server before its failover": {p.at(t, 1), "the old primary", "--new-slot"},
-		"a server restored":            {p.at(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
+		"a server before its failover": {p.slotPosition(t, 1), "the old primary", "--new-slot"},
+		"a server restored":            {p.slotPosition(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.setCheckpoints(c.at)
-			if fix := p.requireProblem(t, fails, "P19", c.what).Fix; !strings.Contains(fix, "kafkasync recover shop "+c.way) {
-				t.Errorf("got the fix %q, want the command", fix)
+			fix := p.requireProblem(t, fails, "P19", c.what).Fix
+			if !strings.Contains(fix, "kafkasync recover shop "+c.way) {
+				t.Errorf("got the fix %q, want recover %s", fix, c.way)
 			}
 		})
 	}
-	stood := p.at(t, 0)
-	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
+
+	last := p.slotPosition(t, 0)
+	p.runSQL(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
 	p.setCheckpoints("1" + system + ":" + rest)
-	if fix := p.requireProblem(t, fails, "P19", "a different server").Fix; !strings.Contains(fix, "kafkasync recover shop --new-slot") {
-		t.Errorf("got the fix %q for another server without the slot, want the command", fix)
+	fix = p.requireProblem(t, fails, "P19", "a different server").Fix
+	if !strings.Contains(fix, "kafkasync recover shop --new-slot") {
+		t.Errorf("got the fix %q for another server without the slot, want recover --new-slot", fix)
 	}
-	p.setCheckpoints(stood)
+
+	p.setCheckpoints(last)
 	if got := p.passedCheckText(t, "P15"); got != "" {
-		t.Errorf("got %q beside the error, want it taken back", got)
+		t.Errorf("got %q beside the error, want no passed check", got)
 	}
-	if fix := p.requireProblem(t, fails, "P15", "no longer exists").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
-		t.Errorf("got the fix %q, want the command", fix)
+	fix = p.requireProblem(t, fails, "P15", "no longer exists").Fix
+	if !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
+		t.Errorf("got the fix %q, want recover --new-slot", fix)
 	}
 }
 
 func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, map[string]string{"max_prepared_transactions": "4"})
+	s := startServer(t, map[string]string{"max_prepared_transactions": "4"})
 	p := newCheckFixture(t, s.url("postgres"))
+
 	write := func(conn *pgx.Conn, sql string) {
 		t.Helper()
 		if _, err := conn.Exec(t.Context(), sql, pgx.QueryExecModeSimpleProtocol); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	conn, err := pgx.Connect(t.Context(), p.adminURL)
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +143,7 @@ func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 
 	write(conn, "BEGIN; INSERT INTO products VALUES (1, 'a'); PREPARE TRANSACTION 'it''s mine';")
 	fix := statementInComment(t, p.requireProblem(t, warns, "P27", "prepared as 'it''s mine'").Fix)
-	p.do(t, fix)
+	p.runSQL(t, fix)
 	p.requireNoProblems(t)
 
 	// A transaction that only reads does not hold up the creation of a slot.
@@ -141,55 +152,63 @@ func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 	write(conn, "SAVEPOINT s; INSERT INTO products VALUES (1, 'a');")
 	fix = statementInComment(t, p.requireProblem(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix)
 
-	p.do(t, fmt.Sprintf("CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"+
+	p.runSQL(t, fmt.Sprintf("CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"+
 		"SELECT pg_create_physical_replication_slot('%s');", p.cfg.Slot))
 	for _, f := range p.check(t) {
 		if f.ID == "P27" {
-			t.Errorf("got %+v although the slot exists", f)
+			t.Errorf("got %+v although the slot exists, want no P27", f)
 		}
 	}
-	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
-	p.do(t, fix)
+
+	p.runSQL(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
+	p.runSQL(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 }
 
 func TestCheck_WarnsBeforeSlotIsInvalidated(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, map[string]string{"max_slot_wal_keep_size": "1GB", "checkpoint_timeout": "1d", "max_wal_size": "10GB"})
+	s := startServer(t, map[string]string{
+		"max_slot_wal_keep_size": "1GB",
+		"checkpoint_timeout":     "1d",
+		"max_wal_size":           "10GB",
+	})
 	p := newCheckFixture(t, s.url("postgres"))
-	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
-		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
+	p.createSlot(t)
 	p.requireNoProblems(t)
-	const half = "ALTER SYSTEM SET max_slot_wal_keep_size = '100MB'; SELECT pg_reload_conf();"
-	const fall = "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'; SELECT pg_reload_conf();"
+
+	const lowLimit = "ALTER SYSTEM SET max_slot_wal_keep_size = '100MB'; SELECT pg_reload_conf();"
+	const tinyLimit = "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'; SELECT pg_reload_conf();"
 	// pg_switch_wal starts a new segment of 16 MB only if something was written to the present one.
 	const write = "SELECT pg_logical_emit_message(false, 'x', 'x'); SELECT pg_switch_wal();\n"
-	p.do(t, half+strings.Repeat(write, 6))
-	p.do(t, p.requireProblem(t, warns, "P20", "will be invalidated if the lag grows").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	p.runSQL(t, lowLimit+strings.Repeat(write, 6))
+	warning := p.requireProblem(t, warns, "P20", "will be invalidated if the lag grows")
+	p.runSQL(t, warning.Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
-	p.do(t, fall+strings.Repeat(write, 5))
+	p.runSQL(t, tinyLimit+strings.Repeat(write, 5))
 	fix := p.requireProblem(t, warns, "P16", "which exceeds max_slot_wal_keep_size").Fix
-	p.do(t, fix)
+	p.runSQL(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
-	p.do(t, fall+strings.Repeat(write, 5))
+	p.runSQL(t, tinyLimit+strings.Repeat(write, 5))
 	eventually(t, func() bool { // the checkpointer learns of the limit some time after the reload
-		p.do(t, "CHECKPOINT;")
+		p.runSQL(t, "CHECKPOINT;")
 		return query(t, p.adminURL, "SELECT wal_status FROM pg_replication_slots") == "lost"
 	})
-	p.do(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
-	if fix := p.requireProblem(t, fails, "P16", "was invalidated").Fix; !strings.Contains(fix, "--new-slot") {
-		t.Errorf("got the fix %q, want the command", fix)
+
+	p.runSQL(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	fix = p.requireProblem(t, fails, "P16", "was invalidated").Fix
+	if !strings.Contains(fix, "--new-slot") {
+		t.Errorf("got the fix %q, want recover --new-slot", fix)
 	}
 }
 
 func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
-		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
+	p.createSlot(t)
+
 	read := func(application string) *pgconn.PgConn {
 		t.Helper()
 		cfg, err := pgconn.ParseConfig(p.cfg.URL)
@@ -210,15 +229,16 @@ func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
 		}
 		return conn
 	}
+
 	conn := read("another")
-	p.do(t, p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d (another", conn.PID())).Fix)
+	p.runSQL(t, p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d (another", conn.PID())).Fix)
 	_ = conn.Close(t.Context())
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	conn = read("kafkasync a 7.1")
 	p.requireNoProblems(t)
 	_ = conn.Close(t.Context())
-	p.awaitUnread(t)
+	p.awaitSlotReleased(t)
 }
 
 // A temporary slot always has a reader: the session that made it.
@@ -230,38 +250,50 @@ func TestCheck_NamesProcessThatHoldsTemporarySlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(t.Context())) }()
-	p.do(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
-	if _, err := conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot($1, 'pgoutput', true)", p.cfg.Slot); err != nil {
+
+	p.runSQL(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
+	_, err = conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot($1, 'pgoutput', true)", p.cfg.Slot)
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	fix := p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix
-	p.do(t, statementInComment(t, fix))
+	p.runSQL(t, statementInComment(t, fix))
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 }
 
 func TestCheck_RejectsSlotOfOtherDatabase(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	p, other := newCheckFixture(t, sharedDatabase(t)), newCheckFixture(t, sharedDatabase(t))
+	p := newCheckFixture(t, sharedDatabase(t))
+	other := newCheckFixture(t, sharedDatabase(t))
 	publication := "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
-	p.do(t, publication)
-	other.do(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", other.cfg.Slot))
+	p.runSQL(t, publication)
+	other.runSQL(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", other.cfg.Slot))
 	p.cfg.Slot = other.cfg.Slot
+
 	fix := p.requireProblem(t, fails, "P15", "belongs to database "+other.database).Fix
-	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "names that are not in use") {
+	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") ||
+		!strings.Contains(fix, "names that are not in use") {
 		t.Errorf("got %+v, want the one finding to choose another name", all)
 	}
-	p.do(t, "DROP PUBLICATION shop;") // as before the first start of a pipeline
+
+	p.runSQL(t, "DROP PUBLICATION shop;") // as before the first start of a pipeline
 	if all := p.problems(t); len(all) != 1 {
 		t.Errorf("without a publication: got %+v, want the one finding to choose another name", all)
 	}
-	s, err := postgres.New(p.cfg, postgres.Options{Pipeline: "shop", Selector: p.rules, Logger: slog.New(slog.DiscardHandler)})
+
+	s, err := postgres.New(p.cfg, postgres.Options{
+		Pipeline: "shop", Selector: p.rules, Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = s.PrepareFirstStart(t.Context(), sourcetest.NewState())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "names that are not in use") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") ||
+		!strings.Contains(err.Error(), "names that are not in use") {
 		t.Errorf("got %v, want a stop with the way to choose another name", err)
 	}
+
 	p.cfg.Slot += "_2"
 	p.requireNoProblems(t)
 }

@@ -16,26 +16,28 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// withSlot creates the publication and the slot, as the first start does.
-func (p *checkFixture) withSlot(t *testing.T) {
+// createSlot creates the publication and the slot, as the first start does.
+func (p *checkFixture) createSlot(t *testing.T) {
 	t.Helper()
-	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
+	p.runSQL(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
 }
 
-// walsenderShows returns the value of a setting in a walsender's session.
-func walsenderShows(t *testing.T, url, setting string) string {
+// walsenderSetting returns the value of a setting in a walsender's session.
+func walsenderSetting(t *testing.T, url, setting string) string {
 	t.Helper()
 	cfg, err := pgconn.ParseConfig(url)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cfg.RuntimeParams["replication"] = "database"
 	conn, err := pgconn.ConnectConfig(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close(t.Context()) }()
+
 	result, err := conn.Exec(t.Context(), "SHOW "+setting).ReadAll()
 	if err != nil {
 		t.Fatal(err)
@@ -46,25 +48,33 @@ func walsenderShows(t *testing.T, url, setting string) string {
 func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.withSlot(t)
+	p.createSlot(t)
 	p.requireNoProblems(t)
-	p.awaitUnread(t)
-	p.do(t, fmt.Sprintf(`INSERT INTO products SELECT i, repeat('x', 100) FROM generate_series(1, 5000) i;
+	p.awaitSlotReleased(t)
+
+	p.runSQL(t, fmt.Sprintf(`INSERT INTO products SELECT i, repeat('x', 100) FROM generate_series(1, 5000) i;
 		SET logical_decoding_work_mem = '64kB';
-		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))
+		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL,
+			'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))
 	// Postgres 14 collects its statistics in another process.
 	eventually(t, func() bool { return len(p.problems(t)) > 0 })
+
 	fix := p.requireProblem(t, warns, "P25", "spilled 1 transaction to the server's disk").Fix
-	p.do(t, "SET ROLE "+p.role+"; "+fix) // it needs no superuser
+	p.runSQL(t, "SET ROLE "+p.role+"; "+fix) // it needs no superuser
 	p.requireNoProblems(t)
-	const setting, want = "logical_decoding_work_mem", "256MB"
-	if got := walsenderShows(t, p.cfg.URL, setting); got != want {
+
+	const (
+		setting = "logical_decoding_work_mem"
+		want    = "256MB"
+	)
+	if got := walsenderSetting(t, p.cfg.URL, setting); got != want {
 		t.Errorf("by the role: got %s, want %s", got, want)
 	}
-	p.do(t, fmt.Sprintf("ALTER ROLE %s IN DATABASE %s RESET logical_decoding_work_mem;", p.role, p.database))
+
+	p.runSQL(t, fmt.Sprintf("ALTER ROLE %s IN DATABASE %s RESET logical_decoding_work_mem;", p.role, p.database))
 	_, option, _ := strings.Cut(fix, "source.postgres.url: ")
 	p.cfg.URL += "?" + option
-	if got := walsenderShows(t, p.cfg.URL, setting); got != want {
+	if got := walsenderSetting(t, p.cfg.URL, setting); got != want {
 		t.Errorf("by %s in the URL: got %s, want %s", option, got, want)
 	}
 	p.requireNoProblems(t)
@@ -73,57 +83,66 @@ func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
 func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.withSlot(t)
-	p.do(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")
+	p.createSlot(t)
+
+	p.runSQL(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")
 	p.requireProblem(t, fails, "P07", "the publication shop no longer exists")
-	p.do(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
-	before := p.at(t, 0)
+
+	p.runSQL(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
+	before := p.slotPosition(t, 0)
 	p.options.Pipeline = "shop"
 	fix := p.requireProblem(t, fails, "P26", "the publication did not exist when the change was written").Fix
 	if !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
-		t.Errorf("got the fix %q, want the command", fix)
+		t.Errorf("got the fix %q, want recover --new-slot", fix)
 	}
-	if after := p.at(t, 0); after != before {
-		t.Errorf("the check moved the slot from %s to %s", before, after)
+
+	if after := p.slotPosition(t, 0); after != before {
+		t.Errorf("got the slot at %s after the check, want still %s", after, before)
 	}
 }
 
 func TestCheck_WarnsIfPipelineDoesNotConfirmHeartbeat(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.withSlot(t)
+	p.createSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {
-		system, _, _ := strings.Cut(p.at(t, 0), ":")
+		system, _, _ := strings.Cut(p.slotPosition(t, 0), ":")
 		return source.Position(system + ":1:" + query(t, p.adminURL, "SELECT pg_current_wal_flush_lsn()")), nil
 	}
-	stop := p.follow(t, true)
+
+	stop := p.startSlotReader(t, true)
 	if got := p.passedCheckText(t, "P26"); !strings.Contains(got, "the running node confirmed a heartbeat") {
-		t.Errorf("got %q, want that the node confirmed it", got)
+		t.Errorf("got %q, want a heartbeat confirmed by the node", got)
 	}
 	stop()
-	stop = p.follow(t, false)
+
+	stop = p.startSlotReader(t, false)
 	defer stop()
 	p.requireProblem(t, warns, "P26", "has not confirmed a heartbeat")
 }
 
-// follow reads the slot like a node, and confirms either everything or nothing.
-func (p *checkFixture) follow(t *testing.T, confirms bool) (stop func()) {
+// startSlotReader reads the slot like a node, and confirms either everything or nothing.
+func (p *checkFixture) startSlotReader(t *testing.T, confirms bool) (stop func()) {
 	t.Helper()
 	cfg, err := pgconn.ParseConfig(p.cfg.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.RuntimeParams["replication"], cfg.RuntimeParams["application_name"] = "database", "kafkasync shop"
+
+	cfg.RuntimeParams["replication"] = "database"
+	cfg.RuntimeParams["application_name"] = "kafkasync shop"
 	conn, err := pgconn.ConnectConfig(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = pglogrepl.StartReplication(t.Context(), conn, p.cfg.Slot, 0, pglogrepl.StartReplicationOptions{
 		PluginArgs: []string{"proto_version '1'", "publication_names 'shop'", "messages 'true'"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- confirm(ctx, conn, confirms) }()
@@ -133,7 +152,7 @@ func (p *checkFixture) follow(t *testing.T, confirms bool) (stop func()) {
 			t.Errorf("reading the slot: %v", err)
 		}
 		_ = conn.Close(context.WithoutCancel(t.Context()))
-		p.awaitUnread(t)
+		p.awaitSlotReleased(t)
 	}
 }
 
@@ -146,10 +165,12 @@ func confirm(ctx context.Context, conn *pgconn.PgConn, all bool) error {
 		if err != nil {
 			return err
 		}
+
 		data, ok := m.(*pgproto3.CopyData)
 		if !ok || !all {
 			continue
 		}
+
 		var end pglogrepl.LSN
 		if data.Data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
 			alive, err := pglogrepl.ParsePrimaryKeepaliveMessage(data.Data[1:])
@@ -164,6 +185,7 @@ func confirm(ctx context.Context, conn *pgconn.PgConn, all bool) error {
 			}
 			end = log.ServerWALEnd
 		}
+
 		status := pglogrepl.StandbyStatusUpdate{WALWritePosition: end, ReplyRequested: true, ClientTime: time.Now()}
 		if err := pglogrepl.SendStandbyStatusUpdate(ctx, conn, status); err != nil {
 			return err

@@ -24,7 +24,8 @@ func database18(t *testing.T) string {
 func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	const (
-		table = `CREATE TABLE "Order lines" (id int PRIMARY KEY, x int NOT NULL, g int NOT NULL GENERATED ALWAYS AS (x * 2) STORED);
+		table = `CREATE TABLE "Order lines" (id int PRIMARY KEY, x int NOT NULL,
+			g int NOT NULL GENERATED ALWAYS AS (x * 2) STORED);
 			INSERT INTO "Order lines" VALUES (1, 1); ALTER TABLE "Order lines" OWNER TO %[1]s; `
 		published = `CREATE PUBLICATION shop FOR TABLE products, "Order lines" WITH (publish_via_partition_root = true);`
 		full      = `ALTER TABLE "Order lines" REPLICA IDENTITY FULL;`
@@ -32,6 +33,7 @@ func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
 		update    = `UPDATE "Order lines" SET x = x + 1;`
 	)
 	const name = "public.Order lines"
+
 	for _, c := range []struct {
 		name, cause string
 		id, what    string
@@ -45,17 +47,20 @@ func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := newCheckFixture(t, database18(t))
 			p.requireNoProblems(t)
-			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
+
+			p.runSQL(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
 			p.rules.payload[name] = nil
 			if c.key != nil {
 				p.rules.key = map[string][]string{name: c.key}
 			}
+
 			breaks := strings.Contains(c.cause, "REPLICA IDENTITY") && strings.Contains(c.cause, published)
-			if _, err := p.try(t, update); (err != nil) != breaks {
+			if _, err := p.trySQL(t, update); (err != nil) != breaks {
 				t.Errorf("the application's update before the fix: got %v, want it to fail: %t", err, breaks)
 			}
-			p.do(t, p.requireProblem(t, fails, c.id, c.what).Fix)
-			p.do(t, update)
+
+			p.runSQL(t, p.requireProblem(t, fails, c.id, c.what).Fix)
+			p.runSQL(t, update)
 			p.requireNoProblems(t)
 		})
 	}
@@ -80,21 +85,26 @@ func TestCheck_SuggestedSQLNeverBreaksApplicationUpdates(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newCheckFixture(t, c.database(t))
-			p.do(t, `CREATE TABLE lines (id int PRIMARY KEY, x int NOT NULL, `+c.column+`); ALTER TABLE lines OWNER TO `+p.role+`;
+			p.runSQL(t, `CREATE TABLE lines (id int PRIMARY KEY, x int NOT NULL, `+c.column+`); ALTER TABLE lines OWNER TO `+p.role+`;
 				CREATE PUBLICATION shop FOR TABLE products, lines WITH (publish_via_partition_root = true);`+c.others)
+
 			p.rules.payload["public.lines"] = nil
 			p.rules.ignored = []string{"x"}
-			if fix := p.requireProblem(t, warns, "P35", "changed only the ignored columns (x)").Fix; !strings.HasPrefix(fix, "remove ignore from the rule; do not use REPLICA IDENTITY FULL") {
+			fix := p.requireProblem(t, warns, "P35", "changed only the ignored columns (x)").Fix
+			if !strings.HasPrefix(fix, "remove ignore from the rule; do not use REPLICA IDENTITY FULL") {
 				t.Errorf("got the fix %q, want to do without ignore", fix)
 			}
+
 			p.rules.ignored = nil
 			p.rules.key = map[string][]string{"public.lines": {"x"}}
-			if fix := p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix; !strings.HasPrefix(fix, "give public.lines a unique index over x") {
+			fix = p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix
+			if !strings.HasPrefix(fix, "give public.lines a unique index over x") {
 				t.Errorf("got the fix %q, want an index", fix)
 			}
-			p.do(t, "CREATE UNIQUE INDEX x ON lines (x);")
-			p.do(t, p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix)
-			p.do(t, "INSERT INTO lines VALUES (1, 1); UPDATE lines SET x = 2;")
+
+			p.runSQL(t, "CREATE UNIQUE INDEX x ON lines (x);")
+			p.runSQL(t, p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix)
+			p.runSQL(t, "INSERT INTO lines VALUES (1, 1); UPDATE lines SET x = 2;")
 			p.requireNoProblems(t)
 		})
 	}
@@ -103,9 +113,11 @@ func TestCheck_SuggestedSQLNeverBreaksApplicationUpdates(t *testing.T) {
 func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
+	p.runSQL(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
+
 	named := slices.ContainsFunc(p.check(t), func(f kafkasync.Finding) bool {
-		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") && strings.HasPrefix(f.Fix, "after you upgrade to Postgres 18")
+		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") &&
+			strings.HasPrefix(f.Fix, "after you upgrade to Postgres 18")
 	})
 	if before := devtest.DefaultPostgresVersion() != "18"; named != before {
 		t.Errorf("got the hint: %t, want %t: %+v", named, before, p.check(t))
@@ -116,15 +128,18 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 func TestCheck_WarnsIfOnlyChildTablesHaveRows(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
+	p.runSQL(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
 	p.requireNoProblems(t) // nothing is missing yet
-	p.do(t, "INSERT INTO archive VALUES (1, 'a');")
+
+	p.runSQL(t, "INSERT INTO archive VALUES (1, 'a');")
 	p.requireProblem(t, warns, "P14", "such as public.archive")
+
 	p.rules.payload["public.archive"] = nil
-	p.do(t, "ALTER TABLE archive OWNER TO "+p.role+";")
+	p.runSQL(t, "ALTER TABLE archive OWNER TO "+p.role+";")
 	p.requireNoProblems(t)
+
 	delete(p.rules.payload, "public.archive")
-	p.do(t, "INSERT INTO products VALUES (2, 'b');") // archive may be left out on purpose
+	p.runSQL(t, "INSERT INTO products VALUES (2, 'b');") // archive may be left out on purpose
 	p.requireNoProblems(t)
 }
 
@@ -132,13 +147,17 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const notes = "CREATE TABLE notes (a int NOT NULL, b text); "
 	only := func(match string) func(*checkFixture) {
-		return func(p *checkFixture) { p.rules.payload, p.rules.match = nil, []string{match} }
+		return func(p *checkFixture) {
+			p.rules.payload = nil
+			p.rules.match = []string{match}
+		}
 	}
 	captured := func(p *checkFixture) { p.rules.payload["public.notes"] = nil }
+
 	for _, c := range []struct {
-		name, cause string
-		break_      func(*checkFixture)
-		want        []string
+		name, cause  string
+		misconfigure func(*checkFixture)
+		want         []string
 	}{
 		{"the only rule is misspelt", "", only("public.prodcuts"), []string{"T01"}},
 		{"the only rule names a view", "CREATE VIEW v AS SELECT 1;", only("public.v"), []string{"P14"}},
@@ -151,17 +170,21 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 			[]string{"T03"},
 		},
 		// Adding a primary key would not change the replica identity NOTHING, so both are reported.
-		{"a table without a key, and of identity NOTHING", notes + "ALTER TABLE notes REPLICA IDENTITY NOTHING;", captured, []string{"P11", "T03"}},
+		{
+			"a table without a key, and of identity NOTHING",
+			notes + "ALTER TABLE notes REPLICA IDENTITY NOTHING;", captured,
+			[]string{"P11", "T03"},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newCheckFixture(t, sharedDatabase(t))
-			p.do(t, c.cause)
-			c.break_(p)
+			p.runSQL(t, c.cause)
+			c.misconfigure(p)
+
 			var got []string
 			for _, f := range p.problems(t) {
+				// P07 is reported because the superuser owns the new tables.
 				if f.ID != "P07" {
-					// Reported because the superuser owns the new tables, which does not matter
-					// here.
 					got = append(got, f.ID)
 				}
 			}
@@ -175,23 +198,24 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 func TestCheck_ExplainsConsequenceOfEachTableProblem(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	why := func(what, want string) {
+
+	wantWhy := func(what, want string) {
 		t.Helper()
 		if got := p.requireProblem(t, fails, "T03", what).Why; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q in it", what, got, want)
 		}
 	}
-	p.do(t, "CREATE TABLE notes (a int NOT NULL, b text);")
+
+	p.runSQL(t, "CREATE TABLE notes (a int NOT NULL, b text);")
 	p.rules.payload["public.notes"] = nil
-	why("notes has no key", "not published until this is fixed")
+	wantWhy("notes has no key", "not published until this is fixed")
 
-	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
-		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
+	p.createSlot(t)
 	p.rules.payload["public.products"] = []string{"title"}
-	why("no column title", "stops at the next change to the table")
+	wantWhy("no column title", "stops at the next change to the table")
 
-	p.do(t, "ALTER PUBLICATION shop ADD TABLE notes;")
-	why("notes has no key", "the application's UPDATE and DELETE statements fail")
+	p.runSQL(t, "ALTER PUBLICATION shop ADD TABLE notes;")
+	wantWhy("notes has no key", "the application's UPDATE and DELETE statements fail")
 }
 
 func TestCheck_PluralizesTableCount(t *testing.T) {
@@ -203,7 +227,8 @@ func TestCheck_PluralizesTableCount(t *testing.T) {
 		if i < 0 || found[i].What != want {
 			t.Errorf("got %+v, want T01 %q", found, want)
 		}
-		p.do(t, "CREATE TABLE IF NOT EXISTS tags (id int PRIMARY KEY);")
+
+		p.runSQL(t, "CREATE TABLE IF NOT EXISTS tags (id int PRIMARY KEY);")
 		p.rules.payload["public.tags"] = nil
 	}
 }
@@ -213,7 +238,7 @@ func TestCheck_FindsPublishedPartitionWhoseUpdatesFail(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.requireNoProblems(t)
 
-	p.do(t, `CREATE TABLE visits (day int) PARTITION BY RANGE (day);
+	p.runSQL(t, `CREATE TABLE visits (day int) PARTITION BY RANGE (day);
 		CREATE TABLE visits_old PARTITION OF visits DEFAULT;
 		CREATE PUBLICATION shop FOR TABLE products, visits_old WITH (publish_via_partition_root = true);`)
 
@@ -228,11 +253,14 @@ func TestCheck_FindsPublishedPartitionWhoseUpdatesFail(t *testing.T) {
 func TestCheck_GivesHintIfPartitionedTableHasNoPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, "CREATE TABLE events (id int NOT NULL, at int) PARTITION BY RANGE (at); CREATE TABLE e1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2);")
-	p.rules.payload["public.events"], p.rules.key = nil, map[string][]string{"public.events": {"id"}}
+	p.runSQL(t, "CREATE TABLE events (id int NOT NULL, at int) PARTITION BY RANGE (at); CREATE TABLE e1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2);")
+	p.rules.payload["public.events"] = nil
+	p.rules.key = map[string][]string{"public.events": {"id"}}
+
 	found := p.check(t)
-	if i := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P11" }); i < 0 ||
-		found[i].Severity != kafkasync.SeverityOK || !strings.Contains(found[i].What, "public.events has no primary key") {
+	i := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P11" })
+	if i < 0 || found[i].Severity != kafkasync.SeverityOK ||
+		!strings.Contains(found[i].What, "public.events has no primary key") {
 		t.Errorf("got %+v, want a hint at public.events under P11", found)
 	}
 }

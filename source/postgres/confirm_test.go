@@ -79,12 +79,13 @@ func (f *syncFixture) requireCommitKeepsWaiting(t *testing.T) string {
 		_, err := application.Exec(t.Context(), "INSERT INTO t VALUES (1)")
 		committed <- err
 	}()
-	f.stream.wants(t, "public.t c id=1")
+	f.stream.wantLines(t, "public.t c id=1")
 	f.await(t, "SELECT count(*) = 1 "+waitingCommits) // the backend wakes the walsender before it begins to wait
 
 	lsn := f.confirm(t)
 	f.await(t, "SELECT replay_lsn >= "+lsn+" AND flush_lsn IS NULL FROM pg_stat_replication")
-	state := "SELECT (SELECT count(*) " + waitingCommits + ") || ' ' || (confirmed_flush_lsn >= " + lsn + ") FROM pg_replication_slots"
+	state := "SELECT (SELECT count(*) " + waitingCommits + ") || ' ' || " +
+		"(confirmed_flush_lsn >= " + lsn + ") FROM pg_replication_slots"
 	if got := query(t, f.db.url, state); got != "1 false" {
 		t.Errorf("got %q for the waiting commits and whether the slot has passed them, want one that waits, and false", got)
 	}
@@ -97,7 +98,7 @@ func (f *syncFixture) requireCommitKeepsWaiting(t *testing.T) string {
 func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 	f.setStandbys(t, "*")
 
 	lsn := f.requireCommitKeepsWaiting(t)
@@ -109,11 +110,13 @@ func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
 func TestConfirm_AcknowledgesNoCommitWithoutMonitor(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 	f.db.run(t, "ALTER ROLE cdc CONNECTION LIMIT 0", "SELECT pg_terminate_backend(pid) "+monitorSessions)
 	eventually(t, func() bool {
 		problems, _ := f.source.Warnings()
-		return slices.ContainsFunc(problems, func(p kafkasync.Fault) bool { return strings.Contains(p.What, "the slot does not advance") })
+		return slices.ContainsFunc(problems, func(p kafkasync.Fault) bool {
+			return strings.Contains(p.What, "the slot does not advance")
+		})
 	})
 	f.setStandbys(t, "*")
 
@@ -126,7 +129,7 @@ func TestConfirm_AcknowledgesNoCommitWithoutMonitor(t *testing.T) {
 func TestConfirm_CanceledHeartbeatReleasesNoCommit(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 	f.setStandbys(t, "absent")
 
 	answered := make(chan error, 1)
@@ -134,24 +137,25 @@ func TestConfirm_CanceledHeartbeatReleasesNoCommit(t *testing.T) {
 	f.await(t, "SELECT count(pg_cancel_backend(pid)) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
 
 	if err := <-answered; err == nil {
-		t.Error("got an answer of the standbys, although there is none")
+		t.Error("got no error, want one because no standby has answered")
 	}
 }
 
 func TestConfirm_SlotPassesOpenTransactionOnceStandbyHasTheWAL(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 	standby, err := f.server.StartStandby(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
 	closeAfter(t, standby)
 	f.await(t, "SELECT count(*) = 1 FROM pg_stat_replication WHERE usename <> 'cdc'")
-	f.setStandbys(t, query(t, f.db.url, "SELECT quote_ident(application_name) FROM pg_stat_replication WHERE usename <> 'cdc'"))
+	f.setStandbys(t,
+		query(t, f.db.url, "SELECT quote_ident(application_name) FROM pg_stat_replication WHERE usename <> 'cdc'"))
 
 	f.db.run(t, "CREATE UNLOGGED TABLE staging (id int)")
 	connectTo(t, f.db.url, "BEGIN", "INSERT INTO staging VALUES (1)")
 	f.db.run(t, "INSERT INTO t VALUES (1)")
-	f.stream.wants(t, "public.t c id=1")
+	f.stream.wantLines(t, "public.t c id=1")
 
 	f.await(t, "SELECT confirmed_flush_lsn >= "+f.confirm(t)+" FROM pg_replication_slots WHERE slot_name = 'shop'")
 }
@@ -160,11 +164,12 @@ func TestConfirm_SlotPassesOpenTransactionOnceStandbyHasTheWAL(t *testing.T) {
 func TestConfirm_SlotPassesOpenTransactionOnceArchiverHasTheWAL(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 
 	// The server's user must be able to write to the folder.
 	folder := filepath.Join(query(t, f.db.url, "SHOW data_directory"), "pg_wal", "archive_status")
-	archiver := f.server.Command(t.Context(), "pg_receivewal", "-d", f.db.url+"?application_name=archiver", "-D", folder, "--synchronous")
+	archiver := f.server.Command(t.Context(), "pg_receivewal", "-d", f.db.url+"?application_name=archiver", "-D",
+		folder, "--synchronous")
 	must(t, archiver.Start())
 	t.Cleanup(func() { _ = archiver.Wait() }) // it is killed
 	f.await(t, "SELECT count(flush_lsn) = 1 FROM pg_stat_replication WHERE application_name = 'archiver'")
@@ -172,7 +177,7 @@ func TestConfirm_SlotPassesOpenTransactionOnceArchiverHasTheWAL(t *testing.T) {
 
 	connectTo(t, f.db.url, "BEGIN", "SELECT pg_current_xact_id()")
 	f.db.run(t, "INSERT INTO t VALUES (1)")
-	f.stream.wants(t, "public.t c id=1")
+	f.stream.wantLines(t, "public.t c id=1")
 
 	f.await(t, "SELECT confirmed_flush_lsn >= "+f.confirm(t)+" FROM pg_replication_slots")
 }
@@ -182,9 +187,9 @@ func TestConfirm_SlotPassesOpenTransactionOnceArchiverHasTheWAL(t *testing.T) {
 func TestConfirm_SlotCatchesUpAtShutdown(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServerOfVersion(t, newest, nil))
+	f := newSyncFixture(t, startServerOfVersion(t, newest, nil))
 	f.db.run(t, "INSERT INTO t VALUES (1)")
-	f.stream.wants(t, "public.t c id=1")
+	f.stream.wantLines(t, "public.t c id=1")
 
 	// The pipeline confirms only after the shutdown has ended the monitor's session.
 	stopped := make(chan error, 1)

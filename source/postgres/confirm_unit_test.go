@@ -70,7 +70,8 @@ func (m *syncModel) flush() pglogrepl.LSN {
 
 func TestConfirmGate_NeverPassesWaitingCommit(t *testing.T) {
 	for seed := range uint64(200) {
-		random, m := rand.New(rand.NewPCG(seed, 0)), newSyncModel()
+		random := rand.New(rand.NewPCG(seed, 0))
+		m := newSyncModel()
 		m.poll("") // the setting can change after any poll
 
 		for range 200 {
@@ -82,12 +83,13 @@ func TestConfirmGate_NeverPassesWaitingCommit(t *testing.T) {
 			}
 
 			if m.waitsUpTo(m.flush()) {
-				t.Fatalf("seed %d: got the flush position %s, which releases one of %v", seed, m.flush(), m.running)
+				t.Fatalf("seed %d: got the flush position %s, want none that releases one of %v", seed, m.flush(), m.running)
 			}
 		}
 
-		if m.gate.close(m.now); m.waitsUpTo(m.flush()) {
-			t.Fatalf("seed %d: got the last flush position %s, which releases one of %v", seed, m.flush(), m.running)
+		m.gate.close(m.now)
+		if m.waitsUpTo(m.flush()) {
+			t.Fatalf("seed %d: got the last flush position %s, want none that releases one of %v", seed, m.flush(), m.running)
 		}
 	}
 }
@@ -151,11 +153,17 @@ func TestConfirmGate_ReleasesLastPosition(t *testing.T) {
 		{"shutdown", "", shutdown, 4},
 		{"shutdown with a standby", "b", shutdown, 4},
 		{"shutdown under the wildcard", "*", shutdown, 3},
-		{"no shutdown after all", "b", func(m *syncModel) { shutdown(m); m.gate.stopPolling(false) }, 3},
+		{"no shutdown after all", "b", func(m *syncModel) {
+			shutdown(m)
+			m.gate.stopPolling(false)
+		}, 3},
 		{"close", "", closing, 4},
 		{"close with a standby", "b", closing, 3},
 		{"close under the wildcard", "*", closing, 3},
-		{"close without the monitor", "", func(m *syncModel) { m.gate.stopPolling(false); closing(m) }, 3},
+		{"close without the monitor", "", func(m *syncModel) {
+			m.gate.stopPolling(false)
+			closing(m)
+		}, 3},
 		{"close long after the last poll", "", func(m *syncModel) { m.gate.close(m.now.Add(time.Minute)) }, 3},
 	} {
 		m := newSyncModel()
@@ -163,7 +171,8 @@ func TestConfirmGate_ReleasesLastPosition(t *testing.T) {
 			m.poll(c.standbys)
 		}
 
-		if c.end(m); m.flush() != c.want {
+		c.end(m)
+		if m.flush() != c.want {
 			t.Errorf("%s: got the flush position %s, want %s", c.name, m.flush(), c.want)
 		}
 	}

@@ -35,8 +35,9 @@ func silentHost(t *testing.T) string {
 // there is in use.
 func primaryAndStandby(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
 	t.Helper()
-	primary = ownServer(t, nil).Postgres
+	primary = startServer(t, nil).Postgres
 	db = connectTo(t, devtest.DatabaseOnPostgres(t, primary), "CREATE TABLE t (id int PRIMARY KEY)")
+
 	standby, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +59,8 @@ func (db *database) dropSlotAndPublication(t *testing.T) {
 // catchUp waits until the standby has replayed the whole WAL of the primary.
 func catchUp(t *testing.T, primary, standby *devstack.Postgres) {
 	t.Helper()
-	if err := standby.WaitReplayed(t.Context(), query(t, primary.URL("postgres"), "SELECT pg_current_wal_lsn()")); err != nil {
+	end := query(t, primary.URL("postgres"), "SELECT pg_current_wal_lsn()")
+	if err := standby.WaitReplayed(t.Context(), end); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -74,28 +76,34 @@ func retryThrice(t *testing.T, try func() error) error {
 	return err
 }
 
-// beginPersistently is begin for connections with short timeouts, which a busy machine may exceed
-// while connecting. It retries after errors, as a pipeline does, until the first change arrives,
-// because the decoder also connects for that change.
-func (db *database) beginPersistently(t *testing.T, selector source.Selector) *streamRecorder {
+// startStreamWithRetries is startStream for connections with short timeouts, which a busy machine
+// may exceed while connecting. It retries after errors, as a pipeline does, until the first change
+// arrives, because the decoder also connects for that change.
+func (db *database) startStreamWithRetries(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
-	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.NewState()}
-	if err := retryThrice(t, func() (err error) {
+	s := db.newSource(t, selector)
+	p := &streamRecorder{memory: sourcetest.NewState()}
+	err := retryThrice(t, func() (err error) {
 		p.pos, err = s.PrepareFirstStart(t.Context(), p.memory)
 		return err
-	}); err != nil {
-		t.Fatalf("Head: %v", err)
+	})
+	if err != nil {
+		t.Fatalf("PrepareFirstStart: %v", err)
 	}
-	head, r := p.pos, &reopeningStream{t: t}
+
+	head := p.pos
+	r := &reopeningStream{t: t}
 	r.open = func() error {
 		p.memory = p.memory.AfterPipelineRestart()
 		stream, err := s.Open(t.Context(), head, p.memory)
 		if err == nil {
 			t.Cleanup(func() { _ = stream.Close() })
-			r.Stream, r.broken = stream, false
+			r.Stream = stream
+			r.broken = false
 		}
 		return err
 	}
+
 	if err := retryThrice(t, r.open); err != nil {
 		t.Fatalf("Open: %v", err)
 	}
@@ -124,7 +132,8 @@ func (r *reopeningStream) Next(ctx context.Context, b *source.Batch) error {
 			}
 		}
 		err := r.Stream.Next(ctx, b)
-		r.broken, r.begun = err != nil, err == nil && len(b.Changes) > 0
+		r.broken = err != nil
+		r.begun = err == nil && len(b.Changes) > 0
 		return err
 	})
 }
@@ -134,13 +143,16 @@ func TestConnect_ChoosesPrimaryAmongSeveralHosts(t *testing.T) {
 	t.Parallel()
 	db, primary, standby := primaryAndStandby(t)
 	direct := db.url
-	up, follower, silent := primary.Addr(), standby.Addr(), silentHost(t)
+	up := primary.Addr()
+	follower := standby.Addr()
+	silent := silentHost(t)
+
 	for _, c := range []struct{ name, hosts, attrs string }{
 		{"the first is down", down + "," + up, ""},
 		{"the first does not answer", silent + "," + up, "connect_timeout=1"},
 		{"a standby first, read-write", follower + "," + up, "target_session_attrs=read-write"},
 		{"a standby first, primary", follower + "," + up, "target_session_attrs=primary"},
-		{"a standby first, nothing said", follower + "," + up, ""},
+		{"a standby first, no attribute", follower + "," + up, ""},
 		{"one down, a standby, then the primary", down + "," + follower + "," + up, ""},
 		{"the primary first", up + "," + follower, ""},
 	} {
@@ -148,30 +160,39 @@ func TestConnect_ChoosesPrimaryAmongSeveralHosts(t *testing.T) {
 			catchUp(t, primary, standby) // otherwise the database may not exist there yet
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			db.run(t, "TRUNCATE t")
-			p := db.beginPersistently(t, columns{"public.t": nil})
+
+			p := db.startStreamWithRetries(t, columns{"public.t": nil})
 			// The decoder describes the table over another connection.
 			db.run(t, "INSERT INTO t VALUES (1)")
-			p.wants(t, "public.t c id=1")
+			p.wantLines(t, "public.t c id=1")
+
 			ours := "SELECT count(*)::text FROM pg_stat_activity WHERE application_name LIKE 'kafkasync test%'"
 			// Expect two connections: the walsender and the monitor.
 			eventually(t, func() bool { return query(t, primary.URL("postgres"), ours) == "2" })
 			// The backend of a probing connection exits some time after the connection closes.
-			devtest.Until(t, 2*time.Minute, "no connection to the standby", func() bool { return query(t, standby.URL("postgres"), ours) == "0" })
+			devtest.Until(t, 2*time.Minute, "no connection to the standby", func() bool {
+				return query(t, standby.URL("postgres"), ours) == "0"
+			})
+
 			db.closeRecorder(t, p)
 			db.dropSlotAndPublication(t)
 		})
 	}
+
 	db.url = direct
-	t.Run("no primary", func(t *testing.T) { withoutPrimary(t, db, primary, standby) })
+	t.Run("no primary", func(t *testing.T) { testWithoutPrimary(t, db, primary, standby) })
 }
 
-// withoutPrimary checks URLs that do not lead to a primary.
-func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postgres) {
+// testWithoutPrimary checks URLs that do not lead to a primary.
+func testWithoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postgres) {
 	wanted := columns{"public.t": nil}
-	direct, up, follower := db.url, primary.Addr(), standby.Addr()
-	p := db.begin(t, wanted)
+	direct := db.url
+	up := primary.Addr()
+	follower := standby.Addr()
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
 	catchUp(t, primary, standby)
+
 	for _, c := range []struct{ name, hosts, attrs, what string }{
 		{"only a standby", follower, "", "the server is a standby"},
 		{"only a standby, read-write", follower, "target_session_attrs=read-write", "no server in the URL accepts writes"},
@@ -181,14 +202,16 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
-			s := db.open(t, wanted)
+			s := db.newSource(t, wanted)
+
 			_, headErr := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.NewStateAfterCrashInSetup())
 			if openErr == nil {
 				_ = stream.Close()
 			}
 			for _, err := range []error{headErr, openErr} {
-				if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), c.what) || !strings.Contains(err.Error(), "to fix:") {
+				if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), c.what) ||
+					!strings.Contains(err.Error(), "to fix:") {
 					t.Errorf("got %v, want to wait with %q and its fix", err, c.what)
 				}
 			}
@@ -200,17 +223,24 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 // because it waits for Kafka.
 func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
 	tier.Set(t, tier.Postgres)
-	const limit, rows = 500 * time.Millisecond, 60_000
-	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
+	const (
+		limit = 500 * time.Millisecond
+		rows  = 60_000
+	)
+	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)),
+		"CREATE TABLE t (id int PRIMARY KEY, pad text)")
+
 	name := quoted(db.conn.Config().Database)
 	for _, setting := range []string{
-		"transaction_timeout", "idle_session_timeout", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "tcp_user_timeout",
+		"transaction_timeout", "idle_session_timeout", "statement_timeout",
+		"lock_timeout", "idle_in_transaction_session_timeout", "tcp_user_timeout",
 	} {
 		db.run(t, fmt.Sprintf("ALTER DATABASE %s SET %s = '%dms'", name, setting, limit.Milliseconds()))
 	}
 	db.run(t, fmt.Sprintf("ALTER DATABASE %s SET default_transaction_read_only = on", name))
 	db.url += "?target_session_attrs=read-write"
-	p := db.beginPersistently(t, columns{"public.t": nil})
+
+	p := db.startStreamWithRetries(t, columns{"public.t": nil})
 	// The transaction does not fit into the buffers between the server and us, so the server has to
 	// wait in the middle of it.
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, %d) n", rows))
@@ -226,6 +256,7 @@ func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
 	for got == 0 {
 		got = read()
 	}
+
 	began := time.Now()
 	eventually(t, func() bool { return time.Since(began) > 3*limit })
 	for got < rows {
@@ -239,12 +270,14 @@ func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
 func TestConnect_AcceptsLibpqParametersAndReportsUnknownOnes(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
+
 	// Some companies configure their roles this way.
-	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role))
+	p.runSQL(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role))
 	direct := p.cfg.URL
 	p.cfg.URL = direct + "?keepalives=1&keepalives_idle=30&tcp_user_timeout=5000&gssencmode=disable&load_balance_hosts=random" +
 		"&fallback_application_name=x&replication=database&target_session_attrs=read-write&options=-c%20work_mem%3D8MB"
 	p.requireNoProblems(t)
+
 	for query, fix := range map[string]string{
 		"pool=5":                           "remove pool from source.postgres.url",
 		"pool=5&connection_limit=7":        "connection_limit",
@@ -270,20 +303,24 @@ func TestPgUpgrade_StreamStopsUntilOperatorAdoptsSlotOnNewServer(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	_, memory, from := before.prepared(t, wanted)
-	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY)")
-	s, _, _ := db.prepared(t, wanted)
+	_, memory, from := before.prepareFirstStart(t, wanted)
+	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)),
+		"CREATE TABLE t (id int PRIMARY KEY)")
+	s, _, _ := db.prepareFirstStart(t, wanted)
 	db.run(t, "INSERT INTO t VALUES (1)")
 
 	_, err := s.Open(t.Context(), from, memory.AfterPipelineRestart())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") || strings.Contains(err.Error(), "--new-slot") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop ||
+		!strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") ||
+		strings.Contains(err.Error(), "--new-slot") {
 		t.Fatalf("got %v, want a stop that says to adopt the slot, and not to drop it", err)
 	}
-	told := memory.AfterPipelineRestart() // the memory after that command
-	must(t, told.SaveSlotClaim(t.Context(), source.SlotClaim{}))
-	at, err := s.PrepareFirstStart(t.Context(), told)
+
+	adopted := memory.AfterPipelineRestart() // the memory after that command
+	must(t, adopted.SaveSlotClaim(t.Context(), source.SlotClaim{}))
+	at, err := s.PrepareFirstStart(t.Context(), adopted)
 	if err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, s, at, told.AfterPipelineRestart()).wants(t, "public.t c id=1")
+	openRecorder(t, s, at, adopted.AfterPipelineRestart()).wantLines(t, "public.t c id=1")
 }

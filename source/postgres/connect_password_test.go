@@ -14,7 +14,7 @@ import (
 func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
+	s := startServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
 	p := newCheckFixture(t, s.url("postgres"))
 	file := filepath.Join(t.TempDir(), "password")
 	p.cfg.Password = renewed.SecretFile(file)
@@ -22,11 +22,14 @@ func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, password := range []string{"first", "second"} {
-		p.do(t, "ALTER ROLE "+p.role+" PASSWORD '"+password+"';")
-		if _, err := connector.Open(t.Context()); err == nil || !strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "IAM") {
+		p.runSQL(t, "ALTER ROLE "+p.role+" PASSWORD '"+password+"';")
+		if _, err := connector.Open(t.Context()); err == nil || !strings.Contains(err.Error(), "password") ||
+			strings.Contains(err.Error(), "IAM") {
 			t.Fatalf("before the file has the password %s: got %v, want a refusal", password, err)
 		}
+
 		if err := os.WriteFile(file, []byte(password+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}

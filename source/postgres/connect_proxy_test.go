@@ -47,6 +47,7 @@ func TestPooler_PgBouncerIsRejected(t *testing.T) {
 					t.Error(err)
 				}
 			})
+
 			requirePoolerRejected(t, b.Addr())
 			if c.mode == "transaction" && c.ignores == "" {
 				// From 1.23 on, PgBouncer gives a replication connection a backend of its own.
@@ -66,12 +67,18 @@ func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
+
 	name := connectTo(t, sharedDatabase(t)).conn.Config().Database
-	cfg := postgres.Config{URL: "postgres://postgres@" + proxy(t, b.Addr(), server.Addr()) + "/" + name + "?sslmode=disable", Slot: name, Publication: name}
+	cfg := postgres.Config{
+		URL:  "postgres://postgres@" + proxy(t, b.Addr(), server.Addr()) + "/" + name + "?sslmode=disable",
+		Slot: name, Publication: name,
+	}
 	found := postgres.Check(t.Context(), cfg, columns{}, postgres.CheckOptions{})
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P05" && f.Severity == kafkasync.SeverityError }) {
+	isP05 := func(f kafkasync.Finding) bool { return f.ID == "P05" && f.Severity == kafkasync.SeverityError }
+	if !slices.ContainsFunc(found, isP05) {
 		t.Errorf("got %+v, want the error P05", found)
 	}
+
 	settings, err := pgserver.Settings(cfg, "test")
 	if err == nil {
 		_, err = pgserver.Connect(t.Context(), settings)
@@ -79,6 +86,7 @@ func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "pooler") {
 		t.Errorf("got %v, want an error about the pooler", err)
 	}
+
 	var changed []string
 	const sql = "SELECT ARRAY(SELECT name FROM pg_settings WHERE setting <> reset_val AND source = 'session' AND name <> 'application_name')"
 	if err := connectTo(t, b.URL(name)).conn.QueryRow(t.Context(), sql).Scan(&changed); err != nil || len(changed) > 0 {
@@ -93,24 +101,29 @@ func TestConnect_AcceptsProxyThatDoesNotShareServerConnections(t *testing.T) {
 	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
 		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET DateStyle = German', current_database()); END $$")
 	db.url = strings.Replace(db.url, server.Addr(), proxy(t, server.Addr(), server.Addr()), 1) + "?sslmode=disable"
+
 	wanted := columns{"public.t": {"id", "day"}}
 	name := db.conn.Config().Database
-	for _, f := range postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted, postgres.CheckOptions{}) {
+	cfg := postgres.Config{URL: db.url, Slot: name, Publication: name}
+	for _, f := range postgres.Check(t.Context(), cfg, wanted, postgres.CheckOptions{}) {
 		if f.Severity == kafkasync.SeverityError {
 			t.Errorf("got %+v, want no error", f)
 		}
 	}
-	p := db.begin(t, wanted)
-	db.run(t, "INSERT INTO t VALUES (1, '2026-11-21')")
-	p.wants(t, "public.t c id=1 day=2026-11-21")
 
-	reader, err := db.open(t, wanted).Read(t.Context())
+	p := db.startStream(t, wanted)
+	db.run(t, "INSERT INTO t VALUES (1, '2026-11-21')")
+	p.wantLines(t, "public.t c id=1 day=2026-11-21")
+
+	reader, err := db.newSource(t, wanted).Read(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reader.Close()
 	var b source.Batch
-	page := source.Page{Table: "public.t", Limit: 1, Where: "day::text = '2026-11-21' AND current_setting('row_security') = 'off'"}
+	page := source.Page{
+		Table: "public.t", Limit: 1, Where: "day::text = '2026-11-21' AND current_setting('row_security') = 'off'",
+	}
 	if _, err := reader.Next(t.Context(), page, &b); err != nil || len(b.Changes) != 1 {
 		t.Errorf("got %d rows and %v, want the row, read with the settings that the proxy has dropped", len(b.Changes), err)
 	}
@@ -122,27 +135,31 @@ func requirePoolerRejected(t *testing.T, pooled string) {
 	t.Helper()
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
-	p := db.begin(t, wanted)
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
+
 	name := quoted(db.conn.Config().Database)
 	db.url = strings.Replace(db.url, devtest.Postgres(t).Addr(), pooled, 1) + "?sslmode=disable"
-	again := runThrough(t, db, wanted, p.pos)
+	again := tryStart(t, db, wanted, p.pos)
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())", "DROP PUBLICATION "+name)
-	for _, err := range []error{again, runThrough(t, db, wanted, "")} {
-		if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "pooler") || !strings.Contains(err.Error(), "the Postgres server itself") {
+
+	for _, err := range []error{again, tryStart(t, db, wanted, "")} {
+		if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "pooler") ||
+			!strings.Contains(err.Error(), "the Postgres server itself") {
 			t.Errorf("got %v, want to wait because of the pooler, with the direct address as the fix", err)
 		}
 	}
 }
 
-// runThrough calls Open, or PrepareFirstStart if there is no position yet, and returns the error.
-func runThrough(t *testing.T, db *database, wanted columns, from source.Position) error {
+// tryStart calls Open, or PrepareFirstStart if there is no position yet, and returns the error.
+func tryStart(t *testing.T, db *database, wanted columns, from source.Position) error {
 	t.Helper()
-	s := db.open(t, wanted)
+	s := db.newSource(t, wanted)
 	if from == "" {
 		_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 		return err
 	}
+
 	stream, err := s.Open(t.Context(), from, sourcetest.NewStateAfterCrashInSetup())
 	if err == nil {
 		_ = stream.Close()
@@ -160,6 +177,7 @@ func proxy(t *testing.T, ordinary, replication string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
+
 	go func() {
 		for {
 			client, err := l.Accept()
@@ -179,23 +197,28 @@ func forward(ctx context.Context, client net.Conn, ordinary, replication string)
 	if err != nil || !ok {
 		return
 	}
+
 	maps.DeleteFunc(login.Parameters, func(name, _ string) bool {
-		return !slices.Contains([]string{"user", "database", "application_name", "replication", "options", "client_encoding"}, name)
+		return !slices.Contains([]string{"user", "database", "application_name", "replication", "options", "client_encoding"},
+			name)
 	})
 	server := ordinary
 	if login.Parameters["replication"] != "" {
 		server = replication
 	}
+
 	backend, err := new(net.Dialer).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return
 	}
 	message, _ := login.Encode(nil) // it was decoded a moment ago
 	_, _ = backend.Write(message)   // an error shows at the next read
+
 	go func() {
 		defer backend.Close()
 		_, _ = io.Copy(backend, client)
 	}()
+
 	head := make([]byte, 5)
 	for {
 		if _, err := io.ReadFull(backend, head); err != nil {

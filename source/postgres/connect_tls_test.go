@@ -48,19 +48,22 @@ func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source)
 	if err != nil {
 		return err
 	}
+
 	stream, err := s.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		return err
 	}
-	p.do(t, "INSERT INTO products VALUES (1, 'one');")
+
+	p.runSQL(t, "INSERT INTO products VALUES (1, 'one');")
 	if err := stream.Next(t.Context(), new(source.Batch)); err != nil {
 		t.Error(err)
 	}
 	if err := stream.Close(); err != nil {
 		t.Error(err)
 	}
-	p.awaitUnread(t)
-	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s; DELETE FROM products;", p.cfg.Slot, p.cfg.Publication))
+
+	p.awaitSlotReleased(t)
+	p.runSQL(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s; DELETE FROM products;", p.cfg.Slot, p.cfg.Publication))
 	return nil
 }
 
@@ -86,16 +89,20 @@ func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCas
 				// test.
 				err = e.connectAndRead(t, p)
 			}
+
 			if e.what == "" {
 				if err != nil {
-					t.Fatalf("got %v, want it to go well", err)
+					t.Fatalf("got %v, want no error", err)
 				}
 				return
 			}
+
 			var fault *kafkasync.Fault
-			if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || !strings.Contains(fault.What, e.what) || !strings.Contains(fault.Fix, e.fix) {
+			if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || !strings.Contains(fault.What, e.what) ||
+				!strings.Contains(fault.Fix, e.fix) {
 				t.Fatalf("got %v, want %q and the fix %q", err, e.what, e.fix)
 			}
+
 			before := p.cfg
 			p.cfg = e.config(p)
 			defer func() { p.cfg = before }()
@@ -104,7 +111,7 @@ func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCas
 				t.Errorf("check: got %+v, want the one finding with the fix %q", all, e.fix)
 			}
 			if text := fmt.Sprint(err, f); e.password != "" && strings.Contains(text, e.password) {
-				t.Errorf("the password is in %s", text)
+				t.Errorf("got %s, want no password in it", text)
 			}
 		})
 	}
@@ -132,6 +139,7 @@ func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 			t.Error(err)
 		}
 	})
+
 	fixtures := map[string]*checkFixture{}
 	for _, name := range []string{"tls", "cert", "scram"} {
 		if err := s.CreateDatabase(t.Context(), name); err != nil {
@@ -151,16 +159,19 @@ func TestConnect_ReportsCauseOfTLSOrPasswordFailure(t *testing.T) {
 }
 
 func verifyTLS(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFixture) {
-	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
+	ip := s.Addr()
+	name := strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
 	cert, key := clientCertificate(t, s, "cert_cdc")
 	otherCert, otherKey := clientCertificate(t, s, "tls_cdc")
 	stranger, _ := tlsServer(t)
 	strange, strangeKey := clientCertificate(t, stranger, "cert_cdc")
+
 	garbage := filepath.Join(t.TempDir(), "garbage.pem")
 	if err := os.WriteFile(garbage, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	tryEach(t, fixtures, []connectCase{
 		{name: "verified in full", database: "tls", url: name + trusts},
 		{name: "verified by its authority only", database: "tls", url: ip + strings.Replace(trusts, "full", "ca", 1)},
@@ -183,7 +194,8 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFix
 			what: "from this machine without TLS", fix: "set sslmode=verify-full",
 		},
 		{
-			name: "a file that is not there", database: "tls", url: ip + "?sslmode=verify-full&sslrootcert=" + garbage + ".gone",
+			name: "a file that is not there", database: "tls",
+			url:  ip + "?sslmode=verify-full&sslrootcert=" + garbage + ".gone",
 			what: garbage + ".gone: no such file", fix: "correct sslmode, sslrootcert",
 		},
 		{
@@ -196,15 +208,19 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFix
 			what: "requires a client certificate for role cert_cdc", fix: "set sslcert and sslkey",
 		},
 		{
-			name: "a client certificate of another role", database: "cert", url: name + trusts + "&sslcert=" + otherCert + "&sslkey=" + otherKey,
+			name: "a client certificate of another role", database: "cert",
+			url:  name + trusts + "&sslcert=" + otherCert + "&sslkey=" + otherKey,
 			what: "requires a client certificate for role cert_cdc", fix: "whose common name is the role",
 		},
 		{
-			name: "a client certificate of another authority", database: "cert", url: name + trusts + "&sslcert=" + strange + "&sslkey=" + strangeKey,
+			name: "a client certificate of another authority", database: "cert",
+			url:  name + trusts + "&sslcert=" + strange + "&sslkey=" + strangeKey,
 			what: "the server rejects the client certificate of kafkasync", fix: "a CA in the server's ssl_ca_file",
 		},
 	})
+
 	renewCertificates(t, fixtures["tls"], name, stranger.CA(), s.CA())
+
 	plain := newCheckFixture(t, sharedDatabase(t))
 	tryEach(t, map[string]*checkFixture{"plain": plain}, []connectCase{{
 		name: "a server without TLS", database: "plain", url: devtest.Postgres(t).Addr() + "?sslmode=verify-full",
@@ -225,6 +241,7 @@ func renewCertificates(t *testing.T, p *checkFixture, address, before, after str
 			t.Fatal(err)
 		}
 	}
+
 	write(before)
 	e := connectCase{name: "renewed", database: "tls", url: address + "?sslmode=verify-full&sslrootcert=" + file}
 	s, err := postgres.New(e.config(p), postgres.Options{
@@ -233,18 +250,23 @@ func renewCertificates(t *testing.T, p *checkFixture, address, before, after str
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := e.readFrom(t, p, s); err == nil || !strings.Contains(err.Error(), "is not signed by a trusted CA") {
 		t.Errorf("got %v, want the authority refused", err)
 	}
+
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.readFrom(t, p, s); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the TLS settings of the URL cannot be used") {
-		t.Errorf("with an empty file: got %v, want it to wait, and to tell that the file cannot be used", err)
+	err = e.readFrom(t, p, s)
+	if kafkasync.ClassOf(err) != kafkasync.Wait ||
+		!strings.Contains(err.Error(), "the TLS settings of the URL cannot be used") {
+		t.Errorf("with an empty file: got %v, want a fault of class wait about the TLS settings", err)
 	}
+
 	write(after)
 	if err := e.readFrom(t, p, s); err != nil {
-		t.Errorf("with the right authority in the file since: %v", err)
+		t.Errorf("after the CA file was replaced: got %v, want no error", err)
 	}
 }
 
@@ -257,19 +279,25 @@ func clientCertificate(t *testing.T, s *devstack.Postgres, role string) (cert, k
 	return cert, key
 }
 
-// awkward is a password with characters that must be escaped in a URL, or would end a part of it.
-const awkward = `p@ss:w/o?r#d&x=%41+ "'\ü`
+// awkwardPassword is a password with characters that must be escaped in a URL, or would end a part
+// of it.
+const awkwardPassword = `p@ss:w/o?r#d&x=%41+ "'\ü`
 
 func verifyPassword(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFixture) {
-	fixtures["scram"].do(t, "ALTER ROLE scram_cdc PASSWORD '"+strings.ReplaceAll(awkward, "'", "''")+"';")
+	fixtures["scram"].runSQL(t, "ALTER ROLE scram_cdc PASSWORD '"+strings.ReplaceAll(awkwardPassword, "'", "''")+"';")
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
-	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
+	ip := s.Addr()
+	name := strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
+
 	tryEach(t, fixtures, []connectCase{
-		{name: "right", database: "scram", url: ip, password: awkward},
-		{name: "right, without TLS", database: "scram", url: ip + "?sslmode=disable", password: awkward},
-		{name: "bound to the TLS channel", database: "scram", url: name + trusts + "&channel_binding=require", password: awkward},
+		{name: "right", database: "scram", url: ip, password: awkwardPassword},
+		{name: "right, without TLS", database: "scram", url: ip + "?sslmode=disable", password: awkwardPassword},
 		{
-			name: "wrong", database: "scram", url: ip, password: awkward + "!",
+			name: "bound to the TLS channel", database: "scram",
+			url: name + trusts + "&channel_binding=require", password: awkwardPassword,
+		},
+		{
+			name: "wrong", database: "scram", url: ip, password: awkwardPassword + "!",
 			what: "rejects the password of role scram_cdc", fix: "set source.postgres.password",
 		},
 		{
@@ -277,7 +305,8 @@ func verifyPassword(t *testing.T, s *devstack.Postgres, fixtures map[string]*che
 			what: "requires a password for role scram_cdc, but none is configured", fix: "set source.postgres.password",
 		},
 		{
-			name: "no TLS channel to be bound to", database: "scram", url: ip + "?sslmode=disable&channel_binding=require", password: awkward,
+			name: "no TLS channel to be bound to", database: "scram",
+			url: ip + "?sslmode=disable&channel_binding=require", password: awkwardPassword,
 			what: "channel binding", fix: "sslmode=verify-full",
 		},
 	})

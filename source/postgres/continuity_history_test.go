@@ -12,9 +12,9 @@ import (
 func TestOpen_NeedsHistoryFileOnlyAfterPromotion(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	server := ownServer(t, nil)
+	server := startServer(t, nil)
 	db := connectTo(t, server.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)")
-	s, memory, before := db.prepared(t, columns{"public.t": nil})
+	s, memory, before := db.prepareFirstStart(t, columns{"public.t": nil})
 
 	server.becomeStandby(t)
 	must(t, server.Promote(t.Context()))
@@ -26,7 +26,7 @@ func TestOpen_NeedsHistoryFileOnlyAfterPromotion(t *testing.T) {
 	}
 
 	db = connectTo(t, db.url, "SELECT pg_drop_replication_slot('postgres')")
-	p := db.begin(t, columns{"public.t": nil})
+	p := db.startStream(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "public.t c id=1")
+	p.wantLines(t, "public.t c id=1")
 }

@@ -31,6 +31,7 @@ func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 		}
 		all = append(all, rule)
 	}
+
 	router, err := route.New("shop", all, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +62,8 @@ func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
 		{
 			"a partition that another rule would match",
 			[]string{
-				"CREATE TABLE t (id int NOT NULL, region text) PARTITION BY LIST (region)", "CREATE TABLE eu PARTITION OF t FOR VALUES IN ('eu')",
+				"CREATE TABLE t (id int NOT NULL, region text) PARTITION BY LIST (region)",
+				"CREATE TABLE eu PARTITION OF t FOR VALUES IN ('eu')",
 				"ALTER TABLE t REPLICA IDENTITY FULL", "ALTER TABLE eu REPLICA IDENTITY FULL",
 			},
 			[]string{"public.t id id", "public.* - -"},
@@ -112,10 +114,11 @@ func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
-			p := db.begin(t, selectorFromRules(t, c.before...))
+			p := db.startStream(t, selectorFromRules(t, c.before...))
 			db.closeRecorder(t, p)
+
 			db.run(t, c.work)
-			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.AfterPipelineRestart()).wants(t, c.want...)
+			db.resumeStream(t, selectorFromRules(t, c.after...), p).wantLines(t, c.want...)
 		})
 	}
 }
@@ -126,25 +129,35 @@ func TestStream_DecodesOldRowsAfterKeyColumnRename(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
-	p := db.begin(t, selectorFromRules(t, "public.* - -"))
+	p := db.startStream(t, selectorFromRules(t, "public.* - -"))
 	db.closeRecorder(t, p)
-	db.run(t, "INSERT INTO whole VALUES (1)", "INSERT INTO pair VALUES (1, 'a')", "ALTER TABLE whole RENAME id TO product_id", "ALTER TABLE pair RENAME line TO number")
-	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.AfterPipelineRestart())
+
+	db.run(t,
+		"INSERT INTO whole VALUES (1)",
+		"INSERT INTO pair VALUES (1, 'a')",
+		"ALTER TABLE whole RENAME id TO product_id",
+		"ALTER TABLE pair RENAME line TO number")
+	next := db.resumeStream(t, selectorFromRules(t, "public.* - -"), p)
 	db.closeRecorder(t, next)
-	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.AfterPipelineRestart()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
+
+	openRecorder(t, db.newSource(t, selectorFromRules(t, "public.* - -")), p.pos,
+		next.memory.AfterPipelineRestart()).wantLines(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
 func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
-	p := db.begin(t, selectorFromRules(t, "public.* - -"))
+	p := db.startStream(t, selectorFromRules(t, "public.* - -"))
 	db.closeRecorder(t, p)
+
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
 	memory := p.memory.AfterPipelineRestart()
-	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
+	openRecorder(t, db.newSource(t, selectorFromRules(t, "public.* - -")), p.pos,
+		memory).wantLines(t, "public.other c id=2")
+
 	for _, c := range memory.CapturedTables() {
 		if interrupted := c.Until != ""; interrupted != (c.Table == "public.t") {
-			t.Errorf("got %+v, want a gap of public.t that goes on, and none of the other table", c)
+			t.Errorf("got %+v, want an open gap of public.t, and none of the other table", c)
 		}
 	}
 }
@@ -153,13 +166,17 @@ func TestStream_CapturesPartitionedTableWithPrimaryKeysOnlyOnPartitions(t *testi
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2)")
-	p := db.begin(t, selectorFromRules(t, "public.t id id,v"))
+	p := db.startStream(t, selectorFromRules(t, "public.t id id,v"))
+
 	db.run(
-		t, "INSERT INTO t VALUES (1, 1, 0)", "CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)", "INSERT INTO t VALUES (2, 2, 0)",
+		t, "INSERT INTO t VALUES (1, 1, 0)",
+		"CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)",
+		"INSERT INTO t VALUES (2, 2, 0)",
 		"CREATE TABLE t3 PARTITION OF t FOR VALUES FROM (3) TO (4); INSERT INTO t VALUES (7, 3, 0); ALTER TABLE t3 ADD PRIMARY KEY (id)",
 		"UPDATE t SET id = 3 WHERE at = 1", "TRUNCATE t", "INSERT INTO t VALUES (2, 2, 0)", "DELETE FROM t WHERE at = 2",
 	)
-	p.wants(t, "public.t c id=1 v=0", "public.t c id=2 v=0", "public.t c id=7 v=0", "public.t u id=3 v=0 <- id=1", "public.t t", "public.t c id=2 v=0", "public.t d <- id=2")
+	p.wantLines(t, "public.t c id=1 v=0", "public.t c id=2 v=0", "public.t c id=7 v=0", "public.t u id=3 v=0 <- id=1",
+		"public.t t", "public.t c id=2 v=0", "public.t d <- id=2")
 }
 
 // The server describes a partition only before its next row. Until then the decoder knows the key
@@ -173,8 +190,11 @@ func TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges(t *testing.T) {
 		{
 			"detached",
 			[]string{
-				"ALTER TABLE t DETACH PARTITION t1; ALTER TABLE t1 DROP CONSTRAINT t1_pkey, ADD PRIMARY KEY (id)", "UPDATE t1 SET v = 1",
-				"CREATE TABLE t3 PARTITION OF t FOR VALUES FROM (3) TO (4)", "INSERT INTO t VALUES (3, 3, 0)", "UPDATE t SET v = 1 WHERE at = 3",
+				"ALTER TABLE t DETACH PARTITION t1; ALTER TABLE t1 DROP CONSTRAINT t1_pkey, ADD PRIMARY KEY (id)",
+				"UPDATE t1 SET v = 1",
+				"CREATE TABLE t3 PARTITION OF t FOR VALUES FROM (3) TO (4)",
+				"INSERT INTO t VALUES (3, 3, 0)",
+				"UPDATE t SET v = 1 WHERE at = 3",
 			},
 			[]string{"public.t1 u id=1", "public.t c id=3 at=3", "public.t u id=3 at=3"},
 		},
@@ -186,14 +206,16 @@ func TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int, at int, v int, PRIMARY KEY (id, at)) PARTITION BY RANGE (at)",
-				"CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (1) TO (2)", "CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (2) TO (3)")
+				"CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (1) TO (2)",
+				"CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (2) TO (3)")
 			name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 			// This publishes t1 immediately.
 			db.run(t, "CREATE PUBLICATION "+name+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
-			p := db.begin(t, selectorFromRules(t, "public.* - -"))
+			p := db.startStream(t, selectorFromRules(t, "public.* - -"))
+
 			db.run(t, "INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)")
 			db.run(t, c.work...)
-			p.wants(t, append([]string{"public.t c id=1 at=1", "public.t c id=2 at=2"}, c.want...)...)
+			p.wantLines(t, append([]string{"public.t c id=1 at=1", "public.t c id=2 at=2"}, c.want...)...)
 		})
 	}
 }
@@ -203,14 +225,17 @@ func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int NOT NULL) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id), UNIQUE (v)) FOR VALUES FROM (1) TO (2)",
 		"CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)")
-	p := db.begin(t, selectorFromRules(t, "public.t id id"))
-	db.run(t, "ALTER TABLE t1 REPLICA IDENTITY USING INDEX t1_v_key", "INSERT INTO t VALUES (1, 1, 0)", "INSERT INTO t VALUES (2, 2, 0)", "UPDATE t SET id = 3 WHERE id = 1")
-	var b source.Batch
-	var err error
-	for err == nil {
-		err = p.stream.Next(t.Context(), &b)
-	}
-	if want := `the replica identity of public.t lacks column "id"`; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+	p := db.startStream(t, selectorFromRules(t, "public.t id id"))
+
+	db.run(t,
+		"ALTER TABLE t1 REPLICA IDENTITY USING INDEX t1_v_key",
+		"INSERT INTO t VALUES (1, 1, 0)",
+		"INSERT INTO t VALUES (2, 2, 0)",
+		"UPDATE t SET id = 3 WHERE id = 1")
+	err := p.readUntilError(t)
+
+	want := `the replica identity of public.t lacks column "id"`
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 }
@@ -220,14 +245,12 @@ func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 func TestStream_ListsCurrentColumnsInErrorAfterColumnRename(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
-	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
+	p := db.startStream(t, selectorFromRules(t, "public.t - id,slug"))
+
 	db.run(t, "INSERT INTO t VALUES (1, 'a'); ALTER TABLE t RENAME slug TO permalink; INSERT INTO t VALUES (2, 'b')")
-	var b source.Batch
-	var err error
-	for err == nil {
-		err = p.stream.Next(t.Context(), &b)
-	}
-	if want := "the table's columns are id, permalink"; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+	err := p.readUntilError(t)
+	want := "the table's columns are id, permalink"
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 }
@@ -239,18 +262,25 @@ func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")
 	wanted := columns{"public.t": nil, "public.pair": nil, "public.whole": nil}
-	p := db.begin(t, wanted)
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
-	db.run(t, "INSERT INTO pair VALUES (1, 'a')", "INSERT INTO whole VALUES (1, 1)", "DROP TABLE pair", "DROP TABLE whole", "INSERT INTO t VALUES (1)")
+
+	db.run(t,
+		"INSERT INTO pair VALUES (1, 'a')",
+		"INSERT INTO whole VALUES (1, 1)",
+		"DROP TABLE pair",
+		"DROP TABLE whole",
+		"INSERT INTO t VALUES (1)")
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
 	for range 2 {
 		// The first stream confirms nothing, so the second one must still know the dropped tables.
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
+		p = db.resumeStream(t, wanted, p)
 		from := p.pos
-		p.wants(t, want...)
+		p.wantLines(t, want...)
 		db.closeRecorder(t, p)
 		p.pos = from
 	}
+
 	if got := covered(p.memory); !slices.Equal(got, []string{"public.t"}) {
 		t.Errorf("got %q covered, want public.t alone", got)
 	}
@@ -262,11 +292,13 @@ func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
 func TestCapture_TracksOrderOfPrimaryKeyColumns(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
-	p := db.begin(t, columns{"public.pair": nil})
+	p := db.startStream(t, columns{"public.pair": nil})
+
 	order := func(want string) func() bool {
 		return func() bool { return strings.HasSuffix(p.memory.CapturedTables()[0].ID, want) }
 	}
 	eventually(t, order(`["a\"[b","b"]`))
+
 	// The new table makes refresh read the keys again.
 	db.run(t, `ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (b, "a""[b")`, "CREATE TABLE another (id int)")
 	eventually(t, order(`["b","a\"[b"]`))
@@ -285,30 +317,41 @@ func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
 	}{
 		{"another column", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)", []string{"public.* - -"}, true},
 		{
-			"another column under the old name", "ALTER TABLE t DROP COLUMN id; ALTER TABLE t RENAME code TO id; ALTER TABLE t ADD PRIMARY KEY (id)",
+			"another column under the old name",
+			"ALTER TABLE t DROP COLUMN id; ALTER TABLE t RENAME code TO id; ALTER TABLE t ADD PRIMARY KEY (id)",
 			[]string{"public.* - -"},
 			true,
 		},
 		{"the same column under another name", "ALTER TABLE t RENAME id TO t_id", []string{"public.* - -"}, false},
-		{"a rule with a key of its own", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)", []string{"public.t id id", "public.* - -"}, false},
+		{
+			"a rule with a key of its own", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)",
+			[]string{"public.t id id", "public.* - -"},
+			false,
+		},
 	} {
 		for _, down := range []bool{false, true} {
 			t.Run(c.name+map[bool]string{true: " while nobody reads"}[down], func(t *testing.T) {
-				db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)", "ALTER TABLE t REPLICA IDENTITY FULL")
-				p := db.begin(t, selectorFromRules(t, c.rules...))
+				db := newDatabase(t,
+					"CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)",
+					"INSERT INTO t VALUES (1, 7)",
+					"ALTER TABLE t REPLICA IDENTITY FULL")
+				p := db.startStream(t, selectorFromRules(t, c.rules...))
 				eventually(t, func() bool { return strings.HasSuffix(p.memory.CapturedTables()[0].ID, `["id"]`) })
+
 				if down {
 					db.closeRecorder(t, p)
 				}
 				db.run(t, c.work)
 				if down {
-					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.AfterPipelineRestart())
+					p = db.resumeStream(t, selectorFromRules(t, c.rules...), p)
 				}
+
 				awaitVerdicts(t, db, p)
 				gaps := p.memory.Gaps()
-				if found := slices.ContainsFunc(gaps, func(g source.Gap) bool {
+				found := slices.ContainsFunc(gaps, func(g source.Gap) bool {
 					return g.Table == "public.t" && strings.Contains(g.Cause, "new ids") && g.To != ""
-				}); found != c.gap {
+				})
+				if found != c.gap {
 					t.Errorf("got the gaps %+v, want one of public.t: %t", gaps, c.gap)
 				}
 			})

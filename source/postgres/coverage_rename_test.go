@@ -108,7 +108,7 @@ func newRenameFixture(t *testing.T, allTables bool) *renameFixture {
 		f.db.run(t, "CREATE PUBLICATION "+quoted(f.db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	}
 
-	f.source = f.db.open(t, liveSchemas{})
+	f.source = f.db.newSource(t, liveSchemas{})
 	memory := sourcetest.NewState()
 	head, err := f.source.PrepareFirstStart(t.Context(), memory)
 	must(t, err)
@@ -127,10 +127,10 @@ func (f *renameFixture) catchUp(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
-	for b := new(source.Batch); ahead(t, end, f.p.pos); {
+	for b := new(source.Batch); isAhead(t, end, f.p.pos); {
 		must(t, f.p.stream.Next(ctx, b))
 		for i := range b.Changes {
-			f.p.lines = append(f.p.lines, lineOf(&b.Changes[i]))
+			f.p.lines = append(f.p.lines, formatChange(&b.Changes[i]))
 		}
 		if b.Pos != "" {
 			f.p.pos = b.Pos
@@ -141,7 +141,7 @@ func (f *renameFixture) catchUp(t *testing.T) {
 func (f *renameFixture) reopen(t *testing.T) {
 	t.Helper()
 	lines := f.p.lines
-	f.source = f.db.open(t, liveSchemas{})
+	f.source = f.db.newSource(t, liveSchemas{})
 	f.p = openRecorder(t, f.source, f.p.pos, f.p.memory.AfterPipelineRestart())
 	f.p.lines = lines
 }
@@ -156,7 +156,8 @@ type write struct {
 // writes returns the rows of the tables that are captured now.
 func (f *renameFixture) writes(t *testing.T) []write {
 	t.Helper()
-	rows, _ := f.db.conn.Query(t.Context(), `SELECT target || ' c id=' || id, target::text, lsn::text FROM writes WHERE target::text ^@ 'live' ORDER BY id`)
+	rows, _ := f.db.conn.Query(t.Context(),
+		`SELECT target || ' c id=' || id, target::text, lsn::text FROM writes WHERE target::text ^@ 'live' ORDER BY id`)
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[write])
 	must(t, err)
 	return all
@@ -166,7 +167,8 @@ func (f *renameFixture) writes(t *testing.T) []write {
 // table under its current name.
 func (f *renameFixture) awaitCapture(t *testing.T) {
 	t.Helper()
-	want := strings.Fields(query(t, f.db.url, `SELECT string_agg(target || ':' || target::oid, ' ') FROM targets WHERE target::text ^@ 'live'`))
+	want := strings.Fields(query(t, f.db.url,
+		`SELECT string_agg(target || ':' || target::oid, ' ') FROM targets WHERE target::text ^@ 'live'`))
 
 	now := time.Now()
 	eventually(t, func() bool { return f.source.LastCatalogPollTime().After(now) })
@@ -191,7 +193,7 @@ func (f *renameFixture) requireNothingLost(t *testing.T) {
 
 	gaps := f.p.memory.Gaps()
 	for _, w := range f.writes(t) {
-		inGap := slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Table == w.Table && !ahead(t, w.LSN, g.To) })
+		inGap := slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Table == w.Table && !isAhead(t, w.LSN, g.To) })
 		if !inGap && !slices.Contains(f.p.lines, w.Line) {
 			t.Errorf("got %q and the gaps %+v, want %q or a gap that ends after %s", f.p.lines, gaps, w.Line, w.LSN)
 		}

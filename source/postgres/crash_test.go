@@ -85,7 +85,7 @@ func TestCrash_LeavesNoSessionOnServer(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			url := ownServer(t, map[string]string{"synchronous_standby_names": "absent"}).url("postgres")
+			url := startServer(t, map[string]string{"synchronous_standby_names": "absent"}).url("postgres")
 			connectTo(t, url, "SET synchronous_commit = local", "CREATE TABLE t (id int PRIMARY KEY)").run(t, c.obstacle...)
 			s, _ := sourceWithLog(t, url, "shop", columns{"public.t": nil})
 			crash := crashable(s)
@@ -107,7 +107,7 @@ func TestCrash_LeavesNoSessionOnServer(t *testing.T) {
 func TestCrash_NextRunCancelsOnlyItsOwnAbandonedCommit(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	f := newSyncFixture(t, ownServer(t, nil))
+	f := newSyncFixture(t, startServer(t, nil))
 	f.db.run(t, "CREATE ROLE other LOGIN", "GRANT other TO cdc", "CREATE DATABASE elsewhere")
 	f.setStandbys(t, "absent")
 
@@ -131,7 +131,7 @@ func TestCrash_NextRunCancelsOnlyItsOwnAbandonedCommit(t *testing.T) {
 	f.await(t, "SELECT count(*) = 4 "+abandoned)
 
 	f.db.run(t, "INSERT INTO t VALUES (1)")
-	f.stream.wants(t, "public.t c id=1")
+	f.stream.wantLines(t, "public.t c id=1")
 	f.confirm(t)
 	f.await(t, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ^@ 'DO'") // the run's own heartbeat follows
 

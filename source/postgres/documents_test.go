@@ -22,14 +22,19 @@ func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 
 // typeTables creates the table v, with a column of each type, and a table for each type of key.
 func typeTables(t *testing.T) (*dualFormatReader, []route.Column, []string) {
-	schema, columns, tables := []string{madeTypes}, []string{"id serial PRIMARY KEY"}, []string{"public.v"}
+	schema := []string{customTypesSQL}
+	columns := []string{"id serial PRIMARY KEY"}
+	tables := []string{"public.v"}
 	payload := []route.Column{{Name: "id", Source: "id"}}
+
 	var inserts []string
 	for i, k := range typeCases() {
 		column := fmt.Sprintf("c%d", i)
-		columns, payload = append(columns, column+" "+k.name), append(payload, route.Column{Name: column, Source: column})
+		columns = append(columns, column+" "+k.name)
+		payload = append(payload, route.Column{Name: column, Source: column})
 		if k.keyed {
-			schema, tables = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name)), append(tables, fmt.Sprintf("public.k%d", i))
+			schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name))
+			tables = append(tables, fmt.Sprintf("public.k%d", i))
 		}
 		for _, s := range k.values {
 			inserts = append(inserts, fmt.Sprintf("INSERT INTO v (%s) VALUES ((%s)::%s)", column, s.sql, k.name))
@@ -38,6 +43,8 @@ func typeTables(t *testing.T) (*dualFormatReader, []route.Column, []string) {
 			}
 		}
 	}
-	r := newDualFormatReader(t, strings.Join(schema, ";"), "CREATE TABLE v ("+strings.Join(columns, ", ")+")", strings.Join(inserts, ";"))
+
+	r := newDualFormatReader(t, strings.Join(schema, ";"), "CREATE TABLE v ("+strings.Join(columns, ", ")+")",
+		strings.Join(inserts, ";"))
 	return r, payload, tables
 }

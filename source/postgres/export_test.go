@@ -27,6 +27,7 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	conn, err := server.Connect(t.Context(), s.dialer.PinnedToStream())
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close(t.Context(), conn)
+
 	s.dialer.FollowStream(original)
 	loader := s.queries.NewLoader(func() source.Position { return original.Encode() })
 	defer loader.Close(t.Context())
@@ -28,16 +29,20 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 			t.Errorf("a store that follows %s: got %v, want an error only for another server", id, err)
 		}
 	}
-	original.Started, original.LSN = "1", original.LSN+1<<40 // the test server plays the clone
+
+	original.Started = "1"
+	original.LSN = original.LSN + 1<<40 // the test server plays the clone
 	s.dialer.FollowStream(original)
 	if _, err := s.Read(t.Context()); !errors.Is(err, server.ErrOtherServer) {
 		t.Errorf("a backfill: got %v, want %v", err, server.ErrOtherServer)
 	}
+
 	ahead := s.queries.NewLoader(original.Encode)
 	defer ahead.Close(t.Context())
 	if _, err := ahead.QueryValue(t.Context(), "SELECT 1"); !errors.Is(err, server.ErrOtherServer) {
 		t.Errorf("a store: got %v, want %v", err, server.ErrOtherServer)
 	}
+
 	checkpoint := original
 	checkpoint.LSN -= 1 << 40
 	finder := s.NewAffectedDocumentFinder(checkpoint.Encode)
@@ -45,6 +50,7 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 	if err := finder.AwaitVisible(t.Context(), []source.Commit{{Xid: 3}}); err == nil {
 		t.Error("a lookup: got no error, want one for another server")
 	}
+
 	if found, err := s.dialer.ProbeAddress(t.Context(), original); err != nil || found.Same {
 		t.Errorf("a stream: got %+v and %v, want another server", found, err)
 	}

@@ -97,11 +97,11 @@ func TestMigration_HasSameOutcomeWhetherRunningOrDown(t *testing.T) {
 				runInSchema(t, db, schemaOfCase(i), "CREATE SCHEMA "+schemaOfCase(i)+"; "+c.schema)
 			}
 
-			p := db.begin(t, selector)
+			p := db.startStream(t, selector)
 			awaitVerdicts(t, db, p)
 
 			stop := func() { db.closeRecorder(t, p) }
-			start := func() { p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart()) }
+			start := func() { p = db.resumeStream(t, selector, p) }
 
 			if mode == "down" {
 				stop()
@@ -137,15 +137,15 @@ func TestMigration_FirstRowOfPartitionIsStoredBeforePositionPassesIt(t *testing.
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil}
 	db := newDatabase(t, partitionedTable)
-	p := db.begin(t, selector)
+	p := db.startStream(t, selector)
 	awaitVerdicts(t, db, p)
 
 	db.run(t, "INSERT INTO t VALUES (21)")
-	p.wants(t, "public.t c id=21")
+	p.wantLines(t, "public.t c id=21")
 	db.closeRecorder(t, p)
 
 	db.run(t, "TRUNCATE high")
-	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
 	if got := outcomeOf(p.memory, "public.t"); got != gap {
@@ -157,14 +157,14 @@ func TestMigration_TruncateIsStoredBeforePositionPassesIt(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil}
 	db := newDatabase(t, partitionedTable)
-	p := db.begin(t, selector)
+	p := db.startStream(t, selector)
 	awaitVerdicts(t, db, p)
 
 	db.run(t, "TRUNCATE t")
-	p.wants(t, "public.t t")
+	p.wantLines(t, "public.t t")
 	db.closeRecorder(t, p)
 
-	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
 	if got := outcomeOf(p.memory, "public.t"); got != nothing {
@@ -176,14 +176,14 @@ func TestMigration_OlderTransactionMayFillNewPartition(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil}
 	db := newDatabase(t, partitionedTable)
-	p := db.begin(t, selector)
+	p := db.startStream(t, selector)
 	db.closeRecorder(t, p)
 
 	older := connectTo(t, db.url, "BEGIN", "SELECT pg_current_xact_id()")
 	db.run(t, likeNext+"; "+attachNext)
 	older.run(t, "INSERT INTO t VALUES (31)", "COMMIT")
 
-	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
 	if got := outcomeOf(p.memory, "public.t"); got != nothing {
@@ -195,16 +195,18 @@ func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil, "public.rekeyed": nil}
 	db := newDatabase(t, plainTable, "CREATE TABLE rekeyed (LIKE t INCLUDING ALL); INSERT INTO rekeyed SELECT * FROM t")
-	p := db.begin(t, selector)
+	p := db.startStream(t, selector)
 	db.closeRecorder(t, p)
 
 	// An earlier release leaves no definitions, but the keys in the list of captured tables.
 	if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
 		t.Fatal(err)
 	}
-	db.run(t, "ALTER TABLE t ALTER code TYPE bigint", "ALTER TABLE rekeyed DROP CONSTRAINT rekeyed_pkey, ADD PRIMARY KEY (code)")
+	db.run(t,
+		"ALTER TABLE t ALTER code TYPE bigint",
+		"ALTER TABLE rekeyed DROP CONSTRAINT rekeyed_pkey, ADD PRIMARY KEY (code)")
 
-	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
 	if gaps := p.memory.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.rekeyed" {
@@ -215,18 +217,19 @@ func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
 func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil, "public.other": nil}
-	db := newDatabase(t, partitionedTable, "CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
-	p := db.begin(t, selector)
+	db := newDatabase(t, partitionedTable,
+		"CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
+	p := db.startStream(t, selector)
 	awaitVerdicts(t, db, p)
 	db.closeRecorder(t, p)
 
 	db.run(t, "VACUUM FULL low", "ALTER TABLE other ALTER code TYPE text")
 	locker := connectTo(t, db.url, "BEGIN", "LOCK low")
-	p = openRecorder(t, db.open(t, selector), p.pos, p.memory.AfterPipelineRestart())
+	p = db.resumeStream(t, selector, p)
 
 	eventually(t, func() bool {
 		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
-		p.read(t, len(p.lines)+1)
+		p.readLines(t, len(p.lines)+1)
 		return outcomeOf(p.memory, "public.other") == gap
 	})
 
@@ -265,7 +268,7 @@ func TestMigration_ManualsKeyRecipesFailNoUpdate(t *testing.T) {
 		t.Run(fmt.Sprint("recipe ", i+1), func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE members (team int, email text, visits int, PRIMARY KEY (team, email))",
 				"INSERT INTO members VALUES (1, 'A@example.com', 0), (1, 'b@example.com', 0)")
-			p := db.begin(t, columns{"public.members": nil})
+			p := db.startStream(t, columns{"public.members": nil})
 
 			for _, statement := range recipe {
 				db.run(t, statement, "UPDATE members SET visits = visits + 1")
@@ -282,8 +285,10 @@ func TestMigration_ManualsKeyRecipesFailNoUpdate(t *testing.T) {
 
 func TestUnpublish_RemovesKeylessTableThatBecamePartition(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, "CREATE TABLE visits (id int PRIMARY KEY, day int NOT NULL)", "CREATE TABLE other (id int PRIMARY KEY)")
-	db.begin(t, columns{"public.visits": nil, "public.other": nil})
+	db := newDatabase(t,
+		"CREATE TABLE visits (id int PRIMARY KEY, day int NOT NULL)",
+		"CREATE TABLE other (id int PRIMARY KEY)")
+	db.startStream(t, columns{"public.visits": nil, "public.other": nil})
 
 	db.run(t, `ALTER TABLE visits RENAME TO visits_old; ALTER TABLE visits_old DROP CONSTRAINT visits_pkey;
 		CREATE TABLE visits (LIKE visits_old) PARTITION BY RANGE (day);
@@ -291,7 +296,7 @@ func TestUnpublish_RemovesKeylessTableThatBecamePartition(t *testing.T) {
 		INSERT INTO visits VALUES (1, 1)`)
 
 	db.execUntilSuccess(t, "UPDATE visits SET day = 2")
-	if got := db.published(t); got != "other" {
+	if got := db.publishedTables(t); got != "other" {
 		t.Errorf("got %s published, want other", got)
 	}
 }
@@ -299,19 +304,19 @@ func TestUnpublish_RemovesKeylessTableThatBecamePartition(t *testing.T) {
 func TestUnpublish_RemovesCapturedTableThatBecamePartition(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, partitionedTable)
-	p := db.begin(t, columns{"public.t": nil, "public.spare": nil})
+	p := db.startStream(t, columns{"public.t": nil, "public.spare": nil})
 
 	db.run(t, attachSpare)
 	eventually(t, func() bool { return query(t, db.url, "SELECT count(*)::text FROM pg_publication_rel") == "1" })
 
 	db.run(t, "INSERT INTO spare VALUES (31)")
-	p.wants(t, "public.t c id=31")
+	p.wantLines(t, "public.t c id=31")
 }
 
 func TestUnpublish_SaysThatUpdatesFailWhileTableIsLocked(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE other (id int PRIMARY KEY)")
-	s, memory, head := db.prepared(t, columns{"public.t": nil, "public.other": nil})
+	s, memory, head := db.prepareFirstStart(t, columns{"public.t": nil, "public.other": nil})
 
 	// This is the lock of CREATE INDEX CONCURRENTLY.
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
@@ -319,7 +324,8 @@ func TestUnpublish_SaysThatUpdatesFailWhileTableIsLocked(t *testing.T) {
 	openRecorder(t, s, head, memory.AfterPipelineRestart())
 
 	const want = "the application's UPDATE and DELETE on public.t fail"
-	if got := fmt.Sprint(s.CaptureProblems()["public.t"]); !strings.Contains(got, want) || !strings.Contains(got, "index build") {
+	got := fmt.Sprint(s.CaptureProblems()["public.t"])
+	if !strings.Contains(got, want) || !strings.Contains(got, "index build") {
 		t.Errorf("got %q, want %q and the advice to wait for an index build", got, want)
 	}
 

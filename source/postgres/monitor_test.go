@@ -56,10 +56,16 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	// With these settings the server keeps only two small segments for itself.
-	server := ownServer(t, map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "max_slot_wal_keep_size": "120MB", "full_page_writes": "off"})
+	server := startServer(t, map[string]string{
+		"min_wal_size":           "32MB",
+		"max_wal_size":           "32MB",
+		"max_slot_wal_keep_size": "120MB",
+		"full_page_writes":       "off",
+	})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
+
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (x text)")
 	s, j := sourceWithLog(t, db.url, "shop", columns{"public.t": nil})
 	memory := sourcetest.NewState()
@@ -67,27 +73,34 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	// The monitor reads the horizon after its first check of the slot.
 	eventually(t, func() bool { return s.RetainedBytes() > 0 && s.CurrentHorizon() != "" })
 	if text := j.String(); text != "" {
-		t.Errorf("a healthy slot: got the log %s", text)
+		t.Errorf("a healthy slot: got the log %s, want no warning", text)
 	}
 
 	blocker := connectTo(t, db.url, "BEGIN", "INSERT INTO other VALUES ('')")
 	// The slot's restart_lsn advances only at a record of running transactions, which a checkpoint
 	// writes. The server counts in segments of 16 MB, so the limit is between 112 and 128 MB, and
 	// 70 MB of WAL are needed to leave less than half of it.
-	db.run(t, "CHECKPOINT", "INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 70000)", "INSERT INTO t VALUES (1)", "CHECKPOINT")
-	p.read(t, 1)
+	db.run(t,
+		"CHECKPOINT",
+		"INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 70000)",
+		"INSERT INTO t VALUES (1)",
+		"CHECKPOINT")
+	p.readLines(t, 1)
 	if err := p.stream.Confirm(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
+
 	db.closeRecorder(t, p)
 	kept, err := s.CheckLogRetained(t.Context(), p.pos, time.Now()) // as during a pause
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
+
 	p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart()) // a new stream checks the slot at once
 	want := fmt.Sprintf("an open transaction: process %d (", blocker.conn.PgConn().PID())
 	eventually(t, func() bool { return strings.Contains(j.String(), want) })
@@ -100,19 +113,20 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 
 	// When the limit is exceeded, the server ends the walsender and invalidates the slot.
 	db.run(t, "INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 120000)", "CHECKPOINT")
-	var b source.Batch
-	for err == nil {
-		err = p.stream.Next(t.Context(), &b)
-	}
+	_ = p.readUntilError(t)
+
 	eventually(t, func() bool {
 		_, err = s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		return kafkasync.ClassOf(err) == kafkasync.Stop
 	})
-	if !strings.Contains(err.Error(), "was invalidated") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
-		t.Errorf("got %v, want an invalidated slot and the way out", err)
+	if !strings.Contains(err.Error(), "was invalidated") ||
+		!strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+		t.Errorf("got %v, want an invalidated slot and the recover command", err)
 	}
-	if _, err := s.CheckLogRetained(t.Context(), p.pos, time.Now()); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "was invalidated") {
-		t.Errorf("got %v, want a pause to notice it too", err)
+
+	_, err = s.CheckLogRetained(t.Context(), p.pos, time.Now())
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "was invalidated") {
+		t.Errorf("got %v, want the invalidated slot reported during a pause too", err)
 	}
 }
 
@@ -126,12 +140,14 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	db.run(t, "INSERT INTO t VALUES (-1)")
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	stream, ok := p.stream.(source.LagReporter)
 	if !ok {
-		t.Fatal("got a stream that does not tell what nobody has read")
+		t.Fatal("got a stream without Behind, want a source.LagReporter")
 	}
+
 	db.run(t, "INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 2000) n")
 	var since time.Time
 	eventually(t, func() bool {
@@ -142,7 +158,8 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	if !since.IsZero() {
 		t.Errorf("got a stream that was caught up at %s, want none: a reconnect would reset the lag", since)
 	}
-	p.read(t, 2001)
+
+	p.readLines(t, 2001)
 	var b source.Batch
 	db.run(t, "INSERT INTO t VALUES (0)") // one more change, so that Next returns
 	for bytes := int64(1); bytes != 0; bytes, _ = stream.Behind() {
@@ -168,12 +185,14 @@ func newStallingProxy(t *testing.T, server string) *stallingProxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := &stallingProxy{Listener: l}
 	n.changed = sync.NewCond(&n.mu)
 	t.Cleanup(func() {
 		_ = l.Close()
-		n.lose(0)
+		n.stallUpTo(0)
 	})
+
 	go func() {
 		for {
 			client, err := l.Accept()
@@ -184,15 +203,16 @@ func newStallingProxy(t *testing.T, server string) *stallingProxy {
 			n.count++
 			number := n.count
 			n.mu.Unlock()
-			go n.carry(context.WithoutCancel(t.Context()), number, client, server)
+			go n.forward(context.WithoutCancel(t.Context()), number, client, server)
 		}
 	}()
 	return n
 }
 
-func (n *stallingProxy) carry(ctx context.Context, number int, client net.Conn, server string) {
+func (n *stallingProxy) forward(ctx context.Context, number int, client net.Conn, server string) {
 	defer client.Close()
-	n.passes(number)
+	n.awaitUnstalled(number)
+
 	backend, err := new(net.Dialer).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return
@@ -208,15 +228,15 @@ func (n *stallingProxy) pump(number int, to, from net.Conn) {
 	some := make([]byte, 8192)
 	for {
 		read, err := from.Read(some)
-		n.passes(number)
+		n.awaitUnstalled(number)
 		if _, failed := to.Write(some[:read]); err != nil || failed != nil {
 			return
 		}
 	}
 }
 
-// passes waits until the connection with that number is not stalled.
-func (n *stallingProxy) passes(number int) {
+// awaitUnstalled waits until the connection with that number is not stalled.
+func (n *stallingProxy) awaitUnstalled(number int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for number <= n.lost {
@@ -224,15 +244,15 @@ func (n *stallingProxy) passes(number int) {
 	}
 }
 
-// lose stalls the connections up to that number, and resumes all others.
-func (n *stallingProxy) lose(first int) {
+// stallUpTo stalls the connections up to that number, and resumes all others.
+func (n *stallingProxy) stallUpTo(first int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lost = first
 	n.changed.Broadcast()
 }
 
-func (n *stallingProxy) soFar() int {
+func (n *stallingProxy) connections() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.count
@@ -244,21 +264,26 @@ func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Sour
 	server := devtest.Postgres(t)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	n := newStallingProxy(t, server.Addr())
+
 	name := db.conn.Config().Database
-	s, err := postgres.New(postgres.Config{URL: strings.Replace(db.url, server.Addr(), n.Addr().String(), 1) + "?sslmode=disable", Slot: name, Publication: name}, postgres.Options{
-		Pipeline: "shop", Application: "kafkasync test", Node: "a", Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler),
+	url := strings.Replace(db.url, server.Addr(), n.Addr().String(), 1) + "?sslmode=disable"
+	s, err := postgres.New(postgres.Config{URL: url, Slot: name, Publication: name}, postgres.Options{
+		Pipeline: "shop", Application: "kafkasync test", Node: "a",
+		Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "public.t c id=1")
+	p.wantLines(t, "public.t c id=1")
 	return n, db, s, p
 }
 
@@ -270,28 +295,30 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	if err := s.CheckReachable(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n.lose(all)
+
+	n.stallUpTo(all)
 	lost := time.Now()
-	var b source.Batch
-	var err error
-	for err == nil {
-		err = p.stream.Next(t.Context(), &b)
-	}
+	err := p.readUntilError(t)
 	t.Logf("noticed after %s: %v", time.Since(lost).Round(time.Millisecond), err)
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not respond to node a") {
-		t.Errorf("got %v, want to wait for a server that does not answer, and who says so", err)
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) ||
+		!strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not respond to node a") {
+		t.Errorf("got %v, want an unreachable server, with its address and the node's name", err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := s.CheckReachable(ctx); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server does not respond") {
-		t.Errorf("got %v, want that the server does not answer", err)
+	if err := s.CheckReachable(ctx); !kafkasync.Unreachable(err) ||
+		!strings.Contains(err.Error(), "the server does not respond") {
+		t.Errorf("got %v, want a server that does not respond", err)
 	}
+
 	if err := p.stream.Close(); err != nil {
 		t.Error(err)
 	}
-	n.lose(0)
+
+	n.stallUpTo(0)
 	db.run(t, "INSERT INTO t VALUES (2)")
-	openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart()).wants(t, "public.t c id=2")
+	openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart()).wantLines(t, "public.t c id=2")
 }
 
 // A walsender that decodes a huge transaction is silent for minutes, but its server accepts new
@@ -300,22 +327,26 @@ func TestWatchdog_KeepsSilentStreamOpenWhileServerAcceptsNewConnections(t *testi
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	n, db, _, p := streamThroughProxy(t)
-	before := n.soFar()
-	n.lose(before)
+
+	before := n.connections()
+	n.stallUpTo(before)
 	db.run(t, "INSERT INTO t VALUES (2)")
 	// Wait longer than the watchdog needs to abandon an unresponsive server.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	var b source.Batch
 	var err error
 	for err == nil && len(b.Changes) == 0 {
 		err = p.stream.Next(ctx, &b)
 	}
-	if !errors.Is(err, context.DeadlineExceeded) || n.soFar() == before {
-		t.Fatalf("got %v after %d new connections, want the stream to wait, and the server to have been asked", err, n.soFar()-before)
+	if !errors.Is(err, context.DeadlineExceeded) || n.connections() == before {
+		t.Fatalf("got %v after %d new connections, want the stream to wait, and the server to have been asked",
+			err, n.connections()-before)
 	}
-	n.lose(0)
-	p.wants(t, "public.t c id=1", "public.t c id=2")
+
+	n.stallUpTo(0)
+	p.wantLines(t, "public.t c id=1", "public.t c id=2")
 }
 
 func TestCheckReachable_RejectionCountsAsReachable(t *testing.T) {
@@ -323,16 +354,20 @@ func TestCheckReachable_RejectionCountsAsReachable(t *testing.T) {
 	db := newDatabase(t)
 	_, address, _ := strings.Cut(db.url, "@")
 	db.url = "postgres://nobody-of-that-name@" + address
-	if err := db.open(t, columns{}).CheckReachable(t.Context()); err == nil || kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "nobody-of-that-name") {
+
+	err := db.newSource(t, columns{}).CheckReachable(t.Context())
+	if err == nil || kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "nobody-of-that-name") {
 		t.Errorf("got %v, want a server that does not know the role", err)
 	}
+
 	for url, want := range map[string]string{
 		"postgres://postgres@127.0.0.1:1/shop": "nothing is listening",
 		"postgres://postgres@nowhere.invalid/": "cannot be resolved",
 	} {
 		db.url = url
-		if err := db.open(t, columns{}).CheckReachable(t.Context()); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want that nobody is reached: %s", url, err, want)
+		err := db.newSource(t, columns{}).CheckReachable(t.Context())
+		if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an unreachable server and %q", url, err, want)
 		}
 	}
 }

@@ -36,6 +36,7 @@ func connectTo(t *testing.T, url string, schema ...string) *database {
 	if db.conn, err = pgx.Connect(t.Context(), db.url); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = db.conn.Close(context.WithoutCancel(t.Context())) })
 	db.run(t, schema...)
 	return db
@@ -67,23 +68,26 @@ func (db *database) withLimitedRole(t *testing.T, publishes string) (_ *database
 	t.Helper()
 	name := db.conn.Config().Database
 	role = pgx.Identifier{name}.Sanitize()
-	db.run(t, "CREATE ROLE "+role+" LOGIN REPLICATION", "CREATE PUBLICATION "+role+" "+publishes+" WITH (publish_via_partition_root = true)")
+	db.run(t,
+		"CREATE ROLE "+role+" LOGIN REPLICATION",
+		"CREATE PUBLICATION "+role+" "+publishes+" WITH (publish_via_partition_root = true)")
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+role, "DROP ROLE "+role) })
 	return &database{url: strings.Replace(db.url, "postgres@", name+"@", 1), conn: db.conn}, role
 }
 
-func (db *database) open(t *testing.T, selector source.Selector) *postgres.Source {
+func (db *database) newSource(t *testing.T, selector source.Selector) *postgres.Source {
 	t.Helper()
-	return db.openIn(t, selector, t.TempDir())
+	return db.newSourceIn(t, selector, t.TempDir())
 }
 
-// openIn is like open, with a directory for spool files.
-func (db *database) openIn(t *testing.T, selector source.Selector, dir string) *postgres.Source {
+// newSourceIn is like newSource, with a directory for spool files.
+func (db *database) newSourceIn(t *testing.T, selector source.Selector, dir string) *postgres.Source {
 	t.Helper()
 	// All databases of a server share the names of slots, so the slot is named after the database.
 	name := db.conn.Config().Database
 	s, err := postgres.New(postgres.Config{URL: db.url, Slot: name, Publication: name}, postgres.Options{
-		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), TempDir: dir,
+		Pipeline: "shop", Application: "kafkasync test", Selector: selector,
+		Logger: slog.New(slog.DiscardHandler), TempDir: dir,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +96,7 @@ func (db *database) openIn(t *testing.T, selector source.Selector, dir string) *
 }
 
 func (db *database) Source(t *testing.T) source.Source {
-	return db.open(t, sourcetest.Selector{Prefix: "public."})
+	return db.newSource(t, sourcetest.Selector{Prefix: "public."})
 }
 
 func (db *database) Exec(t *testing.T, tx sourcetest.Tx)     { db.transact(t, tx, "COMMIT") }
@@ -121,11 +125,15 @@ func runConformance(t *testing.T, server *devstack.Postgres, parameters string) 
 func TestStream_FillsBatchOverTLS(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	devtest.Postgres(t) // installs it
-	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), TLS: []string{"localhost"}})
+
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		Version: devtest.DefaultPostgresVersion(), TLS: []string{"localhost"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = server.Close() })
+
 	sourcetest.RunBusyCaller(t, conformanceHarness(server, "?sslmode=require"))
 }
 
@@ -138,6 +146,6 @@ func conformanceHarness(server *devstack.Postgres, parameters string) sourcetest
 		MaxChanges: source.MaxBatchChanges,
 		Prepares:   true,
 		IdleWithin: 30 * time.Second,
-		Ahead:      ahead,
+		Ahead:      isAhead,
 	}
 }

@@ -14,36 +14,57 @@ import (
 func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
+	s := startServer(t, map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
 	p := newCheckFixture(t, s.url("postgres"))
-	p.do(t, "ALTER ROLE "+p.role+" NOREPLICATION; CREATE ROLE rds_replication;")
-	const attribute, aurora = " REPLICATION;", "CREATE FUNCTION aurora_version() RETURNS text LANGUAGE sql RETURN '16.4.0';"
+	p.runSQL(t, "ALTER ROLE "+p.role+" NOREPLICATION; CREATE ROLE rds_replication;")
+
+	const (
+		attribute = " REPLICATION;"
+		aurora    = "CREATE FUNCTION aurora_version() RETURNS text LANGUAGE sql RETURN '16.4.0';"
+	)
+
 	for _, c := range []struct {
 		name, role, more          string
 		logical, keep, replicates string
 	}{
-		{"not known", "nobody_knows", "", "ALTER SYSTEM SET wal_level = 'logical';", "ALTER SYSTEM SET max_slot_wal_keep_size", attribute},
-		{"RDS", "rds_superuser", "", "rds.logical_replication = 1 in the parameter group of the instance", "= 51200 in the parameter group of the instance", "GRANT rds_replication TO"},
-		{"Aurora", "rds_superuser", aurora, "rds.logical_replication = 1 in the parameter group of the cluster", "parameter group of the cluster", "GRANT rds_replication TO"},
+		{
+			"not known", "nobody_knows", "", "ALTER SYSTEM SET wal_level = 'logical';",
+			"ALTER SYSTEM SET max_slot_wal_keep_size", attribute,
+		},
+		{
+			"RDS", "rds_superuser", "", "rds.logical_replication = 1 in the parameter group of the instance",
+			"= 51200 in the parameter group of the instance", "GRANT rds_replication TO",
+		},
+		{
+			"Aurora", "rds_superuser", aurora, "rds.logical_replication = 1 in the parameter group of the cluster",
+			"parameter group of the cluster", "GRANT rds_replication TO",
+		},
 		{"Cloud SQL", "cloudsqlsuperuser", "", "cloudsql.logical_decoding = on", "database flag", attribute},
-		{"Azure", "azure_pg_admin", "", "wal_level = 'logical' under Server parameters", "Azure drops an inactive slot", attribute},
+		{
+			"Azure", "azure_pg_admin", "", "wal_level = 'logical' under Server parameters",
+			"Azure drops an inactive slot", attribute,
+		},
 		{"Neon", "neon_superuser", "", "settings of the project", "40 hours", attribute},
 		{"Supabase", "supabase_admin", "", "postgres-config", "postgres-config", attribute},
 		{"CloudNativePG", "streaming_replica", "", "spec.postgresql.parameters", "spec.postgresql.parameters", attribute},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p.do(t, "CREATE ROLE "+c.role+"; "+c.more)
-			defer p.do(t, "DROP ROLE "+c.role+"; DROP FUNCTION IF EXISTS aurora_version;")
-			said := map[string]string{}
+			p.runSQL(t, "CREATE ROLE "+c.role+"; "+c.more)
+			defer p.runSQL(t, "DROP ROLE "+c.role+"; DROP FUNCTION IF EXISTS aurora_version;")
+
+			texts := map[string]string{}
 			for _, f := range p.check(t) {
-				said[f.ID] += f.What + ": " + f.Fix
+				texts[f.ID] += f.What + ": " + f.Fix
 			}
+
 			for id, want := range map[string]string{"P02": c.logical, "P20": c.keep, "P04": c.replicates} {
-				if !strings.Contains(said[id], want) {
-					t.Errorf("%s: got %q, want %q in it", id, said[id], want)
+				if !strings.Contains(texts[id], want) {
+					t.Errorf("%s: got %q, want %q in it", id, texts[id], want)
 				}
 			}
-			if got := said["P02"] + said["P20"]; strings.Count(got, "docs/get-started/hosted.md") != 2 || strings.Contains(got, "ALTER SYSTEM") != (c.name == "not known") {
+			got := texts["P02"] + texts["P20"]
+			if strings.Count(got, "docs/get-started/hosted.md") != 2 ||
+				strings.Contains(got, "ALTER SYSTEM") != (c.name == "not known") {
 				t.Errorf("got %q, want the page of the manual, and ALTER SYSTEM only where it may work", got)
 			}
 		})
@@ -53,10 +74,13 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 		if got := p.findingsWithFix(t, "P36"); len(got) > 0 {
 			t.Errorf("got %+v without Patroni, want nothing", got)
 		}
+
 		connectTo(t, s.url("template1")+"?application_name=Patroni%20heartbeat")
-		if got := p.requireProblem(t, fails, "P02", "replica").Fix; !strings.HasPrefix(got, "patronictl edit-config --pg 'wal_level=logical' #") {
+		got := p.requireProblem(t, fails, "P02", "replica").Fix
+		if !strings.HasPrefix(got, "patronictl edit-config --pg 'wal_level=logical' #") {
 			t.Errorf("got %q, want the command of Patroni", got)
 		}
+
 		want := fmt.Sprintf(`: slots: {%s: {type: logical, database: "postgres", plugin: pgoutput}}`, p.cfg.Slot)
 		if query(t, p.adminURL, "SELECT current_setting('server_version_num')::int >= 170000") == "t" {
 			want = fmt.Sprintf(`ignore_slots: [{name: %s, type: logical, database: "postgres", plugin: pgoutput}]`, p.cfg.Slot)
@@ -70,24 +94,27 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, nil)
+	s := startServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
 	version, err := strconv.Atoi(query(t, p.adminURL, "SHOW server_version_num"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := func() bool { return len(p.findingsWithFix(t, "P22"))+len(p.findingsWithFix(t, "P23")) > 0 }
-	defer replica(t, p.adminURL, "database")()
-	if told() {
+
+	advises := func() bool { return len(p.findingsWithFix(t, "P22"))+len(p.findingsWithFix(t, "P23")) > 0 }
+	defer connectAsReplica(t, p.adminURL, "database")()
+	if advises() {
 		t.Error("got advice about a failover, want none for another reader of logical changes")
 	}
-	p.do(t, "SELECT pg_create_physical_replication_slot('standby');")
-	if !told() {
+
+	p.runSQL(t, "SELECT pg_create_physical_replication_slot('standby');")
+	if !advises() {
 		t.Error("got no advice about a failover, want some for a standby with a slot")
 	}
-	p.do(t, "SELECT pg_drop_replication_slot('standby');")
-	defer replica(t, p.adminURL, "true")()
-	if got, want := told(), version < 170000; got != want {
+
+	p.runSQL(t, "SELECT pg_drop_replication_slot('standby');")
+	defer connectAsReplica(t, p.adminURL, "true")()
+	if got, want := advises(), version < 170000; got != want {
 		t.Errorf("a standby without a slot: got advice %t, want %t", got, want)
 	}
 }
@@ -95,20 +122,24 @@ func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
 func TestCheck_WarnsOfExpiringPasswordAndFailsOnExpiredOne(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
+	s := startServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
 	p := newCheckFixture(t, s.url("postgres"))
 	p.cfg.Password = "staple"
+
 	expire := func(in string) {
-		p.do(t, fmt.Sprintf("SELECT format('ALTER ROLE %s PASSWORD ''staple'' VALID UNTIL %%L', now() + '%s') \\gexec", p.role, in))
+		p.runSQL(t, fmt.Sprintf("SELECT format('ALTER ROLE %s PASSWORD ''staple'' VALID UNTIL %%L', now() + '%s') \\gexec", p.role, in))
 	}
+
 	expire("90 days")
 	p.requireNoProblems(t)
+
 	expire("3 days 30 minutes")
-	p.do(t, p.requireProblem(t, warns, "P04", "expires in 72 hours").Fix)
+	p.runSQL(t, p.requireProblem(t, warns, "P04", "expires in 72 hours").Fix)
 	p.requireNoProblems(t)
+
 	expire("-1 day")
 	_, fix, _ := strings.Cut(p.requireProblem(t, fails, "P04", "has expired").Fix, "if it has expired: ")
-	p.do(t, fix)
+	p.runSQL(t, fix)
 	p.requireNoProblems(t)
 }
 
@@ -116,21 +147,27 @@ func TestCheck_SuggestsGrantsThatLetRoleAddNewTablesToPublication(t *testing.T) 
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	app := p.database + "_app"
-	p.do(t, fmt.Sprintf(`CREATE ROLE %[1]s; GRANT CREATE ON SCHEMA public TO %[1]s; REVOKE CREATE ON DATABASE %[2]s FROM %[3]s;
-		ALTER TABLE products OWNER TO postgres; CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);`, app, p.database, p.role))
-	t.Cleanup(func() { p.do(t, fmt.Sprintf("DROP OWNED BY %s CASCADE; DROP ROLE %[1]s;", app)) })
+	p.runSQL(t, fmt.Sprintf(`CREATE ROLE %[1]s; GRANT CREATE ON SCHEMA public TO %[1]s;
+		REVOKE CREATE ON DATABASE %[2]s FROM %[3]s;
+		ALTER TABLE products OWNER TO postgres;
+		CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);`, app, p.database, p.role))
+	t.Cleanup(func() { p.runSQL(t, fmt.Sprintf("DROP OWNED BY %s CASCADE; DROP ROLE %[1]s;", app)) })
+
 	if got := p.findingsWithFix(t, "P37"); len(got) != 1 || strings.Contains(got[0].Fix, `GRANT "postgres"`) {
 		t.Errorf("got %+v, want a hint that makes the role no superuser", got)
 	}
-	p.do(t, "ALTER TABLE products OWNER TO "+app)
+
+	p.runSQL(t, "ALTER TABLE products OWNER TO "+app)
 	hints := p.findingsWithFix(t, "P37")
 	if len(hints) != 1 || hints[0].Severity != kafkasync.SeverityOK {
 		t.Fatalf("got %+v, want one hint", hints)
 	}
-	p.do(t, hints[0].Fix+"\nSET ROLE "+app+"; CREATE TABLE later (id int PRIMARY KEY);")
+
+	p.runSQL(t, hints[0].Fix+"\nSET ROLE "+app+"; CREATE TABLE later (id int PRIMARY KEY);")
 	p.rules.payload["public.later"] = nil
-	if got := p.passedCheckText(t, "P08"); !strings.Contains(got, "which kafkasync will add") || len(p.findingsWithFix(t, "P37")) > 0 {
-		t.Errorf("got %q and %+v, want that the new table is added", got, p.findingsWithFix(t, "P37"))
+	got := p.passedCheckText(t, "P08")
+	if !strings.Contains(got, "which kafkasync will add") || len(p.findingsWithFix(t, "P37")) > 0 {
+		t.Errorf("got %q and %+v, want the new table added without a hint", got, p.findingsWithFix(t, "P37"))
 	}
-	p.do(t, "SET ROLE "+p.role+"; ALTER PUBLICATION shop ADD TABLE later;")
+	p.runSQL(t, "SET ROLE "+p.role+"; ALTER PUBLICATION shop ADD TABLE later;")
 }

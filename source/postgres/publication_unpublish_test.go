@@ -19,20 +19,25 @@ import (
 
 func TestUnpublishTableSQL_RemovesOnlyThatTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
+	db := newDatabase(t,
+		`CREATE SCHEMA "My Shop"`,
+		`CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`,
+		"CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)
-	s := db.open(t, sourcetest.Selector{Prefix: "public."})
+	s := db.newSource(t, sourcetest.Selector{Prefix: "public."})
+
 	db.run(t, s.UnpublishTableSQL(`My Shop.or"d.ers`))
-	if got := db.published(t); got != "kept" {
+	if got := db.publishedTables(t); got != "kept" {
 		t.Errorf("got %s left in the publication, want kept", got)
 	}
 }
 
-// published returns the tables in the database's publications.
-func (db *database) published(t *testing.T) string {
+// publishedTables returns the tables in the database's publications.
+func (db *database) publishedTables(t *testing.T) string {
 	t.Helper()
-	return query(t, db.url, "SELECT coalesce(string_agg(tablename, ',' ORDER BY tablename), '') FROM pg_publication_tables")
+	return query(t, db.url,
+		"SELECT coalesce(string_agg(tablename, ',' ORDER BY tablename), '') FROM pg_publication_tables")
 }
 
 // execUntilSuccess runs a statement until it succeeds.
@@ -54,37 +59,44 @@ func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing
 		update = "UPDATE events SET v = v + 1"
 	)
 	wanted := columns{"public.events": nil}
+
 	t.Run("at the first start", func(t *testing.T) {
 		db := newDatabase(t, schema, child, "INSERT INTO events_old VALUES (1, 0)")
-		p := db.begin(t, wanted)
+		p := db.startStream(t, wanted)
+
 		db.run(t, update, "INSERT INTO events VALUES (2, 0)")
-		p.wants(t, "public.events c id=2")
-		if got := db.published(t); got != "events" {
+		p.wantLines(t, "public.events c id=2")
+		if got := db.publishedTables(t); got != "events" {
 			t.Errorf("got %s published, want events", got)
 		}
 	})
+
 	t.Run("added later", func(t *testing.T) {
 		db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-		p := db.begin(t, columns{"public.t": nil, "public.events": nil})
+		p := db.startStream(t, columns{"public.t": nil, "public.events": nil})
+
 		db.run(t, "BEGIN", schema, child, "INSERT INTO events_old VALUES (1, 0)", "COMMIT")
 		eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.events") })
 		db.run(t, update)
-		if got := db.published(t); got != "events,t" {
+		if got := db.publishedTables(t); got != "events,t" {
 			t.Errorf("got %s published, want events,t", got)
 		}
 	})
+
 	t.Run("published by an earlier release", func(t *testing.T) {
 		db := newDatabase(t, schema, child, "INSERT INTO events_old VALUES (1, 0)")
 		name := quoted(db.conn.Config().Database)
-		p := db.begin(t, wanted)
+		p := db.startStream(t, wanted)
 		db.closeRecorder(t, p)
+
 		db.run(t, "ALTER PUBLICATION "+name+" ADD TABLE events_old")
 		if _, err := db.conn.Exec(t.Context(), update); err == nil {
-			t.Fatal("the application's update passes, want it to fail before the repair")
+			t.Fatal("got no error from the application's update, want it to fail before the repair")
 		}
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
+
+		p = db.resumeStream(t, wanted, p)
 		db.run(t, update, "INSERT INTO events VALUES (2, 0)")
-		p.wants(t, "public.events c id=2")
+		p.wantLines(t, "public.events c id=2")
 		if gaps := p.memory.Gaps(); len(gaps) != 0 {
 			t.Errorf("got the gaps %+v, want none: public.events was published all the time", gaps)
 		}
@@ -96,54 +108,65 @@ func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing
 func TestUnpublish_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
-	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.NewState()
+	s := db.newSource(t, columns{"public.t": nil, "public.u": nil})
+	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
+
 	db.run(t, "INSERT INTO t VALUES (1, 0)", "INSERT INTO u VALUES (1)")
-	p.wants(t, "public.t c id=1", "public.u c id=1")
+	p.wantLines(t, "public.t c id=1", "public.u c id=1")
+
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
 	eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.CaptureProblems()["public.t"]), "no primary key") })
 	// The entry becomes "public.t until ...".
 	eventually(t, func() bool { return covered(p.memory)[0] != "public.t" })
+
 	db.run(t, "INSERT INTO u VALUES (2)")
-	p.wants(t, "public.t c id=1", "public.u c id=1", "public.u c id=2")
+	p.wantLines(t, "public.t c id=1", "public.u c id=1", "public.u c id=2")
+
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	gapOf(t, p.memory, "public.t")
+	awaitGap(t, p.memory, "public.t")
 	db.run(t, "UPDATE t SET v = 2")
-	p.wants(t, "public.t c id=1", "public.u c id=1", "public.u c id=2", "public.t u id=1")
+	p.wantLines(t, "public.t c id=1", "public.u c id=1", "public.u c id=2", "public.t u id=1")
 	eventually(t, func() bool { return len(s.CaptureProblems()) == 0 })
 }
 
 // A pipeline that is paused or has stopped does not open a stream.
 func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0)")
+	db := newDatabase(t,
+		"CREATE TABLE t (id int PRIMARY KEY, v int)",
+		"CREATE TABLE u (id int PRIMARY KEY)",
+		"INSERT INTO t VALUES (1, 0)")
 	wanted := columns{"public.t": nil, "public.u": nil}
-	p := db.begin(t, wanted)
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
-	s := db.open(t, wanted)
+	s := db.newSource(t, wanted)
+
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	elsewhere := "1" + p.pos // on another server, whose publication may not be ours
-	if err := s.UnpublishTablesWithFailingDML(t.Context(), elsewhere); err != nil || db.published(t) != "t,u" {
-		t.Errorf("got %s published and error %v, want t,u and nil", db.published(t), err)
+	if err := s.UnpublishTablesWithFailingDML(t.Context(), elsewhere); err != nil || db.publishedTables(t) != "t,u" {
+		t.Errorf("got %s published and error %v, want t,u and nil", db.publishedTables(t), err)
 	}
+
 	if err := s.UnpublishTablesWithFailingDML(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
-	if got := db.published(t); got != "u" {
+	if got := db.publishedTables(t); got != "u" {
 		t.Errorf("got %s published, want u", got)
 	}
 	if why := fmt.Sprint(s.CaptureProblems()["public.t"]); !strings.Contains(why, "primary key") {
-		t.Errorf("got %q as the reason why t is not published, want that it lacks a primary key", why)
+		t.Errorf("got %q as the reason why t is not published, want the missing primary key", why)
 	}
+
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
-	if gap := gapOf(t, p.memory, "public.t"); gap.To == "" {
+	p = db.resumeStream(t, wanted, p)
+	if gap := awaitGap(t, p.memory, "public.t"); gap.To == "" {
 		t.Errorf("got the gap %+v, want one that ends", gap)
 	}
 }
@@ -160,21 +183,28 @@ func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 			limited, _ := db.withLimitedRole(t, c.publication)
-			s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.u": nil})
+			s, memory, head := limited.prepareFirstStart(t, columns{"public.t": nil, "public.u": nil})
 			p := openRecorder(t, s, head, memory.AfterPipelineRestart())
+
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
-			eventually(t, func() bool { err := s.CaptureProblems()["public.t"]; why = fmt.Sprint(err); return err != nil })
-			if !strings.Contains(why, "the application's UPDATE and DELETE on public.t fail") || !strings.Contains(why, c.want) {
-				t.Fatalf("got %q, want that the application fails, and %s", why, c.want)
+			eventually(t, func() bool {
+				err := s.CaptureProblems()["public.t"]
+				why = fmt.Sprint(err)
+				return err != nil
+			})
+			if !strings.Contains(why, "the application's UPDATE and DELETE on public.t fail") ||
+				!strings.Contains(why, c.want) {
+				t.Fatalf("got %q, want the failing updates named, and %s", why, c.want)
 			}
+
 			_, fix, _ := strings.Cut(why, "to fix: ")
 			if _, statement, ok := strings.Cut(fix, "publication: "); ok {
 				fix = statement
 			}
 			db.run(t, fix, "UPDATE t SET v = 1", "INSERT INTO u VALUES (1)")
 			for !slices.Contains(p.lines, "public.u c id=1") {
-				p.read(t, len(p.lines)+1)
+				p.readLines(t, len(p.lines)+1)
 			}
 		})
 	}
@@ -186,19 +216,27 @@ func TestUnpublish_LeavesUncapturedTableInPublicationOwnedByAnotherRole(t *testi
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE theirs (n int)")
 	name := quoted(db.conn.Config().Database)
 	other := quoted(db.conn.Config().Database + "_other")
-	db.run(t, "CREATE ROLE "+other, fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE t, theirs WITH (publish_via_partition_root = true)", name),
-		"GRANT CREATE ON DATABASE "+name+" TO "+other, "ALTER PUBLICATION "+name+" OWNER TO "+other)
+
+	db.run(t,
+		"CREATE ROLE "+other,
+		fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE t, theirs WITH (publish_via_partition_root = true)", name),
+		"GRANT CREATE ON DATABASE "+name+" TO "+other,
+		"ALTER PUBLICATION "+name+" OWNER TO "+other)
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+other+" CASCADE", "DROP ROLE "+other) })
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
+
+	s := db.newSource(t, columns{"public.t": nil})
+	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	openRecorder(t, s, head, memory.AfterPipelineRestart())
-	if why := fmt.Sprint(s.CaptureProblems()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
+
+	why := fmt.Sprint(s.CaptureProblems()["public.theirs"])
+	if !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
 		t.Errorf("got %q, want the statement that takes it out", why)
 	}
-	if got := db.published(t); got != "t,theirs" {
+	if got := db.publishedTables(t); got != "t,theirs" {
 		t.Errorf("got %s published, want t,theirs", got)
 	}
 }
@@ -223,12 +261,14 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
-	p := db.begin(t, wanted)
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
+
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)")
 	db.lockInOtherSession(t, "LOCK TABLE a IN SHARE UPDATE EXCLUSIVE MODE")
 	wanted["public.a"], wanted["public.b"] = nil, nil
-	s := db.open(t, wanted)
+	s := db.newSource(t, wanted)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
 	stream, err := s.Open(ctx, p.pos, p.memory.AfterPipelineRestart())
@@ -237,8 +277,9 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	}
 	p = &streamRecorder{stream: stream, memory: p.memory.AfterPipelineRestart(), pos: p.pos}
 	defer func() { _ = stream.Close() }()
+
 	db.run(t, "CREATE TABLE b (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
-	p.wants(t, "public.t c id=1")
+	p.wantLines(t, "public.t c id=1")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.b", "public.t"}) })
 }
 
@@ -248,11 +289,12 @@ func TestFirstStart_DoesNotWaitForLocks(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
 	db.lockInOtherSession(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
+
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
-	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).PrepareFirstStart(ctx, sourcetest.NewState())
+	_, err := db.newSource(t, columns{"public.a": nil, "public.b": nil}).PrepareFirstStart(ctx, sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "a table is locked") {
-		t.Errorf("got %v, want to wait for who locks the table", err)
+		t.Errorf("got %v, want to wait for the lock", err)
 	}
 }
 
@@ -262,9 +304,14 @@ func TestStream_CapturesTableThatAdministratorAddsToPublication(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	reader, role := db.withLimitedRole(t, "FOR TABLE t")
-	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})
+	s, memory, head := reader.prepareFirstStart(t, columns{"public.t": nil, "public.late": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "ALTER PUBLICATION "+role+" ADD TABLE late")
+
+	db.run(t,
+		"CREATE TABLE late (id int PRIMARY KEY)",
+		"INSERT INTO late VALUES (1)",
+		"ALTER PUBLICATION "+role+" ADD TABLE late")
+
 	// follow reads like a node: it confirms each position, and opens a new stream after an error.
 	follow := func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -272,7 +319,7 @@ func TestStream_CapturesTableThatAdministratorAddsToPublication(t *testing.T) {
 		var b source.Batch
 		err := p.stream.Next(ctx, &b)
 		for i := range b.Changes {
-			p.lines = append(p.lines, lineOf(&b.Changes[i]))
+			p.lines = append(p.lines, formatChange(&b.Changes[i]))
 		}
 		if b.Pos != "" {
 			p.pos = b.Pos
@@ -284,15 +331,18 @@ func TestStream_CapturesTableThatAdministratorAddsToPublication(t *testing.T) {
 			p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart())
 		}
 	}
+
 	deadline := time.Now().Add(time.Minute)
 	for !slices.Contains(covered(p.memory), "public.late") && time.Now().Before(deadline) {
 		follow()
 	}
+
 	db.run(t, "INSERT INTO late VALUES (2)")
 	for !slices.Contains(p.lines, "public.late c id=2") && time.Now().Before(deadline) {
 		follow()
 	}
-	if gaps := p.memory.Gaps(); !slices.Contains(p.lines, "public.late c id=2") || len(gaps) != 1 || gaps[0].Table != "public.late" {
+	if gaps := p.memory.Gaps(); !slices.Contains(p.lines, "public.late c id=2") || len(gaps) != 1 ||
+		gaps[0].Table != "public.late" {
 		t.Errorf("got the changes %q and the gaps %+v, want the second row, and a gap with the first", p.lines, gaps)
 	}
 }

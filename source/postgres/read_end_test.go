@@ -10,16 +10,22 @@ import (
 
 func TestReader_CanStopAtRowThatWasLastWhenScanBegan(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
+	r := newDualFormatReader(t,
+		`CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`,
+		"CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.lines": {"label"}, "public.empty": {"id"}}))
-	if where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty"); where != "" || err != nil {
+
+	where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty")
+	if where != "" || err != nil {
 		t.Errorf("got %q and %v of an empty table, want neither", where, err)
 	}
+
 	where, shape, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.lines")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.run(t, `INSERT INTO lines VALUES ('before', 'Z', 1), ('behind', 'a''\', 3), ('behind', 'b', 1)`)
 	var b source.Batch
 	page, err := reader.Next(t.Context(), source.Page{Table: "public.lines", Where: where, Limit: 9}, &b)

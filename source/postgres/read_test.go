@@ -23,6 +23,7 @@ func openPages(t *testing.T, s *Source) source.Reader {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := reader.Close(); err != nil {
 			t.Error(err)
@@ -65,11 +66,15 @@ func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.t": {"id"}}))
+
 	if got := ids(readPages(t, reader, source.Page{Table: "public.t", Limit: 9})); got != "1" {
 		t.Errorf("got the rows %s, want 1", got)
 	}
-	if progress, err := reader.Next(t.Context(), source.Page{Table: "public.t", Limit: 9, Where: "nextval('s') > 0"}, new(source.Batch)); err == nil {
-		t.Errorf("got %+v, want that a condition cannot write", progress)
+
+	progress, err := reader.Next(t.Context(), source.Page{Table: "public.t", Limit: 9, Where: "nextval('s') > 0"},
+		new(source.Batch))
+	if err == nil {
+		t.Errorf("got %+v, want an error from a condition that writes", progress)
 	}
 }
 
@@ -93,14 +98,19 @@ func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
 		`CREATE TABLE unparted (id int NOT NULL) PARTITION BY LIST (id)`,
 		`CREATE TABLE empty (id int PRIMARY KEY)`,
 		`CREATE TABLE "v1.orders" (id int PRIMARY KEY)`, `INSERT INTO "v1.orders" VALUES (2), (1)`)
+
 	selector := pgtest.Columns{
-		"public.lines": {"label", "shop"}, "public.parts": {"id"}, "public.parent": {"id"}, "public.keyless": {"id"}, "public.empty": {"id"}, `public."v1.orders"`: {"id"},
+		"public.lines": {"label", "shop"}, "public.parts": {"id"}, "public.parent": {"id"},
+		"public.keyless": {"id"}, "public.empty": {"id"}, `public."v1.orders"`: {"id"},
 		"public.events": {"id"}, "public.unparted": {"id"},
 	}
-	reader := openPages(t, r.source(t, keyed{selector, []string{"id"}}))
+	reader := openPages(t, r.source(t, defaultKeySelector{selector, []string{"id"}}))
 	for table, want := range map[string]string{
-		"public.lines": `a1 a2 a3 b1 b2 b3 c " \ ü1 c " \ ü2 c " \ ü3`, "public.parts": "1 2 3 4 5 6 7 8 9", "public.parent": "1 2",
-		"public.keyless": "4 5", "public.empty": "", `public."v1.orders"`: "1 2", "public.events": "1 2 3 4 5 6 7", "public.unparted": "",
+		"public.lines":   `a1 a2 a3 b1 b2 b3 c " \ ü1 c " \ ü2 c " \ ü3`,
+		"public.parts":   "1 2 3 4 5 6 7 8 9",
+		"public.parent":  "1 2",
+		"public.keyless": "4 5", "public.empty": "", `public."v1.orders"`: "1 2",
+		"public.events": "1 2 3 4 5 6 7", "public.unparted": "",
 	} {
 		for limit := 1; limit < 5; limit++ {
 			if got := ids(readPages(t, reader, source.Page{Table: table, Limit: limit})); got != want {
@@ -110,14 +120,14 @@ func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
 	}
 }
 
-// keyed is a selector with a key for tables without a primary key.
-type keyed struct {
+// defaultKeySelector is a selector with a key for tables without a primary key.
+type defaultKeySelector struct {
 	pgtest.Columns
 
 	key []string
 }
 
-func (k keyed) Key(_ string, primary []string) []string {
+func (k defaultKeySelector) Key(_ string, primary []string) []string {
 	if len(primary) > 0 {
 		return primary
 	}
@@ -126,40 +136,54 @@ func (k keyed) Key(_ string, primary []string) []string {
 
 func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`,
+		`INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+
 	var b source.Batch
 	progress, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0 -- none", Limit: 7}, &b)
 	if err != nil || progress.Read != 7 || len(b.Changes) != 0 || progress.Last == "" {
 		t.Errorf("got %d rows, %+v, %v, want none of 7, and where the next page begins", len(b.Changes), progress, err)
 	}
+
 	if got := ids(readPages(t, reader, source.Page{Table: "public.items", Where: "stock = 0", Limit: 7})); got != "10 20 30 40" {
 		t.Errorf("got %s, want 10 20 30 40", got)
 	}
-	if got := ids(readPages(t, reader, source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 3})); got != "10 20 30 40" {
+	got := ids(readPages(t, reader, source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 3}))
+	if got != "10 20 30 40" {
 		t.Errorf("by an index: got %s, want 10 20 30 40", got)
 	}
-	progress, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 7}, &b)
+
+	progress, err = reader.Next(t.Context(),
+		source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 7}, &b)
 	if err != nil || progress.Read != 4 {
 		t.Errorf("by an index: got %+v, %v, want only the 4 rows read", progress, err)
 	}
-	progress, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 2}, &b)
+
+	progress, err = reader.Next(t.Context(),
+		source.Page{Table: "public.items", Where: "stock = 0", Indexed: true, Limit: 2}, &b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := ids(readPages(t, reader, source.Page{Table: "public.items", Where: "stock = 0", After: progress.Last, Limit: 7})); got != "30 40" {
+	got = ids(readPages(t, reader, source.Page{Table: "public.items", Where: "stock = 0", After: progress.Last, Limit: 7}))
+	if got != "30 40" {
 		t.Errorf("after a page by an index: got %s, want 30 40", got)
 	}
 }
 
 func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
-		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
-	described, err := r.source(t, pgtest.Columns{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
+	r := newDualFormatReader(t, `CREATE COLLATION folds
+		(provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9),
+			price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
+
+	described, err := r.source(t, pgtest.Columns{"public.t": {"id"}}).Describe(t.Context(),
+		[]string{"public.t", "public.none"})
 	if err != nil || len(described) != 1 {
 		t.Fatalf("got %v, %v, want one table", described, err)
 	}
+
 	if got := strings.Join(described["public.t"].PrimaryKey, " "); got != "small id" {
 		t.Errorf("got the key %s, want small id", got)
 	}
@@ -167,7 +191,8 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 		t.Errorf("got the padded columns %q, want padded", got)
 	}
 	for column, want := range map[string]source.TextFormat{
-		"id": source.FormBigInt, "small": source.FormInt, "name": "text", "folded": source.FormUnknown, "padded": "character(9)",
+		"id": source.FormBigInt, "small": source.FormInt, "name": "text",
+		"folded": source.FormUnknown, "padded": "character(9)",
 		"price": "numeric 2", "free": source.FormUnknown, "ref": "uuid",
 	} {
 		if got := described["public.t"].Forms[column]; got != want {
@@ -186,13 +211,19 @@ func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 			selector[fmt.Sprintf("public.k%d", i)] = []string{"v"}
 		}
 	}
-	payload, names := []string{"id int PRIMARY KEY"}, []string{"id"}
+
+	payload := []string{"id int PRIMARY KEY"}
+	names := []string{"id"}
 	for i, k := range typeCases() {
-		payload, names = append(payload, fmt.Sprintf("v%d %s", i, k.name)), append(names, fmt.Sprintf("v%d", i))
+		payload = append(payload, fmt.Sprintf("v%d %s", i, k.name))
+		names = append(names, fmt.Sprintf("v%d", i))
 	}
-	schema, selector["public.payload"] = append(schema, "CREATE TABLE payload ("+strings.Join(payload, ", ")+")"), names
-	r := newDualFormatReader(t, madeTypes+";"+strings.Join(schema, ";"))
+	schema = append(schema, "CREATE TABLE payload ("+strings.Join(payload, ", ")+")")
+	selector["public.payload"] = names
+
+	r := newDualFormatReader(t, customTypesSQL+";"+strings.Join(schema, ";"))
 	reader := openPages(t, r.source(t, selector))
+
 	for table := range selector {
 		var b source.Batch
 		if err := reader.BuildRowWithZeroKey(t.Context(), table, &b); err != nil {
@@ -205,18 +236,26 @@ func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 
 func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
+	r := newDualFormatReader(t,
+		`CREATE TABLE items (id int PRIMARY KEY)`,
+		`CREATE TABLE hidden (id int PRIMARY KEY)`,
+		`ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
 		`CREATE TABLE twice (id int)`)
+
 	role := "reads_" + r.cfg.Slot
 	r.run(t, "CREATE ROLE "+server.QuoteName(role)+" LOGIN", "GRANT SELECT ON hidden, twice TO "+server.QuoteName(role))
 	t.Cleanup(func() {
-		if _, err := r.conn.Exec(context.Background(), "DROP OWNED BY "+server.QuoteName(role)+"; DROP ROLE "+server.QuoteName(role)); err != nil {
+		_, err := r.conn.Exec(context.Background(),
+			"DROP OWNED BY "+server.QuoteName(role)+"; DROP ROLE "+server.QuoteName(role))
+		if err != nil {
 			t.Error(err)
 		}
 	})
+
 	s := r.source(t, pgtest.Columns{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}})
 	s.dialer.Settings.User = role
 	reader := openPages(t, s)
+
 	for _, tt := range []struct {
 		page source.Page
 		want string
@@ -232,6 +271,7 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 			t.Errorf("%s: got %v, want a fault of class wait with %s", tt.page.Table, err, tt.want)
 		}
 	}
+
 	r.run(t, "GRANT SELECT ON items TO "+server.QuoteName(role))
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock > 0", Limit: 1}, new(source.Batch))
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `column "stock" does not exist`) {
@@ -245,10 +285,12 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+server.QuoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
 	t.Cleanup(func() {
-		if _, err := r.conn.Exec(context.Background(), "DROP DATABASE "+server.QuoteName(name)+" WITH (FORCE)"); err != nil {
+		_, err := r.conn.Exec(context.Background(), "DROP DATABASE "+server.QuoteName(name)+" WITH (FORCE)")
+		if err != nil {
 			t.Error(err)
 		}
 	})
+
 	s := r.source(t, pgtest.Columns{"public.items": {"id", "name"}})
 	s.dialer.Settings.Database = name
 	conn, err := s.dialer.Connect(t.Context())
@@ -256,12 +298,17 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close(t.Context(), conn)
-	(&dualFormatReader{conn: conn}).run(t, "CREATE TABLE items (id int PRIMARY KEY, name text)", `INSERT INTO items VALUES (1, 'a'), (2, E'\xe9')`)
+
+	(&dualFormatReader{conn: conn}).run(t,
+		"CREATE TABLE items (id int PRIMARY KEY, name text)",
+		`INSERT INTO items VALUES (1, 'a'), (2, E'\xe9')`)
 	reader := openPages(t, s)
 	for _, where := range []string{"", "id > 0"} {
-		_, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: where, After: `["1"]`, Limit: 5}, new(source.Batch))
+		_, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: where, After: `["1"]`, Limit: 5},
+			new(source.Batch))
 		want := `a row of public.items contains text that the server cannot convert to UTF-8: the row is among the first 5 rows after key ["1"]`
-		if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "correct the offending value") {
+		if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), "correct the offending value") {
 			t.Errorf("where %q: got %v, want a fault of class wait with %s", where, err, want)
 		}
 	}
@@ -272,11 +319,13 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := reader.AwaitOpenTransactions(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v while the transaction is open, want the context's end", err)
 	}
+
 	// pgx has closed the connection because the context ended.
 	reader = openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 	settled := make(chan error, 1)
@@ -285,6 +334,7 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	if err := <-settled; err != nil {
 		t.Fatal(err)
 	}
+
 	if got := ids(readPages(t, reader, source.Page{Table: "public.items", Limit: 5})); got != "1" {
 		t.Errorf("got %q afterwards, want the row", got)
 	}
@@ -294,10 +344,16 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 // regard to case.
 func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
-		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`, `INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
-		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`, `INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
+	r := newDualFormatReader(t,
+		`CREATE SCHEMA extensions`,
+		`CREATE EXTENSION citext SCHEMA extensions`,
+		`CREATE EXTENSION ltree SCHEMA extensions`,
+		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`,
+		`INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
+		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`,
+		`INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.people": {"name"}, "public.paths": {"path"}}))
+
 	for table, want := range map[string]string{"public.people": "adam bob Carl Zed", "public.paths": "a a.b b"} {
 		if got := ids(readPages(t, reader, source.Page{Table: table, Limit: 2})); got != want {
 			t.Errorf("%s: got %s, want %s", table, got, want)
@@ -315,14 +371,17 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 		"another primary key": "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (token)",
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL DEFAULT gen_random_uuid())`,
+			r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL,
+				token uuid NOT NULL DEFAULT gen_random_uuid())`,
 				`INSERT INTO items SELECT n, 1 FROM generate_series(1, 9) n`)
 			reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+
 			page := source.Page{Table: "public.items", Where: "shop = 1", Limit: 2}
 			before, err := reader.Next(t.Context(), page, new(source.Batch))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			r.run(t, change)
 			page.After = before.Last
 			after, err := reader.Next(t.Context(), page, new(source.Batch))
@@ -331,6 +390,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 				wait.For(t.Context(), 10*time.Millisecond)
 				after, err = reader.Next(t.Context(), page, new(source.Batch))
 			}
+
 			if err == nil || after.Shape == "" || after.Shape == before.Shape {
 				t.Errorf("got the shape %q and %v, want another one than %q and an error", after.Shape, err, before.Shape)
 			}
@@ -344,6 +404,7 @@ func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T)
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, pgtest.Columns{"public.items": {"name"}})
+
 	shape := func() string {
 		t.Helper()
 		progress, err := openPages(t, s).Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
@@ -352,6 +413,7 @@ func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T)
 		}
 		return progress.Shape
 	}
+
 	before := shape()
 	// Backfills started by an earlier release must continue. This is the shape that it stored for
 	// this table.
@@ -364,31 +426,40 @@ func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T)
 	if want := fmt.Sprintf("%d.%x", oid, hash.Sum64()); before != want {
 		t.Errorf("got the shape %q with the collation of the database, want %q", before, want)
 	}
+
 	r.run(t, `ALTER TABLE items ALTER name TYPE text COLLATE "C"`)
 	if after := shape(); after == before {
-		t.Errorf("got the same shape %q with another collation", after)
+		t.Errorf("got the same shape %q with another collation, want a new one", after)
 	}
 }
 
 func TestReader_LockedTableFailsFast(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`, `INSERT INTO others VALUES (1)`)
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`,
+		`INSERT INTO others VALUES (1)`)
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}, "public.others": {"id"}}))
+
 	r.run(t, "BEGIN", "LOCK items")
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "public.items is locked") {
-		t.Errorf("got %v, want a fault of class wait that says so", err)
+		t.Errorf("got %v, want a fault of class wait that names the lock", err)
 	}
+
 	if got := ids(readPages(t, reader, source.Page{Table: "public.others", Limit: 5})); got != "1" {
 		t.Errorf("another table: got %q, want its row", got)
 	}
+
 	r.run(t, "COMMIT")
 }
 
 func TestReader_LimitsPageSize(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`, `INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
-	reader, page, b := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id", "doc"}})), source.Page{Table: "public.items", Limit: 9}, new(source.Batch)
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`,
+		`INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id", "doc"}}))
+	page := source.Page{Table: "public.items", Limit: 9}
+	b := new(source.Batch)
+
 	for _, want := range []source.Progress{{Read: 2, More: true}, {Read: 2}} {
 		got, err := reader.Next(t.Context(), page, b)
 		if err != nil || got.Read != want.Read || got.More != want.More || len(b.Changes) != want.Read {
@@ -403,9 +474,11 @@ func TestReader_ReportsPageTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
 	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	_, err := reader.Next(ctx, source.Page{Table: "public.items", Where: "pg_sleep(60) IS NULL", Limit: 1}, new(source.Batch))
+	_, err := reader.Next(ctx, source.Page{Table: "public.items", Where: "pg_sleep(60) IS NULL", Limit: 1},
+		new(source.Batch))
 	if !errors.Is(err, context.DeadlineExceeded) || kafkasync.Unreachable(err) {
 		t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 	}
@@ -418,6 +491,7 @@ func TestReader_UsesSameServerAsStream(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	s := r.source(t, pgtest.Columns{"public.items": {"id"}})
 	s.dialer.FollowStream(server.Identity{Position: server.Position{System: "1", Timeline: 1}})
+
 	if _, err := s.Read(t.Context()); !errors.Is(err, server.ErrOtherServer) {
 		t.Errorf("got %v, want %v", err, server.ErrOtherServer)
 	}

@@ -16,14 +16,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// prepared runs PrepareFirstStart. It returns the source, its memory, and the position at
+// prepareFirstStart runs PrepareFirstStart. It returns the source, its memory, and the position at
 // which reading starts.
-func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.Source, *sourcetest.FakeState, source.Position) {
+func (db *database) prepareFirstStart(
+	t *testing.T, selector source.Selector,
+) (*postgres.Source, *sourcetest.FakeState, source.Position) {
 	t.Helper()
-	s, memory := db.open(t, selector), sourcetest.NewState()
+	s := db.newSource(t, selector)
+	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
-		t.Fatalf("Head: %v", err)
+		t.Fatalf("PrepareFirstStart: %v", err)
 	}
 	return s, memory, head
 }
@@ -31,10 +34,11 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, memory, head := db.prepared(t, columns{"public.t": nil})
+	s, memory, head := db.prepareFirstStart(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.read(t, 1)
+	p.readLines(t, 1)
+
 	parts := strings.Split(string(head), ":")
 	at := func(lsn string) source.Position { return source.Position(parts[0] + ":" + parts[1] + ":" + lsn) }
 	for _, c := range []struct {
@@ -65,12 +69,15 @@ func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
 func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, memory, head := db.prepared(t, columns{"public.t": nil})
+	s, memory, head := db.prepareFirstStart(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-	other := db.open(t, columns{"public.t": nil})
-	if err := other.DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
+
+	other := db.newSource(t, columns{"public.t": nil})
+	err := other.DropSlot(t.Context())
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
 		t.Errorf("got %v, want to wait for the reader", err)
 	}
+
 	db.closeRecorder(t, p)
 	for range 2 { // the second time there is nothing to release
 		if err := s.DropSlot(t.Context()); err != nil {
@@ -80,14 +87,16 @@ func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 	if n := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()"); n != "0" {
 		t.Errorf("got %s slots, want none", n)
 	}
+
 	// After that PrepareFirstStart creates a new slot, and the registered tables stay covered.
 	again := memory.AfterPipelineRestart()
-	head, err := s.PrepareFirstStart(t.Context(), again)
+	head, err = s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	db.run(t, "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, again.AfterPipelineRestart()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, again.AfterPipelineRestart()).wantLines(t, "public.t c id=1")
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
@@ -96,19 +105,23 @@ func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s := db.open(t, columns{"public.t": nil})
+	s := db.newSource(t, columns{"public.t": nil})
+
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
 		if err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState()); err != nil {
 			t.Errorf("%s, without a slot: got %v, want nil", at, err)
 		}
 	}
+
 	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
-		if err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "did not create") {
-			t.Errorf("%s: got %v, want the slot to be of somebody else", at, err)
+		err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState())
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "did not create") {
+			t.Errorf("%s: got %v, want a stop at a slot that the pipeline did not create", at, err)
 		}
 	}
 	for _, at := range []source.Position{head, ""} {
@@ -122,7 +135,8 @@ func TestDropSlot_RefusesSlotCreatedByAnotherProgram(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
-	if err := db.open(t, columns{"public.t": nil}).DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
+
+	if err := db.newSource(t, columns{"public.t": nil}).DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want it refused", err)
 	}
 	if n := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()"); n != "1" {
@@ -133,15 +147,19 @@ func TestDropSlot_RefusesSlotCreatedByAnotherProgram(t *testing.T) {
 func TestDropServerObjects_RemovesSlotAndPublication(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, _, _ := db.prepared(t, columns{"public.t": nil})
+	s, _, _ := db.prepareFirstStart(t, columns{"public.t": nil})
 	db.lockInOtherSession(t, "LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
+
 	for range 2 {
 		left, err := s.DropServerObjects(t.Context())
 		if err != nil || len(left) != 0 {
 			t.Fatalf("got %q left and %v, want nothing", left, err)
 		}
 	}
-	if n := query(t, db.url, "SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()) + (SELECT count(*) FROM pg_publication)"); n != "0" {
+
+	n := query(t, db.url,
+		"SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()) + (SELECT count(*) FROM pg_publication)")
+	if n != "0" {
 		t.Errorf("got %s slots and publications, want none", n)
 	}
 }
@@ -151,21 +169,24 @@ func TestDropServerObjects_RemovesSlotAndPublication(t *testing.T) {
 func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, _, head := db.prepared(t, columns{"public.t": nil})
+	s, _, head := db.prepareFirstStart(t, columns{"public.t": nil})
+
 	_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") {
-		t.Errorf("got %v, want a stop that names the way out", err)
+		t.Errorf("got %v, want a stop that names --adopt-slot", err)
 	}
+
 	db.run(t, "INSERT INTO t VALUES (1)")
-	told := sourcetest.NewStateAfterCrashInSetup()
-	at, err := s.PrepareFirstStart(t.Context(), told)
+	adopted := sourcetest.NewStateAfterCrashInSetup()
+	at, err := s.PrepareFirstStart(t.Context(), adopted)
 	if err != nil || at != head {
 		t.Fatalf("got %q %v, want the slot where it stands, at %q", at, err, head)
 	}
-	p := openRecorder(t, s, at, told.AfterPipelineRestart())
-	p.wants(t, "public.t c id=1")
-	gapOf(t, p.memory, "public.t")
-	if got, want := covered(told), []string{"public.t"}; !slices.Equal(got, want) {
+
+	p := openRecorder(t, s, at, adopted.AfterPipelineRestart())
+	p.wantLines(t, "public.t c id=1")
+	awaitGap(t, p.memory, "public.t")
+	if got, want := covered(adopted), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
 }
@@ -175,22 +196,25 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 func TestAdoptSlot_RecordsGapForTablePublishedAfterSlotPosition(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
-	db.prepared(t, columns{"public.t": nil})
+	db.prepareFirstStart(t, columns{"public.t": nil})
+
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 	db.run(t, "ALTER PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize()+" ADD TABLE late")
-	s := db.open(t, columns{"public.t": nil, "public.late": nil})
-	told := sourcetest.NewStateAfterCrashInSetup()
-	at, err := s.PrepareFirstStart(t.Context(), told)
+
+	s := db.newSource(t, columns{"public.t": nil, "public.late": nil})
+	adopted := sourcetest.NewStateAfterCrashInSetup()
+	at, err := s.PrepareFirstStart(t.Context(), adopted)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, at, told.AfterPipelineRestart())
-	gap := gapOf(t, p.memory, "public.late")
+
+	p := openRecorder(t, s, at, adopted.AfterPipelineRestart())
+	gap := awaitGap(t, p.memory, "public.late")
 	if gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, missing) {
 		t.Errorf("got the gap %+v, want it to hold all up to %s", gap, missing)
 	}
-	p.wants(t, "public.t c id=1")
+	p.wantLines(t, "public.t c id=1")
 }
 
 // Two installations have a pipeline of the same name on one database: each has a slot of its own,
@@ -198,7 +222,8 @@ func TestAdoptSlot_RecordsGapForTablePublishedAfterSlotPosition(t *testing.T) {
 func TestDropServerObjects_KeepsSharedPublication(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	first, _, _ := db.prepared(t, columns{"public.t": nil})
+	first, _, _ := db.prepareFirstStart(t, columns{"public.t": nil})
+
 	name := db.conn.Config().Database
 	second, err := postgres.New(postgres.Config{URL: db.url, Slot: name + "_2", Publication: name},
 		postgres.Options{Pipeline: "shop", Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler)})
@@ -208,12 +233,17 @@ func TestDropServerObjects_KeepsSharedPublication(t *testing.T) {
 	if _, err := second.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
-	drop := "-- run this only if the publication is not needed by the reader of slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
+
+	drop := "-- run this only if the publication is not needed by the reader of slot " + name +
+		": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
 	if left, err := second.DropServerObjects(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
 		t.Errorf("got %q left and %v, want %q", left, err, drop)
 	}
+
 	other := name + "_3" // a pipeline with another name, whose publication has it too
-	db.run(t, "CREATE PUBLICATION "+pgx.Identifier{other}.Sanitize(), "SELECT pg_create_logical_replication_slot('"+other+"', 'pgoutput')")
+	db.run(t,
+		"CREATE PUBLICATION "+pgx.Identifier{other}.Sanitize(),
+		"SELECT pg_create_logical_replication_slot('"+other+"', 'pgoutput')")
 	if left, err := first.DropServerObjects(t.Context()); err != nil || len(left) != 0 {
 		t.Errorf("got %q left and %v, want nothing", left, err)
 	}
@@ -227,7 +257,8 @@ func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t")
-	s, _, _ := limited.prepared(t, columns{"public.t": nil})
+	s, _, _ := limited.prepareFirstStart(t, columns{"public.t": nil})
+
 	left, err := s.DropServerObjects(t.Context())
 	if want := "DROP PUBLICATION IF EXISTS " + role + ";"; err != nil || !slices.Equal(left, []string{want}) {
 		t.Errorf("got %q left and %v, want %q", left, err, want)
@@ -240,10 +271,13 @@ func TestSlotLoss_RecordsAllEarlierChangesOfNewTableAsMissed(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
-	_, memory, _ := db.prepared(t, wanted)
+	_, memory, _ := db.prepareFirstStart(t, wanted)
+
 	db.run(t, "INSERT INTO late VALUES (1)", "SELECT pg_drop_replication_slot(current_database())")
 	wanted["public.late"] = nil
-	s, again := db.open(t, wanted), memory.AfterPipelineRestart()
+
+	s := db.newSource(t, wanted)
+	again := memory.AfterPipelineRestart()
 	head, err := s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
@@ -251,8 +285,9 @@ func TestSlotLoss_RecordsAllEarlierChangesOfNewTableAsMissed(t *testing.T) {
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered by the recovery, want %q", got, want)
 	}
+
 	p := openRecorder(t, s, head, again.AfterPipelineRestart())
-	if gap := gapOf(t, p.memory, "public.late"); gap.From != "" {
+	if gap := awaitGap(t, p.memory, "public.late"); gap.From != "" {
 		t.Errorf("got the gap %+v, want it to hold the table's beginning", gap)
 	}
 }
@@ -265,15 +300,19 @@ func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
 	limited, role := db.withLimitedRole(t, "FOR TABLE t, removed")
 	wanted := columns{"public.t": nil, "public.removed": nil, "public.late": nil, "public.keyless": {"id"}}
 
-	p := limited.begin(t, wanted)
-	db.run(t, "ALTER PUBLICATION "+role+" DROP TABLE removed", "CREATE TABLE late (id int PRIMARY KEY)", "CREATE TABLE keyless (id int)")
+	p := limited.startStream(t, wanted)
+	db.run(t,
+		"ALTER PUBLICATION "+role+" DROP TABLE removed",
+		"CREATE TABLE late (id int PRIMARY KEY)",
+		"CREATE TABLE keyless (id int)")
 	eventually(t, func() bool { return strings.Contains(strings.Join(covered(p.memory), " "), "public.removed until") })
 	before := covered(p.memory)
 	p.stream.Close()
-	db.awaitUnread(t)
+	db.awaitSlotReleased(t)
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 
-	s, memory := limited.open(t, wanted), p.memory.AfterPipelineRestart()
+	s := limited.newSource(t, wanted)
+	memory := p.memory.AfterPipelineRestart()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -281,11 +320,13 @@ func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
 	if got := covered(memory); !slices.Equal(got, before) {
 		t.Errorf("got %q covered by the recovery, want %q", got, before)
 	}
+
 	again := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
-	again.wants(t, "public.t c id=1")
+	again.wantLines(t, "public.t c id=1")
 	for _, table := range []string{"removed", "late", "keyless"} {
-		if why := fmt.Sprint(s.CaptureProblems()["public."+table]); !strings.Contains(why, `ADD TABLE ONLY "public"."`+table+`";`) {
+		why := fmt.Sprint(s.CaptureProblems()["public."+table])
+		if !strings.Contains(why, `ADD TABLE ONLY "public"."`+table+`";`) {
 			t.Errorf("got %q for %s, want the statement that publishes it", why, table)
 		}
 	}
@@ -294,21 +335,31 @@ func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
 // `recover --new-slot` leaves the coverage of the earlier MySQL source, and no position.
 func TestSwitchFromMySQLToPostgres_RecordsMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
+	db := newDatabase(t,
+		"CREATE TABLE t (id int PRIMARY KEY)",
+		"CREATE TABLE u (id int PRIMARY KEY)",
+		"INSERT INTO t VALUES (1)",
+		"INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
 	memory := sourcetest.NewStateAfterCrashInSetup()
-	err := memory.SaveCapturedTables(t.Context(), []source.Coverage{{Table: "public.t", ID: "binlog/public.t", Since: before}, {Table: "public.u", ID: "binlog/public.u", Until: before}}, nil)
+	err := memory.SaveCapturedTables(t.Context(), []source.Coverage{
+		{Table: "public.t", ID: "binlog/public.t", Since: before},
+		{Table: "public.u", ID: "binlog/public.u", Until: before},
+	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := db.open(t, columns{"public.t": nil, "public.u": nil})
+
+	s := db.newSource(t, columns{"public.t": nil, "public.u": nil})
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (2)", "INSERT INTO u VALUES (2)")
-	p.wants(t, "public.t c id=2", "public.u c id=2")
+	p.wantLines(t, "public.t c id=2", "public.u c id=2")
+
 	eventually(t, func() bool {
 		gaps := memory.Gaps()
 		missing := func(table string) bool {
@@ -329,20 +380,24 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	memory := sourcetest.NewState()
 	at, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The first stream adds the primary keys to the registered coverage.
 	if err := openRecorder(t, s, at, memory.AfterPipelineRestart()).stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() (free bool) {
-		err := db.conn.QueryRow(t.Context(), "SELECT active_pid IS NULL FROM pg_replication_slots WHERE slot_name = $1", removed).Scan(&free)
+		err := db.conn.QueryRow(t.Context(),
+			"SELECT active_pid IS NULL FROM pg_replication_slots WHERE slot_name = $1", removed).Scan(&free)
 		return err == nil && free
 	})
-	unread := func(pipeline string, slots ...string) string {
+
+	unreadSlotFix := func(pipeline string, slots ...string) string {
 		found := postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted,
 			postgres.CheckOptions{Pipelines: []string{pipeline}, Slots: slots})
 		i := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P30" && f.Severity == warns })
@@ -351,38 +406,55 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 		}
 		return found[i].Fix
 	}
-	if fix := unread("other"); !strings.Contains(fix, "kafkasync pipeline drop "+name+" --yes") || strings.Contains(fix, "pg_drop") {
+
+	fix := unreadSlotFix("other")
+	if !strings.Contains(fix, "kafkasync pipeline drop "+name+" --yes") || strings.Contains(fix, "pg_drop") {
 		t.Errorf("got the fix %q, want the command, and no statement that drops what may be somebody else's", fix)
 	}
-	if fix := unread(name); !strings.HasPrefix(fix, "-- drop the old slot once the pipeline streams") || !strings.HasSuffix(fix, ": SELECT pg_drop_replication_slot('"+removed+"');") || strings.Contains(fix, "pipeline drop") {
+	fix = unreadSlotFix(name)
+	if !strings.HasPrefix(fix, "-- drop the old slot once the pipeline streams") ||
+		!strings.HasSuffix(fix, ": SELECT pg_drop_replication_slot('"+removed+"');") ||
+		strings.Contains(fix, "pipeline drop") {
 		t.Errorf("got the fix %q, want the earlier slot dropped, and not the pipeline, which has another one now", fix)
 	}
-	if fix := unread("other", removed); fix != "" {
-		t.Errorf("got the fix %q for a slot of the file", fix)
+	if fix := unreadSlotFix("other", removed); fix != "" {
+		t.Errorf("got the fix %q for a slot in the config file, want none", fix)
 	}
 
-	heir := db.open(t, wanted) // with another slot, which does not exist yet
-	if stream, err := heir.Open(t.Context(), at, memory.AfterPipelineRestart()); err == nil {
+	heir := db.newSource(t, wanted) // with another slot, which does not exist yet
+	stream, err := heir.Open(t.Context(), at, memory.AfterPipelineRestart())
+	advice := "restore its previous value to resume without data loss (inactive slots: " + removed + "); " +
+		"otherwise run: kafkasync recover shop --new-slot"
+	if err == nil {
 		_ = stream.Close()
-		t.Error("got a stream without a slot")
-	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise run: kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want %q", err, want)
+		t.Error("got a stream without a slot, want an error")
+	} else if !strings.Contains(err.Error(), advice) {
+		t.Errorf("got %v, want %q", err, advice)
 	}
-	if left, err := heir.DropOldSlotsSQL(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
+
+	left, err := heir.DropOldSlotsSQL(t.Context())
+	if err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") ||
+		!strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
 		t.Errorf("got %q, %v, want the statement for the earlier slot, and when to run it", left, err)
 	}
-	if !s.UsesSlotOfRemovedPipeline(name, at, at) || !s.UsesSlotOfRemovedPipeline(name, at, "") || s.UsesSlotOfRemovedPipeline(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) || heir.UsesSlotOfRemovedPipeline(name, at, at) {
-		t.Error("the slot of a removed pipeline belongs to the pipeline that is set to read it, and to no other")
+
+	if !s.UsesSlotOfRemovedPipeline(name, at, at) || !s.UsesSlotOfRemovedPipeline(name, at, "") ||
+		s.UsesSlotOfRemovedPipeline(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) ||
+		heir.UsesSlotOfRemovedPipeline(name, at, at) {
+		t.Error("got the wrong user of the removed pipeline's slot, want only the source that is configured with it")
 	}
 	if s.UsesSlotOfRemovedPipeline(name, "1"+at, at) {
-		t.Error("a slot of the same name on another server is not that of the removed pipeline")
+		t.Error("got a slot on another server taken for the removed pipeline's, want it told apart")
 	}
+
 	slots := func() (n int) {
-		if err := db.conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_replication_slots WHERE slot_name = $1", removed).Scan(&n); err != nil {
+		const sql = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = $1"
+		if err := db.conn.QueryRow(t.Context(), sql, removed).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
 		return n
 	}
+
 	others := slices.Clone(memory.CapturedTables())
 	for i := range others {
 		others[i].ID = "1" + others[i].ID
@@ -391,25 +463,33 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 		at      source.Position
 		covered []source.Coverage
 	}{
-		"a different server": {"1" + at, memory.CapturedTables()}, "a publication of somebody else": {at, others}, "a MySQL": {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.CapturedTables()},
+		"a different server":             {"1" + at, memory.CapturedTables()},
+		"a publication of somebody else": {at, others},
+		"a MySQL":                        {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.CapturedTables()},
 	} {
-		if here, _, err := heir.DropObjectsOfPipeline(t.Context(), name, c.at, c.covered); here || err != nil || slots() != 1 {
+		if here, _, err := heir.DropObjectsOfPipeline(t.Context(), name, c.at, c.covered); here || err != nil ||
+			slots() != 1 {
 			t.Errorf("%s: got %t, %v with %d slots, want it left alone", what, here, err, slots())
 		}
 	}
+
 	here, left, err := heir.DropObjectsOfPipeline(t.Context(), name, at, memory.CapturedTables())
 	if !here || len(left) != 0 || err != nil || slots() != 0 {
 		t.Errorf("got %t, %q, %v with %d slots, want the slot and the publication removed", here, left, err, slots())
 	}
+
 	// The slot of a removed pipeline that had set its name cannot be told from those of other
 	// programs.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_cdc', 'pgoutput')")
-	found := postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted, postgres.CheckOptions{})
+	found := postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted,
+		postgres.CheckOptions{})
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
-		return f.ID == "P30" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, name+"_cdc") && f.Fix != "" && !strings.Contains(f.Fix, "pg_drop")
+		return f.ID == "P30" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, name+"_cdc") &&
+			f.Fix != "" && !strings.Contains(f.Fix, "pg_drop")
 	}) {
 		t.Errorf("got %+v, want a hint about the slot that nobody reads", found)
 	}
+
 	// The slot named in the config file exists, so the pipeline had no other slot.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
 	for _, want := range []int{0, 1} {

@@ -45,26 +45,44 @@ func scenarios() []scenario {
 	return []scenario{
 		{
 			"more columns and other names", "CREATE TABLE extra (id int PRIMARY KEY, title text, price numeric, note text)",
-			route.Rule{Match: "public.extra", Payload: []route.Column{{Name: "ID", Source: "id"}, {Name: "price", Source: "price"}, {Name: "t\"itle", Source: "title"}}},
+			route.Rule{
+				Match: "public.extra",
+				Payload: []route.Column{
+					{Name: "ID", Source: "id"},
+					{Name: "price", Source: "price"},
+					{Name: "t\"itle", Source: "title"},
+				},
+			},
 			[]string{"INSERT INTO extra VALUES (1, 'Tea', 9.90, 'x')", "UPDATE extra SET title = NULL", "DELETE FROM extra"},
-			[]string{`c 1 {"ID":1,"price":"9.90","t\"itle":"Tea"}`, `u 1 {"ID":1,"price":"9.90","t\"itle":null}`, `d 1 {"ID":1}`},
+			[]string{
+				`c 1 {"ID":1,"price":"9.90","t\"itle":"Tea"}`,
+				`u 1 {"ID":1,"price":"9.90","t\"itle":null}`,
+				`d 1 {"ID":1}`,
+			},
 		},
 		{
 			"a large value that was not touched is left out",
 			"CREATE TABLE toast (id int PRIMARY KEY, body text, n int); INSERT INTO toast VALUES (1, " + big + ", 1)",
-			route.Rule{Match: "public.toast", Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "body", Source: "body"}, {Name: "n", Source: "n"}}},
+			route.Rule{
+				Match:   "public.toast",
+				Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "body", Source: "body"}, {Name: "n", Source: "n"}},
+			},
 			[]string{"UPDATE toast SET n = 2", "UPDATE toast SET body = 'b'", "UPDATE toast SET id = 2"},
 			[]string{`u 1 {"id":1,"n":2}`, `u 1 {"id":1,"body":"b","n":2}`, `d 1 {"id":1}`, `c 2 {"id":2,"body":"b","n":2}`},
 		},
 		{
 			"a large value is kept under REPLICA IDENTITY FULL",
 			"CREATE TABLE full_toast (id int PRIMARY KEY, body text, n int); ALTER TABLE full_toast ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL; INSERT INTO full_toast VALUES (1, " + bigText + ", 1)",
-			route.Rule{Match: "public.full_toast", Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "body", Source: "body"}, {Name: "n", Source: "n"}}},
+			route.Rule{
+				Match:   "public.full_toast",
+				Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "body", Source: "body"}, {Name: "n", Source: "n"}},
+			},
 			[]string{"UPDATE full_toast SET n = 2", "DELETE FROM full_toast"},
 			[]string{`u 1 {"id":1,"body":"` + long + `","n":2}`, `d 1 {"id":1,"body":"` + long + `","n":2}`},
 		},
 		{
-			"a key that is stored apart", "CREATE TABLE wide (v text PRIMARY KEY, n int); ALTER TABLE wide ALTER v SET STORAGE EXTERNAL; INSERT INTO wide VALUES (" + bigText + ", 1)",
+			"a key that is stored apart",
+			"CREATE TABLE wide (v text PRIMARY KEY, n int); ALTER TABLE wide ALTER v SET STORAGE EXTERNAL; INSERT INTO wide VALUES (" + bigText + ", 1)",
 			route.Rule{Match: "public.wide"},
 			[]string{"UPDATE wide SET n = 2", "UPDATE wide SET v = 's'", "DELETE FROM wide"},
 			[]string{
@@ -89,7 +107,8 @@ func scenarios() []scenario {
 			},
 		},
 		{
-			"a key that equals another in value, not in its digits", "CREATE TABLE digits (a numeric PRIMARY KEY); INSERT INTO digits VALUES (1.0)",
+			"a key that equals another in value, not in its digits",
+			"CREATE TABLE digits (a numeric PRIMARY KEY); INSERT INTO digits VALUES (1.0)",
 			route.Rule{Match: "public.digits"},
 			[]string{"UPDATE digits SET a = 1.00"},
 			[]string{`d 1.0 {"a":"1.0"}`, `c 1.00 {"a":"1.00"}`},
@@ -104,10 +123,12 @@ func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
 	for i := range all {
 		schema[i] = all[i].schema
 	}
+
 	r := newDualFormatReader(t, schema...)
 	for _, c := range all {
 		r.run(t, c.changes...)
 	}
+
 	var rules []route.Rule
 	n := 0
 	for i := range all {
@@ -118,11 +139,14 @@ func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, binary := r.changes(t, router, false, n), r.changes(t, router, true, n)
-	identical(t, text, binary)
+
+	text := r.changes(t, router, false, n)
+	binary := r.changes(t, router, true, n)
+	wantSameChanges(t, text, binary)
+
 	for _, c := range all {
 		t.Run(c.name, func(t *testing.T) {
-			wants(t, rules, route.Encoding{}, text[:len(c.changes)], c.want)
+			wantMessages(t, rules, route.Encoding{}, text[:len(c.changes)], c.want)
 			text = text[len(c.changes):]
 		})
 	}
@@ -130,18 +154,27 @@ func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
 
 func TestDecode_AppliesBigintAndBase64OptionsInTextAndBinaryFormat(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, "CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
+	r := newDualFormatReader(t,
+		"CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
 	r.run(t, `INSERT INTO t VALUES (9007199254740993, '\x00ff6b', 7, 8, '9')`)
-	payload := []route.Column{{Name: "id", Source: "id"}, {Name: "k", Source: "k"}, {Name: "n", Source: "n"}, {Name: "oid", Source: "oid"}, {Name: "x", Source: "x"}}
+
+	payload := []route.Column{
+		{Name: "id", Source: "id"},
+		{Name: "k", Source: "k"},
+		{Name: "n", Source: "n"},
+		{Name: "oid", Source: "oid"},
+		{Name: "x", Source: "x"},
+	}
 	rules := []route.Rule{{Match: "public.t", Payload: payload}}
 	enc := route.Encoding{BigintAsString: true, BinaryAsBase64: true}
 	router, err := route.New("shop", rules, enc)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{`c ["AP9r","9007199254740993"] {"id":"9007199254740993","k":"AP9r","n":7,"oid":8,"x":"9"}`}
 	for _, binary := range []bool{false, true} {
-		wants(t, rules, enc, r.changes(t, router, binary, 1), want)
+		wantMessages(t, rules, enc, r.changes(t, router, binary, 1), want)
 	}
 }
 
@@ -155,8 +188,10 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 		{"a column that is gone", "pair", "ALTER TABLE t DROP v; ALTER TABLE t ADD v int", "(1)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newDualFormatReader(t, "CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
+			r := newDualFormatReader(t,
+				"CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
+
 			selector := pgtest.Columns{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
 			_, found, err := catalog.List(t.Context(), r.conn, selector.Captures)
@@ -164,16 +199,19 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 				t.Fatal(err)
 			}
 			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
-				t.Fatalf("got binary %v, %v, want true: the table of now can be read so", binary, err)
+				t.Fatalf("got binary %v, %v, want true: the current columns allow it", binary, err)
 			}
-			got, err := r.follow(t, s, true, 2)
-			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
+
+			got, err := r.readChanges(t, s, true, 2)
+			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry ||
+				!strings.Contains(err.Error(), `column "v" of public.t`) {
 				t.Fatalf("got %d changes and %v, want an error that names the column", len(got), err)
 			}
+
 			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
 				t.Errorf("got binary %v, %v, want text from now on", binary, err)
 			}
-			if got, err = r.follow(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
+			if got, err = r.readChanges(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
 				t.Errorf("got %v, %v, want %s in text form", got, err, c.value)
 			}
 		})
@@ -182,7 +220,8 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 
 func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, "CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN small AS int; CREATE TABLE t (id int PRIMARY KEY, v text)")
+	r := newDualFormatReader(t,
+		"CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN small AS int; CREATE TABLE t (id int PRIMARY KEY, v text)")
 	r.run(
 		t, "INSERT INTO t VALUES (1, 'good')",
 		"ALTER TABLE t ALTER v TYPE mood USING v::mood", "INSERT INTO t VALUES (2, 'good')",
@@ -191,21 +230,29 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 		"ALTER TABLE t ALTER v TYPE float4", "INSERT INTO t VALUES (5, 0.1)",
 		"ALTER TABLE t ALTER v TYPE bytea USING '\\x00'", "INSERT INTO t VALUES (6, '\\xff')",
 	)
+
 	selector := pgtest.Columns{"public.t": {"id", "v"}}
 	rules := []route.Rule{{Match: "public.t", Payload: []route.Column{{Name: "v", Source: "v"}}}}
-	want := []string{`c 1 {"v":"good"}`, `c 2 {"v":"good"}`, `c 3 {"v":"better"}`, `c 4 {"v":6}`, `c 5 {"v":0.1}`, `c 6 {"v":"ff"}`}
-	text, binary := r.changes(t, selector, false, len(want)), r.changes(t, selector, true, len(want))
-	identical(t, text, binary)
-	wants(t, rules, route.Encoding{}, text, want)
+	want := []string{
+		`c 1 {"v":"good"}`, `c 2 {"v":"good"}`, `c 3 {"v":"better"}`,
+		`c 4 {"v":6}`, `c 5 {"v":0.1}`, `c 6 {"v":"ff"}`,
+	}
+
+	text := r.changes(t, selector, false, len(want))
+	binary := r.changes(t, selector, true, len(want))
+	wantSameChanges(t, text, binary)
+	wantMessages(t, rules, route.Encoding{}, text, want)
 }
 
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
+	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)",
+		"CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
 	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &dualFormatReader{conn, server.Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
 	s := r.source(t, pgtest.PrimaryKeys{})
 	for _, c := range []struct {
@@ -216,7 +263,9 @@ func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 			t.Errorf("%v: got %v, %v, want %v", catalog.Names(c.covered), got, err, c.want)
 		}
 	}
-	if got := s.opener.plugin.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.opener.plugin.pluginArguments(false), "binary 'true'") {
+
+	got := s.opener.plugin.pluginArguments(true)
+	if !slices.Contains(got, "binary 'true'") || slices.Contains(s.opener.plugin.pluginArguments(false), "binary 'true'") {
 		t.Errorf("got %q, want binary only where it is asked for", got)
 	}
 }
@@ -256,25 +305,28 @@ func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Sourc
 // changes reads the WAL in one format until there are n changes.
 func (r *dualFormatReader) changes(t *testing.T, selector source.Selector, binary bool, n int) []source.Change {
 	t.Helper()
-	found, err := r.follow(t, r.source(t, selector), binary, n)
+	found, err := r.readChanges(t, r.source(t, selector), binary, n)
 	if err != nil {
 		t.Fatalf("reading the log, binary %v: %v", binary, err)
 	}
 	return found
 }
 
-func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) ([]source.Change, error) {
+func (r *dualFormatReader) readChanges(t *testing.T, s *Source, binary bool, n int) ([]source.Change, error) {
 	t.Helper()
 	w := new(messageReader)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	settings := s.dialer.Settings.Config.Copy()
-	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.newFrontend
+	settings.RuntimeParams["replication"] = "database"
+	settings.BuildFrontend = w.newFrontend
 	conn, err := pgconn.ConnectConfig(ctx, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close(ctx, conn)
+
 	slot := r.cfg.Slot + "_text"
 	if binary {
 		slot = r.cfg.Slot + "_binary"
@@ -285,6 +337,7 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	d := s.capture.NewTracker(nil).NewDecoder(s.dialer.Settings)
 	d.Skipped = nil
 	d.Binary = binary
@@ -292,6 +345,7 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	if err := conn.Conn().SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
+
 	var b source.Batch
 	for len(b.Changes) < n || d.Open {
 		m, ok, err := w.nextMessage()
@@ -314,13 +368,15 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	return b.Changes, nil
 }
 
-// wants compares the messages that the rules create from the changes: operation, key and value.
-func wants(t *testing.T, rules []route.Rule, enc route.Encoding, changes []source.Change, want []string) {
+// wantMessages compares the messages that the rules create from the changes: operation, key and
+// value.
+func wantMessages(t *testing.T, rules []route.Rule, enc route.Encoding, changes []source.Change, want []string) {
 	t.Helper()
 	router, err := route.New("shop", rules, enc)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	var buf route.Buffer
 	for i := range changes {
@@ -332,6 +388,7 @@ func wants(t *testing.T, rules []route.Rule, enc route.Encoding, changes []sourc
 			got = append(got, fmt.Sprintf("%s %s %s", m.Op, m.Key, m.Value))
 		}
 	}
+
 	if len(got) != len(want) {
 		t.Errorf("got %d messages, want %d", len(got), len(want))
 	}
@@ -342,16 +399,18 @@ func wants(t *testing.T, rules []route.Rule, enc route.Encoding, changes []sourc
 	}
 }
 
-// identical fails unless both forms gave the same changes.
-func identical(t *testing.T, text, binary []source.Change) {
+// wantSameChanges fails unless both forms gave the same changes.
+func wantSameChanges(t *testing.T, text, binary []source.Change) {
 	t.Helper()
 	if len(text) != len(binary) {
-		t.Fatalf("got %d changes from binary, %d from text", len(binary), len(text))
+		t.Fatalf("got %d changes from binary, want %d as from text", len(binary), len(text))
 	}
+
 	same := func(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 	for i := range text {
 		if !slices.EqualFunc(text[i].New, binary[i].New, same) || !slices.EqualFunc(text[i].Old, binary[i].Old, same) {
-			t.Errorf("%s: got %q %q from binary, %q %q from text", text[i].Table.Name, binary[i].New, binary[i].Old, text[i].New, text[i].Old)
+			t.Errorf("%s: got %q %q from binary, want %q %q as from text",
+				text[i].Table.Name, binary[i].New, binary[i].Old, text[i].New, text[i].Old)
 		}
 	}
 }
@@ -361,7 +420,10 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	const columns = " (id int PRIMARY KEY, name text, body text, updated_at timestamptz, seen int)"
 	r := newDualFormatReader(t,
 		"CREATE TABLE items"+columns, "ALTER TABLE items ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL",
-		"CREATE TABLE logged_less"+columns, "CREATE TABLE plain (id int PRIMARY KEY, name text)", "ALTER TABLE plain REPLICA IDENTITY FULL")
+		"CREATE TABLE logged_less"+columns,
+		"CREATE TABLE plain (id int PRIMARY KEY, name text)",
+		"ALTER TABLE plain REPLICA IDENTITY FULL")
+
 	r.run(t,
 		"INSERT INTO items VALUES (1, 'a', repeat('k', 2600), '2026-11-21', 0)",
 		// Ignored, although the new row lacks the unchanged body.
@@ -378,6 +440,7 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 		"INSERT INTO logged_less VALUES (1)", "UPDATE logged_less SET updated_at = now()",
 		"INSERT INTO plain VALUES (1)", "UPDATE plain SET name = name",
 	)
+
 	payload := []route.Column{{Name: "id", Source: "id"}, {Name: "seen", Source: "seen"}}
 	rules := []route.Rule{
 		{Match: "public.plain", Ignore: []string{"updated_at"}}, // which it does not have
@@ -387,6 +450,7 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{
 		`c 1 {"id":1,"seen":0}`,
 		`u 1 {"id":1,"seen":0}`, `u 1 {"id":1,"seen":0}`, `u 1 {"id":1,"seen":0}`, `u 1 {"id":1,"seen":1}`,
@@ -397,6 +461,6 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	}
 	const moves = 1 // an update of the key is one change and two messages
 	for _, binary := range []bool{false, true} {
-		wants(t, rules, route.Encoding{}, r.changes(t, router, binary, len(want)-moves), want)
+		wantMessages(t, rules, route.Encoding{}, r.changes(t, router, binary, len(want)-moves), want)
 	}
 }

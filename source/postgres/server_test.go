@@ -32,21 +32,23 @@ func sharedDatabase(t *testing.T) string {
 // server is a server that a test can stop, restart and configure.
 type server struct{ *devstack.Postgres }
 
-// ownServer starts a server. hba are the first lines of its pg_hba.conf.
-func ownServer(t *testing.T, settings map[string]string, hba ...string) server {
+// startServer starts a server. hba are the first lines of its pg_hba.conf.
+func startServer(t *testing.T, settings map[string]string, hba ...string) server {
 	t.Helper()
-	return ownServerOfVersion(t, devtest.DefaultPostgresVersion(), settings, hba...)
+	return startServerOfVersion(t, devtest.DefaultPostgresVersion(), settings, hba...)
 }
 
-func ownServerOfVersion(t *testing.T, version string, settings map[string]string, hba ...string) server {
+func startServerOfVersion(t *testing.T, version string, settings map[string]string, hba ...string) server {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.PostgresComponent(version))
+
 	all := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"}
 	maps.Copy(all, settings)
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: all, HBA: hba})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -83,6 +85,7 @@ func (s server) becomeStandby(t *testing.T) {
 	t.Helper()
 	path := filepath.Join(query(t, s.url("postgres"), "SHOW data_directory"), "standby.signal")
 	s.stop(t)
+
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -101,6 +104,7 @@ func query(t *testing.T, url, sql string) string {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close(t.Context()) }()
+
 	var answer string
 	rows, err := conn.Query(t.Context(), sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {

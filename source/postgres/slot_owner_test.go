@@ -44,7 +44,7 @@ func TestFirstStart_LeavesSlotOfStoppedProgramAlone(t *testing.T) {
 	slot := newForeignSlot(t, db, db.conn.Config().Database)
 	memory := sourcetest.NewState()
 
-	_, err := db.open(t, columns{"public.t": nil}).PrepareFirstStart(t.Context(), memory)
+	_, err := db.newSource(t, columns{"public.t": nil}).PrepareFirstStart(t.Context(), memory)
 
 	slot.requireRefused(t, "first start", err)
 	if memory.WasServerSetupEverStarted() || query(t, db.url, "SELECT count(*) FROM pg_publication") != "0" {
@@ -57,7 +57,7 @@ func TestSlotClaim_ProtectsSlotThatConfigFileNamesLater(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	slot := newForeignSlot(t, db, db.conn.Config().Database+"_other") // behind the checkpoint, so it can be read
-	_, memory, head := db.prepared(t, wanted)
+	_, memory, head := db.prepareFirstStart(t, wanted)
 	edited, _ := sourceWithLog(t, db.url, slot.name, wanted)
 
 	upgraded := sourcetest.NewStateAfterCrashInSetup() // earlier releases stored only what they had read
@@ -82,7 +82,7 @@ func TestSlotClaim_ProtectsSlotOfSameNameOnAnotherServer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	slot := newForeignSlot(t, db, db.conn.Config().Database)
-	s := db.open(t, columns{"public.t": nil})
+	s := db.newSource(t, columns{"public.t": nil})
 	memory := sourcetest.NewStateAfterCrashInSetup()
 	must(t, memory.SaveSlotClaim(t.Context(), source.SlotClaim{Name: slot.name, Server: "7380012345678901234"}))
 
@@ -94,8 +94,8 @@ func TestSlotClaim_ProtectsSlotOfSameNameOnAnotherServer(t *testing.T) {
 func TestCheck_PredictsThatRunningNodeRefusesSlot(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.withSlot(t)
-	at := p.at(t, 0)
+	p.createSlot(t)
+	at := p.slotPosition(t, 0)
 
 	for _, c := range []struct{ checkpoint, claimed, fix string }{
 		{"", "", "names that are not in use"},
@@ -104,15 +104,16 @@ func TestCheck_PredictsThatRunningNodeRefusesSlot(t *testing.T) {
 	} {
 		p.setCheckpoints(c.checkpoint)
 		p.options.ClaimedSlot = &c.claimed
-		if fix := p.requireProblem(t, fails, "P15", "which this pipeline did not create").Fix; !strings.Contains(fix, c.fix) {
-			t.Errorf("%+v: got the fix %q", c, fix)
+		fix := p.requireProblem(t, fails, "P15", "which this pipeline did not create").Fix
+		if !strings.Contains(fix, c.fix) {
+			t.Errorf("%+v: got the fix %q, want %q in it", c, fix, c.fix)
 		}
 	}
 
 	for _, claimed := range []string{p.cfg.Slot, ""} { // an earlier release shows no claim
 		p.options.ClaimedSlot = &claimed
 		p.requireNoProblems(t)
-		p.awaitUnread(t)
+		p.awaitSlotReleased(t)
 	}
 }
 
@@ -120,10 +121,11 @@ func TestCheck_PredictsThatRunningNodeRefusesSlot(t *testing.T) {
 func TestFirstStart_AdoptsOnlyUnreadSlotThatPatroniMadeForIt(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	server := ownServer(t, nil)
+	server := startServer(t, nil)
 	db := connectTo(t, server.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
-	ours, other := newForeignSlot(t, db, "kafkasync_shop"), newForeignSlot(t, db, "warehouse")
+	ours := newForeignSlot(t, db, "kafkasync_shop")
+	other := newForeignSlot(t, db, "warehouse")
 
 	start := func(slot *foreignSlot) (*postgres.Source, error) {
 		cfg := postgres.Config{URL: db.url, Slot: slot.name, Publication: slot.name}
@@ -133,7 +135,7 @@ func TestFirstStart_AdoptsOnlyUnreadSlotThatPatroniMadeForIt(t *testing.T) {
 		s, _ := sourceWithLog(t, db.url, slot.name, wanted)
 		_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 		if predicted != (err == nil) {
-			t.Errorf("slot %s: got %v from the first start, but check predicts an adoption: %t", slot.name, err, predicted)
+			t.Errorf("slot %s: got %v from the first start, want an adoption as check predicts: %t", slot.name, err, predicted)
 		}
 		return s, err
 	}

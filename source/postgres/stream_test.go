@@ -20,7 +20,10 @@ import (
 // columns is a selector that holds the wanted columns by table; nil means the primary key.
 type columns map[string][]string
 
-func (c columns) Captures(table string) bool { _, ok := c[table]; return ok }
+func (c columns) Captures(table string) bool {
+	_, ok := c[table]
+	return ok
+}
 
 func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
 	if wanted := c[table]; wanted != nil {
@@ -47,15 +50,17 @@ type streamRecorder struct {
 	pos    source.Position
 }
 
-// begin runs PrepareFirstStart and opens a stream at its position.
-func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorder {
+// startStream runs PrepareFirstStart and opens a stream at its position.
+func (db *database) startStream(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
-	s, memory := db.open(t, selector), sourcetest.NewState()
-	head, err := s.PrepareFirstStart(t.Context(), memory)
-	if err != nil {
-		t.Fatalf("Head: %v", err)
-	}
+	s, memory, head := db.prepareFirstStart(t, selector)
 	return openRecorder(t, s, head, memory.AfterPipelineRestart())
+}
+
+// resumeStream opens a new source and its stream at p's position, as the next run does.
+func (db *database) resumeStream(t *testing.T, selector source.Selector, p *streamRecorder) *streamRecorder {
+	t.Helper()
+	return openRecorder(t, db.newSource(t, selector), p.pos, p.memory.AfterPipelineRestart())
 }
 
 func openRecorder(t *testing.T, s source.Source, from source.Position, memory *sourcetest.FakeState) *streamRecorder {
@@ -74,72 +79,88 @@ func (db *database) closeRecorder(t *testing.T, p *streamRecorder) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	db.awaitUnread(t)
+	db.awaitSlotReleased(t)
 }
 
-// awaitUnread waits until no walsender holds the database's slot. Close waits only a second for
-// that, and not at all after an error.
-func (db *database) awaitUnread(t *testing.T) {
+// awaitSlotReleased waits until no walsender holds the database's slot. Close waits only a second
+// for that, and not at all after an error.
+func (db *database) awaitSlotReleased(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
 		var held bool
-		if err := db.conn.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = current_database() AND active)").Scan(&held); err != nil {
+		err := db.conn.QueryRow(t.Context(),
+			"SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = current_database() AND active)").Scan(&held)
+		if err != nil {
 			t.Fatal(err)
 		}
 		return !held
 	})
 }
 
-// read reads until there are n lines and a position after the last of them.
-func (p *streamRecorder) read(t *testing.T, n int) []string {
+// readLines reads until there are n lines and a position after the last of them.
+func (p *streamRecorder) readLines(t *testing.T, n int) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	var b source.Batch
-	for behind := false; len(p.lines) < n || !behind; {
+	for committed := false; len(p.lines) < n || !committed; {
 		if err := p.stream.Next(ctx, &b); err != nil {
 			t.Fatalf("Next after %q: %v", p.lines, err)
 		}
 		for i := range b.Changes {
-			p.lines = append(p.lines, lineOf(&b.Changes[i]))
+			p.lines = append(p.lines, formatChange(&b.Changes[i]))
 		}
-		if behind = b.Pos != "" && (len(b.Changes) == 0 || !ahead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)); b.Pos != "" {
+
+		committed = b.Pos != "" && (len(b.Changes) == 0 || !isAhead(t, b.Changes[len(b.Changes)-1].Place, b.Pos))
+		if b.Pos != "" {
 			p.pos = b.Pos
 		}
 	}
 	return p.lines
 }
 
-// ahead implements sourcetest.Harness.Ahead.
-func ahead(t *testing.T, place string, pos source.Position) bool {
+// readUntilError discards the changes until the stream ends, and returns the error.
+func (p *streamRecorder) readUntilError(t *testing.T) error {
+	var b source.Batch
+	for {
+		if err := p.stream.Next(t.Context(), &b); err != nil {
+			return err
+		}
+	}
+}
+
+// isAhead implements sourcetest.Harness.Ahead.
+func isAhead(t *testing.T, place string, pos source.Position) bool {
 	t.Helper()
 	commit, err := pglogrepl.ParseLSN(place)
 	read, err2 := pglogrepl.ParseLSN(string(pos[strings.LastIndexByte(string(pos), ':')+1:]))
 	if err != nil || err2 != nil {
-		t.Fatalf("comparing the places of a change and of %q: %v", pos, errors.Join(err, err2))
+		t.Fatalf("comparing the positions of a change and of %q: %v", pos, errors.Join(err, err2))
 	}
 	return commit >= read
 }
 
-func (p *streamRecorder) wants(t *testing.T, want ...string) {
+// wantLines reads until there are as many lines as in want, and compares all lines so far.
+func (p *streamRecorder) wantLines(t *testing.T, want ...string) {
 	t.Helper()
-	if got := p.read(t, len(want)); !slices.Equal(got, want) {
+	if got := p.readLines(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
 }
 
-func lineOf(c *source.Change) string {
+func formatChange(c *source.Change) string {
 	text := c.Table.Name + " " + c.Op.String()
 	if c.New != nil {
-		text += rowOf(c.Table, c.New)
+		text += formatRow(c.Table, c.New)
 	}
 	if c.Old != nil {
-		text += " <-" + rowOf(c.Table, c.Old)
+		text += " <-" + formatRow(c.Table, c.Old)
 	}
 	return text
 }
 
-func rowOf(table *source.Table, row []source.Value) string {
+func formatRow(table *source.Table, row []source.Value) string {
 	var text strings.Builder
 	for i, v := range row {
 		switch v.Kind {
@@ -156,17 +177,20 @@ func rowOf(table *source.Table, row []source.Value) string {
 
 func TestStream_DeliversEveryType(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	db := newDatabase(t, `CREATE TABLE types (id bigint PRIMARY KEY, s smallint, i integer, t text, v varchar(20), c char(5),
-		u uuid, b boolean, ts timestamp, tz timestamptz)`)
-	p := db.begin(t, columns{"public.types": {"id", "s", "i", "t", "v", "c", "u", "b", "ts", "tz"}})
+	db := newDatabase(t, `CREATE TABLE types (id bigint PRIMARY KEY, s smallint, i integer, t text, v varchar(20),
+		c char(5), u uuid, b boolean, ts timestamp, tz timestamptz)`)
+	p := db.startStream(t, columns{"public.types": {"id", "s", "i", "t", "v", "c", "u", "b", "ts", "tz"}})
+
 	db.run(
 		// These settings of the writer's session must not affect the stream.
 		t, "SET TimeZone = 'America/New_York'", "SET DateStyle = 'German'",
-		`INSERT INTO types VALUES (9223372036854775807, -32768, 2147483647, E'a"b\\c\n€', 'v', 'c', '7F9C24E8-3B12-4FEF-91E0-56A2D5A5A5A5', true,
+		`INSERT INTO types VALUES (9223372036854775807, -32768, 2147483647, E'a"b\\c\n€', 'v', 'c',
+			'7F9C24E8-3B12-4FEF-91E0-56A2D5A5A5A5', true,
 			'2026-11-21 10:50:00.120', '2026-11-21 10:50:00.5-05')`,
 		`INSERT INTO types (id, ts, tz, b) VALUES (-1, 'infinity', '-infinity', false)`,
 	)
-	p.wants(
+
+	p.wantLines(
 		t,
 		"public.types c id=9223372036854775807 s=-32768 i=2147483647 t=a\"b\\c\n€ v=v c=c     u=7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5 b=true ts=2026-11-21T10:50:00.12 tz=2026-11-21T15:50:00.5Z",
 		"public.types c id=-1 s=null i=null t=null v=null c=null u=null b=false ts=infinity tz=-infinity",
@@ -206,7 +230,8 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 		{
 			"an index as replica identity",
 			[]string{
-				"CREATE TABLE t (id int PRIMARY KEY, code text NOT NULL UNIQUE)", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_code_key",
+				"CREATE TABLE t (id int PRIMARY KEY, code text NOT NULL UNIQUE)",
+				"ALTER TABLE t REPLICA IDENTITY USING INDEX t_code_key",
 			},
 			columns{"public.t": {"code"}},
 			[]string{"INSERT INTO t VALUES (1, 'a')", "UPDATE t SET code = 'b'", "DELETE FROM t"},
@@ -216,7 +241,8 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 			"partitions under the root's name",
 			[]string{
 				"CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)",
-				"CREATE TABLE t_eu PARTITION OF t FOR VALUES IN ('eu')", "CREATE TABLE t_us PARTITION OF t FOR VALUES IN ('us')",
+				"CREATE TABLE t_eu PARTITION OF t FOR VALUES IN ('eu')",
+				"CREATE TABLE t_us PARTITION OF t FOR VALUES IN ('us')",
 			},
 			columns{"public.t": nil},
 			[]string{"INSERT INTO t VALUES (1, 'eu'), (2, 'us')", "UPDATE t SET region = 'us' WHERE id = 1", "TRUNCATE t"},
@@ -232,11 +258,19 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 			[]string{"CREATE TABLE t (id int PRIMARY KEY, x text, n int)", "ALTER TABLE t ALTER x SET STORAGE EXTERNAL"},
 			columns{"public.t": {"id", "x", "n"}},
 			[]string{"INSERT INTO t VALUES (1, NULL, 1)", "UPDATE t SET x = repeat('x', 5000)", "UPDATE t SET n = 2"},
-			[]string{"public.t c id=1 x=null n=1", "public.t u id=1 x=" + strings.Repeat("x", 5000) + " n=1", "public.t u id=1 n=2"},
+			[]string{
+				"public.t c id=1 x=null n=1",
+				"public.t u id=1 x=" + strings.Repeat("x", 5000) + " n=1",
+				"public.t u id=1 n=2",
+			},
 		},
 		{
 			"a truncate of several tables",
-			[]string{"CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY REFERENCES a)", "CREATE TABLE z (id int)"},
+			[]string{
+				"CREATE TABLE a (id int PRIMARY KEY)",
+				"CREATE TABLE b (id int PRIMARY KEY REFERENCES a)",
+				"CREATE TABLE z (id int)",
+			},
 			columns{"public.a": nil, "public.b": nil},
 			[]string{"TRUNCATE a, z CASCADE"},
 			[]string{"public.a t", "public.b t"},
@@ -246,8 +280,15 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 			[]string{"CREATE TABLE t (junk int, id int PRIMARY KEY)"},
 			columns{"public.t": nil},
 			[]string{
-				"INSERT INTO t VALUES (0, 1)", "ALTER TABLE t DROP COLUMN junk", "INSERT INTO t VALUES (2)", "ALTER TABLE t ADD COLUMN x text DEFAULT 'x'",
-				"UPDATE t SET x = 'y' WHERE id = 2", "ALTER TABLE t ALTER id TYPE bigint", "DELETE FROM t WHERE id = 2", "ALTER TABLE t RENAME TO u", "ALTER TABLE u RENAME TO t",
+				"INSERT INTO t VALUES (0, 1)",
+				"ALTER TABLE t DROP COLUMN junk",
+				"INSERT INTO t VALUES (2)",
+				"ALTER TABLE t ADD COLUMN x text DEFAULT 'x'",
+				"UPDATE t SET x = 'y' WHERE id = 2",
+				"ALTER TABLE t ALTER id TYPE bigint",
+				"DELETE FROM t WHERE id = 2",
+				"ALTER TABLE t RENAME TO u",
+				"ALTER TABLE u RENAME TO t",
 				"UPDATE t SET id = 3",
 			},
 			[]string{"public.t c id=1", "public.t c id=2", "public.t u id=2", "public.t d <- id=2", "public.t u id=3 <- id=1"},
@@ -255,9 +296,10 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
-			p := db.begin(t, c.wanted)
+			p := db.startStream(t, c.wanted)
+
 			db.run(t, c.work...)
-			p.wants(t, c.want...)
+			p.wantLines(t, c.want...)
 		})
 	}
 }
@@ -267,7 +309,8 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	p := db.begin(t, columns{"public.t": nil})
+	p := db.startStream(t, columns{"public.t": nil})
+
 	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"
 	var last time.Time
 	for range 2 { // the first reply may belong to the start
@@ -283,8 +326,9 @@ func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
 			return true
 		})
 	}
+
 	db.run(t, "INSERT INTO t VALUES (1)")
-	p.wants(t, "public.t c id=1")
+	p.wantLines(t, "public.t c id=1")
 }
 
 func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
@@ -326,17 +370,19 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-			s := db.open(t, columns{"public.t": nil})
+			s := db.newSource(t, columns{"public.t": nil})
 			memory := sourcetest.NewState()
 			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			stream, err := s.Open(t.Context(), c.cause(t, db, head), memory.AfterPipelineRestart())
 			if err == nil {
 				_ = stream.Close()
 			}
-			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "to fix:") {
+			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.want) ||
+				!strings.Contains(err.Error(), "to fix:") {
 				t.Errorf("got %v, want a stop with %q and its fix", err, c.want)
 			}
 		})
@@ -348,20 +394,23 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s := db.open(t, columns{"public.t": nil})
+	s := db.newSource(t, columns{"public.t": nil})
 	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	beyond := head[:strings.LastIndex(string(head), ":")] + ":FFFF/0"
 	for range 2 { // a run that waits finds it again and again
 		if _, err := s.Open(t.Context(), beyond, memory.AfterPipelineRestart()); !source.IsLostLog(err) {
 			t.Fatalf("got %v, want a loss of log", err)
 		}
 	}
+
 	gaps := memory.Gaps()
-	if len(gaps) == 0 || gaps[0].Table != "public.t" || gaps[0].To != beyond || slices.ContainsFunc(gaps, func(g source.Gap) bool { return g != gaps[0] }) {
+	if len(gaps) == 0 || gaps[0].Table != "public.t" || gaps[0].To != beyond ||
+		slices.ContainsFunc(gaps, func(g source.Gap) bool { return g != gaps[0] }) {
 		t.Errorf("got the gaps %+v, want the same one of public.t each time", gaps)
 	}
 }
@@ -370,16 +419,23 @@ func TestStream_KeepsCapturingOtherTablesWhenNewTableHasNoPrimaryKey(t *testing.
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.keyless": nil, "public.late": nil}
-	p := db.begin(t, wanted)
+	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
+
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
-	s := db.open(t, wanted)
+	s := db.newSource(t, wanted)
 	p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart())
+
 	if why := fmt.Sprint(s.CaptureProblems()["public.keyless"]); !strings.Contains(why, "no primary key") {
 		t.Errorf("got %q about the table that cannot be covered, want the reason", why)
 	}
-	db.run(t, "INSERT INTO keyless VALUES (1)", "UPDATE keyless SET n = 2", "INSERT INTO late VALUES (1)", "INSERT INTO t VALUES (1)")
-	p.wants(t, "public.late c id=1", "public.t c id=1")
+
+	db.run(t,
+		"INSERT INTO keyless VALUES (1)",
+		"UPDATE keyless SET n = 2",
+		"INSERT INTO late VALUES (1)",
+		"INSERT INTO t VALUES (1)")
+	p.wantLines(t, "public.late c id=1", "public.t c id=1")
 	if got, want := s.Tables(), []string{"public.late", "public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got the covered tables %q, want %q", got, want)
 	}

@@ -42,35 +42,44 @@ func TestStream_DeliversSameChangesWithStreamingOptionOnOrOff(t *testing.T) {
 		// stream these.
 		all bool
 	}{{devtest.DefaultPostgresVersion(), streamEarly, true}, {newest, streamAtOnce, false}} {
-		version, setting := c.version, c.setting
-		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)), workSchema()...)
-			ordinary, streamed := db.follow(t, "ordinary", "logical_decoding_work_mem=1GB"), db.follow(t, "streamed", setting)
+		t.Run("on "+cmp.Or(c.version, "what Debian has"), func(t *testing.T) {
+			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, c.version)), workSchema()...)
+			ordinary := db.newSlotReader(t, "ordinary", "logical_decoding_work_mem=1GB")
+			streamed := db.newSlotReader(t, "streamed", c.setting)
+
 			seed := rand.Uint64()
 			t.Logf("the seed is %d", seed)
 			streamed.restarts = rand.New(rand.NewPCG(seed, 1))
 			failed := make(chan error, 1)
 			go func() { failed <- streamed.read(t.Context()) }()
+
 			newWorkload(t, db, rand.New(rand.NewPCG(seed, 2)), c.all).run(t, 600)
 			db.run(t, "INSERT INTO shared VALUES (-1, 'end')")
 			if err := errors.Join(<-failed, ordinary.read(t.Context())); err != nil {
 				t.Fatal(err)
 			}
+
 			for i := range max(len(ordinary.seen), len(streamed.seen)) {
 				if i >= len(ordinary.seen) || i >= len(streamed.seen) || ordinary.seen[i] != streamed.seen[i] {
-					t.Fatalf("got %d streamed changes, want %d; they differ at %d: got %+v, want %+v", len(streamed.seen), len(ordinary.seen), i,
-						streamed.seen[min(i, len(streamed.seen)):min(i+2, len(streamed.seen))], ordinary.seen[min(i, len(ordinary.seen)):min(i+2, len(ordinary.seen))])
+					t.Fatalf("got %d streamed changes, want %d; they differ at %d: got %+v, want %+v",
+						len(streamed.seen), len(ordinary.seen), i,
+						streamed.seen[min(i, len(streamed.seen)):min(i+2, len(streamed.seen))],
+						ordinary.seen[min(i, len(ordinary.seen)):min(i+2, len(ordinary.seen))])
 				}
 			}
+
 			for slot, want := range map[string]bool{ordinary.slot: false, streamed.slot: true} {
-				if got := query(t, db.url, "SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = '"+slot+"'"); got != fmt.Sprint(want)[:1] {
+				got := query(t, db.url, "SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = '"+slot+"'")
+				if got != fmt.Sprint(want)[:1] {
 					t.Errorf("%s: got %q to whether the server has streamed transactions, want %t", slot, got, want)
 				}
 			}
 			if streamed.refused > 0 && !c.all {
-				t.Errorf("%d times the server could not stream a transaction, want none", streamed.refused)
+				t.Errorf("got %d transactions that the server could not stream, want none", streamed.refused)
 			}
-			t.Logf("%d changes, %d restarts, %d transactions that the server could not stream", len(ordinary.seen), streamed.restarted, streamed.refused)
+
+			t.Logf("%d changes, %d restarts, %d transactions that the server could not stream",
+				len(ordinary.seen), streamed.restarted, streamed.refused)
 		})
 	}
 }
@@ -93,19 +102,29 @@ type seenChange struct {
 	line      string
 }
 
-// follow creates a slot that is read with a setting of the server.
-func (db *database) follow(t *testing.T, name, setting string) *slotReader {
+// newSlotReader creates a slot that is read with a setting of the server.
+func (db *database) newSlotReader(t *testing.T, name, setting string) *slotReader {
 	t.Helper()
 	f := &slotReader{slot: db.conn.Config().Database + "_" + name, memory: sourcetest.NewState()}
 	f.slot = f.slot[max(0, len(f.slot)-60):]
+
 	var err error
-	f.source, err = postgres.New(postgres.Config{URL: db.url + "?" + setting, Slot: f.slot, Publication: f.slot}, postgres.Options{
+	f.source, err = postgres.New(postgres.Config{
+		URL: db.url + "?" + setting, Slot: f.slot, Publication: f.slot,
+	}, postgres.Options{
 		Pipeline: "shop", Application: "kafkasync test", Logger: slog.New(slog.DiscardHandler), TempDir: t.TempDir(),
-		Selector: columns{"public.own0": {"id"}, "public.own1": {"id", "note"}, "public.own2": nil, "public.shared": nil, "public.parts": nil},
+		Selector: columns{
+			"public.own0":   {"id"},
+			"public.own1":   {"id", "note"},
+			"public.own2":   nil,
+			"public.shared": nil,
+			"public.parts":  nil,
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if f.head, err = f.source.PrepareFirstStart(t.Context(), f.memory); err != nil {
 		t.Fatal(err)
 	}
@@ -115,6 +134,7 @@ func (db *database) follow(t *testing.T, name, setting string) *slotReader {
 func (f *slotReader) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for at := f.head; ; f.restarted++ {
 		f.memory = f.memory.AfterPipelineRestart()
 		stream, err := f.source.Open(ctx, at, f.memory)
@@ -125,6 +145,7 @@ func (f *slotReader) read(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		ended, err := f.run(ctx, stream, &at)
 		if err := errors.Join(err, stream.Close()); ended || err != nil {
 			return err
@@ -139,6 +160,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 	if f.restarts != nil && f.restarted < 10 {
 		batches = f.restarts.IntN(4)
 	}
+
 	var b source.Batch
 	for ; batches != 0; batches-- {
 		err := stream.Next(ctx, &b)
@@ -152,13 +174,14 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 		if err != nil {
 			return false, err
 		}
+
 		for i := range b.Changes {
 			c := &b.Changes[i]
 			commit, err := pglogrepl.ParseLSN(c.Place)
 			if err != nil {
 				return false, err
 			}
-			f.seen = append(f.seen, seenChange{commit, c.Committed, lineOf(c)})
+			f.seen = append(f.seen, seenChange{commit, c.Committed, formatChange(c)})
 			ended = ended || f.seen[len(f.seen)-1].line == "public.shared c id=-1"
 		}
 		if b.Pos != "" {
@@ -168,6 +191,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 			return true, nil
 		}
 	}
+
 	text := string(*at)
 	from, err := pglogrepl.ParseLSN(text[strings.LastIndexByte(text, ':')+1:])
 	f.seen = slices.DeleteFunc(f.seen, func(c seenChange) bool { return c.commit >= from })
@@ -178,14 +202,18 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 // savepoint from there, and then fails to report its rollback.
 func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
+	db := connectTo(t, devtest.Database(t)+"?"+streamEarly,
+		"CREATE TABLE t (id int PRIMARY KEY, filler text)",
+		"ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
+	s := db.newSource(t, columns{"public.t": nil})
+	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
+
 	var got []string
 	ended := make(chan error, 1)
 	go func() {
@@ -193,25 +221,35 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 		for b := (source.Batch{}); len(got) < 2 && err == nil; {
 			err = p.stream.Next(t.Context(), &b)
 			for i := range b.Changes {
-				got = append(got, lineOf(&b.Changes[i]))
+				got = append(got, formatChange(&b.Changes[i]))
 			}
 		}
 		ended <- err
 	}()
-	db.run(t, "BEGIN", "INSERT INTO t VALUES (2)", "SAVEPOINT a", "DELETE FROM t WHERE id = 1", "INSERT INTO t VALUES (3, repeat('x', 10000000))")
+
+	db.run(t,
+		"BEGIN",
+		"INSERT INTO t VALUES (2)",
+		"SAVEPOINT a",
+		"DELETE FROM t WHERE id = 1",
+		"INSERT INTO t VALUES (3, repeat('x', 10000000))")
 	eventually(t, func() bool {
 		// The server reads only flushed WAL, and this commit flushes it.
 		query(t, db.url, "SELECT pg_logical_emit_message(true, '', '')")
-		return query(t, db.url, "SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = current_database()") == "t"
+		return query(t, db.url,
+			"SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = current_database()") == "t"
 	})
+
 	db.run(t, "ROLLBACK TO a", "INSERT INTO t VALUES (4)", "COMMIT")
 	if err := <-ended; err != nil {
-		if len(got) > 0 || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "savepoints were rolled back") {
+		if len(got) > 0 || kafkasync.ClassOf(err) != kafkasync.Retry ||
+			!strings.Contains(err.Error(), "savepoints were rolled back") {
 			t.Fatalf("got %q, %v, want another attempt because of the savepoint", got, err)
 		}
 		db.closeRecorder(t, p)
-		got = openRecorder(t, s, head, memory.AfterPipelineRestart()).read(t, 2)
+		got = openRecorder(t, s, head, memory.AfterPipelineRestart()).readLines(t, 2)
 	}
+
 	if want := []string{"public.t c id=2", "public.t c id=4"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -222,21 +260,24 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
-	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
+	s := db.newSource(t, columns{"public.t": {"id", "note"}})
+	missing := db.newSourceIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const rows = 80_000
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, %d) i", rows))
+
 	count := func(s *postgres.Source) (n int, err error) {
 		memory = memory.AfterPipelineRestart()
 		stream, err := s.Open(t.Context(), head, memory)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer db.awaitUnread(t)
+		defer db.awaitSlotReleased(t)
 		defer stream.Close()
 		for b := (source.Batch{}); n < rows; n += len(b.Changes) {
 			if err := stream.Next(t.Context(), &b); err != nil {
@@ -245,15 +286,18 @@ func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
 		}
 		return n, nil
 	}
+
 	if n, err := count(s); n != rows || err != nil {
 		t.Errorf("got %d changes, %v, want %d", n, err, rows)
 	}
-	if n, err := count(missing); n > 0 || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "no such file") {
+	if n, err := count(missing); n > 0 || kafkasync.ClassOf(err) != kafkasync.Retry ||
+		!strings.Contains(err.Error(), "no such file") {
 		t.Errorf("without a folder: got %d changes, %v, want none, and another attempt because of the disk", n, err)
 	}
 	if n, err := count(missing); n != rows || err != nil {
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
+
 	// Streaming is enabled again once the transactions that could not be streamed have ended.
 	p := openRecorder(t, missing, head, memory.AfterPipelineRestart())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -265,7 +309,9 @@ func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
 			err = p.stream.Confirm(ctx, b.Pos)
 		}
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to turn the pgoutput streaming option back on") {
+
+	if kafkasync.ClassOf(err) != kafkasync.Retry ||
+		!strings.Contains(err.Error(), "to turn the pgoutput streaming option back on") {
 		t.Errorf("after the end of the transaction: got %v, want another attempt, with streaming", err)
 	}
 }
@@ -296,9 +342,11 @@ func workSchema() []string {
 		"CREATE TABLE unwanted (id int PRIMARY KEY)",
 		"CREATE TABLE parts (id int, part int, filler text, PRIMARY KEY (part, id)) PARTITION BY LIST (part)",
 	}
+
 	for i := range 3 {
 		all = append(all, fmt.Sprintf("CREATE TABLE parts%d PARTITION OF parts FOR VALUES IN (%[1]d)", i),
-			fmt.Sprintf("CREATE TABLE own%d (gone int, id int PRIMARY KEY, filler text, note text)"+inline, i, fmt.Sprint("own", i)))
+			fmt.Sprintf("CREATE TABLE own%d (gone int, id int PRIMARY KEY, filler text, note text)"+inline,
+				i, fmt.Sprint("own", i)))
 	}
 	return append(all, "ALTER TABLE own1 REPLICA IDENTITY FULL")
 }
@@ -318,6 +366,7 @@ func (w *workload) run(t *testing.T, steps int) {
 		s := w.sessions[w.IntN(len(w.sessions))]
 		s.run(t, w.step(s))
 	}
+
 	for _, s := range w.sessions {
 		if s.open {
 			s.run(t, "COMMIT")
@@ -331,11 +380,14 @@ func (w *workload) step(s *workSession) string {
 		s.open, s.savepoints = true, 0
 		return "BEGIN"
 	}
-	own, rows := fmt.Sprint("own", s.number), 1+w.IntN(80)
+
+	own := fmt.Sprint("own", s.number)
+	rows := 1 + w.IntN(80)
 	w.next += rows
 	// A session owns the IDs that equal its number modulo 3.
 	mine := fmt.Sprintf("id %% 3 = %d AND id > %d", s.number, w.IntN(w.next))
 	ids := fmt.Sprintf("SELECT 3 * i + %d AS id FROM generate_series(%d, %d) i", s.number, w.next-rows, w.next-1)
+
 	last := 32
 	if !w.all && s.number > 0 {
 		last = 28
@@ -356,7 +408,8 @@ func (w *workload) step(s *workSession) string {
 		s.savepoints = at - 1
 		return fmt.Sprintf("RELEASE s%d", at)
 	case n < 18:
-		return fmt.Sprintf("INSERT INTO %s (id, filler, note) SELECT id, repeat('x', 1500), 'note ' || id FROM (%s) new", own, ids)
+		return fmt.Sprintf("INSERT INTO %s (id, filler, note) SELECT id, repeat('x', 1500), 'note ' || id FROM (%s) new",
+			own, ids)
 	case n < 20:
 		return fmt.Sprintf("INSERT INTO shared SELECT id, repeat('x', 1500) FROM (%s) new", ids)
 	case n < 22:
@@ -387,31 +440,39 @@ func (w *workload) step(s *workSession) string {
 func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
-	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.NewState()
+	reader := db.newSource(t, columns{"public.t": {"id", "v"}})
+	memory := sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := openRecorder(t, reader, head, memory.AfterPipelineRestart())
+
 	db.run(t, "INSERT INTO t VALUES (1, '10.0.0.1')")
-	p.wants(t, "public.t c id=1 v=10.0.0.1")
-	db.run(t, "ALTER TABLE t ALTER v TYPE inet USING v::inet", "UPDATE t SET v = '10.0.0.2'", "ALTER TABLE t ALTER v TYPE text", "UPDATE t SET v = 'b'")
+	p.wantLines(t, "public.t c id=1 v=10.0.0.1")
+
+	db.run(t,
+		"ALTER TABLE t ALTER v TYPE inet USING v::inet",
+		"UPDATE t SET v = '10.0.0.2'",
+		"ALTER TABLE t ALTER v TYPE text",
+		"UPDATE t SET v = 'b'")
 	var b source.Batch
 	for err == nil {
 		if err = p.stream.Next(t.Context(), &b); err == nil && len(b.Changes) > 0 {
-			t.Fatalf("got %d changes, want an error: was the log asked for in text form?", len(b.Changes))
+			t.Fatalf("got %d changes, want an error from the binary format", len(b.Changes))
 		}
 	}
 	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 		t.Fatalf("got %v, want an error of class retry that names the column", err)
 	}
+
 	db.closeRecorder(t, p)
 	after := memory.AfterPipelineRestart()
 	p = openRecorder(t, reader, p.pos, after)
-	p.wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
+	p.wantLines(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
 	awaitVerdicts(t, db, p)
 	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rows were rewritten") {
-		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
+		t.Errorf("got the gaps %+v, want one for the rewritten rows", gaps)
 	}
 }
 
@@ -419,28 +480,29 @@ func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
-	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.NewState()
+	reader := db.newSource(t, columns{"public.t": {"id"}})
+	memory := sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := openRecorder(t, reader, head, memory.AfterPipelineRestart())
+
 	db.run(t, "INSERT INTO t VALUES (1, '{=r/postgres}')")
-	var b source.Batch
-	for err == nil {
-		err = p.stream.Next(t.Context(), &b)
+	err = p.readUntilError(t)
+	if kafkasync.ClassOf(err) != kafkasync.Retry ||
+		!strings.Contains(err.Error(), "switches to the pgoutput text format") {
+		t.Fatalf("got %v, want an error of class retry that names the text format", err)
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "switches to the pgoutput text format") {
-		t.Fatalf("got %v, want an error of class retry that says so", err)
-	}
+
 	db.closeRecorder(t, p)
-	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
+	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wantLines(t, "public.t c id=1")
 }
 
 func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := ownServer(t, nil)
+	s := startServer(t, nil)
 	for _, c := range []struct {
 		name     string
 		encoding string
@@ -448,55 +510,59 @@ func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.
 		row      string
 		streamed bool // the server sends the transaction before it ends
 	}{
-		{"text that UTF-8 has no character for", "WIN1252", "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (2, chr(129))", false},
+		{
+			"text that UTF-8 has no character for", "WIN1252",
+			"CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (2, chr(129))", false,
+		},
 		// The value is small when it is compressed. The interval makes the stream use text, in
 		// which a bytea is twice as long.
 		{
-			"a value of more than 1 GB as text", "UTF8", "CREATE TABLE t (id int, took interval DEFAULT '0', v bytea, PRIMARY KEY (id, took))",
+			"a value of more than 1 GB as text",
+			"UTF8",
+			"CREATE TABLE t (id int, took interval DEFAULT '0', v bytea, PRIMARY KEY (id, took))",
 			"INSERT INTO t (id, v) VALUES (2, convert_to(repeat(repeat('x', 1 << 20), 540), 'UTF8'))", true,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := "in_" + strings.ToLower(c.encoding)
-			query(t, s.url("postgres"), "CREATE DATABASE "+name+" ENCODING '"+c.encoding+"' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
+			query(t, s.url("postgres"),
+				"CREATE DATABASE "+name+" ENCODING '"+c.encoding+"' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
 			db := connectTo(t, s.url(name)+"?"+streamEarly, c.schema)
 			wanted := columns{"public.t": nil}
-			p := db.begin(t, wanted)
+			p := db.startStream(t, wanted)
 			db.closeRecorder(t, p)
 			db.run(t, "INSERT INTO t VALUES (1)", c.row, "INSERT INTO t VALUES (3)")
 
-			reader := db.open(t, wanted)
+			reader := db.newSource(t, wanted)
 			p = openRecorder(t, reader, p.pos, p.memory.AfterPipelineRestart())
-			if got := p.read(t, 1); len(got) != 1 {
+			if got := p.readLines(t, 1); len(got) != 1 {
 				t.Errorf("got %q, want the row before it", got)
 			}
-			untilItEnds := func() (err error) {
-				for b := new(source.Batch); err == nil; {
-					err = p.stream.Next(t.Context(), b)
-				}
-				return err
-			}
-			err := untilItEnds()
+
+			err := p.readUntilError(t)
+
 			if c.streamed { // it could still be rolled back
 				if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "an in-progress transaction") {
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()
 				p = openRecorder(t, reader, p.pos, p.memory.AfterPipelineRestart())
-				err = untilItEnds()
+				err = p.readUntilError(t)
 			}
+
 			named := regexp.MustCompile(`recover shop --skip-to (\S+) --accept-gap`).FindStringSubmatch(err.Error())
 			if kafkasync.ClassOf(err) != kafkasync.Stop || named == nil {
-				t.Fatalf("got %v, want a stop with a position behind the transaction", err)
+				t.Fatalf("got %v, want a stop with a position after the transaction", err)
 			}
 			db.closeRecorder(t, p)
 
-			behind := source.Position(named[1])
-			if skips, err := db.open(t, wanted).ValidateSeek(t.Context(), p.pos, behind); err != nil || !skips {
-				t.Fatalf("got skips %t, %v from the position, want that it is taken", skips, err)
+			skipTo := source.Position(named[1])
+			if skips, err := db.newSource(t, wanted).ValidateSeek(t.Context(), p.pos, skipTo); err != nil || !skips {
+				t.Fatalf("got skips %t, %v from the position, want it accepted", skips, err)
 			}
-			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.AfterPipelineRestart()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
-				t.Errorf("got %q, want the row behind it", got)
+			got := openRecorder(t, db.newSource(t, wanted), skipTo, p.memory.AfterPipelineRestart()).readLines(t, 1)
+			if len(got) != 1 || !strings.Contains(got[0], "id=3") {
+				t.Errorf("got %q, want the row after it", got)
 			}
 		})
 	}

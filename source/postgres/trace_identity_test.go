@@ -18,6 +18,7 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
 		`CREATE MATERIALIZED VIEW stock AS SELECT 1 AS id`, `INSERT INTO things VALUES (1, 1)`)
 	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+
 	derive := func() *source.Trace {
 		t.Helper()
 		made, err := s.AnalyzeDependencies(t.Context(), source.Query{
@@ -29,6 +30,7 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		}
 		return made
 	}
+
 	last := derive()
 	for _, step := range []struct {
 		sql     string
@@ -58,7 +60,8 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		r.run(t, step.sql)
 		now := derive()
 		if got := now.Identity != last.Identity && !slices.Contains(now.Earlier, last.Identity); got != step.harmful {
-			t.Errorf("%s: got the identity %s with %v after %s, want a harmful change: %t", step.sql, now.Identity, now.Earlier, last.Identity, step.harmful)
+			t.Errorf("%s: got the identity %s with %v after %s, want a harmful change: %t",
+				step.sql, now.Identity, now.Earlier, last.Identity, step.harmful)
 		}
 		last = now
 	}
@@ -115,7 +118,8 @@ func TestTrace_RevisionShowsDefinitionThatWasRestored(t *testing.T) {
 	const function = `CREATE OR REPLACE FUNCTION %s(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN %s; END'`
 
 	r := newDualFormatReader(t, view, fmt.Sprintf(function, "net", "n"), fmt.Sprintf(function, "gross", "net(n)"),
-		`CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('a'); CREATE TYPE unread AS ENUM ('a'); CREATE TYPE part AS (s size)`,
+		`CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('a'); CREATE TYPE unread AS ENUM ('a');
+			CREATE TYPE part AS (s size)`,
 		`CREATE TABLE things (id int PRIMARY KEY, mood mood, parts part[], unread unread)`)
 	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
 
@@ -150,7 +154,8 @@ func TestTrace_RevisionShowsDefinitionThatWasRestored(t *testing.T) {
 		now := analyze()
 
 		if got := now.Revision != before.Revision; got != want || now.Fingerprint != before.Fingerprint {
-			t.Errorf("%s: got a new revision: %t, and the fingerprint %s; want %t, and %s", sql, got, now.Fingerprint, want, before.Fingerprint)
+			t.Errorf("%s: got a new revision: %t, and the fingerprint %s; want %t, and %s",
+				sql, got, now.Fingerprint, want, before.Fingerprint)
 		}
 	}
 }

@@ -20,22 +20,27 @@ import (
 func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	all := typeCases()
-	schema := []string{madeTypes}
+	schema := []string{customTypesSQL}
 	for i, k := range all {
 		schema = append(schema, fmt.Sprintf("CREATE TABLE v%d (id int PRIMARY KEY, v %s)", i, k.name))
 		if k.keyed {
 			schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name))
 		}
 	}
+
 	r := newDualFormatReader(t, strings.Join(schema, ";"))
+
 	// These settings apply to the writer and to other sessions of the database. Ours must override
 	// them.
 	insert := []string{"BEGIN"}
 	for _, setting := range []string{
-		"TimeZone = 'America/New_York'", "DateStyle = 'German'", "IntervalStyle = 'iso_8601'", "bytea_output = 'escape'", "extra_float_digits = -2",
+		"TimeZone = 'America/New_York'", "DateStyle = 'German'", "IntervalStyle = 'iso_8601'",
+		"bytea_output = 'escape'", "extra_float_digits = -2",
 	} {
-		insert = append([]string{"SET " + setting, "ALTER DATABASE " + server.QuoteName(r.cfg.Slot) + " SET " + setting}, insert...)
+		insert = append([]string{"SET " + setting, "ALTER DATABASE " + server.QuoteName(r.cfg.Slot) + " SET " + setting},
+			insert...)
 	}
+
 	text, binary := pgtest.Columns{}, pgtest.Columns{}
 	var wantText, wantBinary []string
 	for i, k := range all {
@@ -48,16 +53,17 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 				wantBinary = append(wantBinary, line)
 			}
 		}
+
 		for n, s := range k.values {
 			v := s.want
 			if v == "" {
-				v = r.printed(t, s.sql, k.name)
+				v = r.textOf(t, s.sql, k.name)
 			}
 			insert = append(insert, fmt.Sprintf("INSERT INTO v%d VALUES (%d, (%s)::%s)", i, n, s.sql, k.name))
 			add(value, []string{"id", "v"}, fmt.Sprintf(`c %d {"id":%d,"v":%s}`, n, n, v))
 			if k.keyed {
 				insert = append(insert, fmt.Sprintf("INSERT INTO k%d VALUES ((%s)::%s)", i, s.sql, k.name))
-				add(key, []string{"v"}, fmt.Sprintf(`c %s {"v":%s}`, bare(t, v), v))
+				add(key, []string{"v"}, fmt.Sprintf(`c %s {"v":%s}`, asMessageKey(t, v), v))
 			}
 		}
 		insert = append(insert, fmt.Sprintf("INSERT INTO v%d VALUES (99, NULL)", i))
@@ -65,14 +71,20 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	}
 	r.run(t, append(insert, "COMMIT")...)
 
-	rules := []route.Rule{{Match: "public.v*", Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "v", Source: "v"}}}, {Match: "public.k*"}}
+	rules := []route.Rule{
+		{Match: "public.v*", Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "v", Source: "v"}}},
+		{Match: "public.k*"},
+	}
+
 	fromText := r.changes(t, text, false, len(wantText))
-	wants(t, rules, route.Encoding{}, fromText, wantText)
+	wantMessages(t, rules, route.Encoding{}, fromText, wantText)
+
 	fromBinary := r.changes(t, binary, true, len(wantBinary))
-	wants(t, rules, route.Encoding{}, fromBinary, wantBinary)
+	wantMessages(t, rules, route.Encoding{}, fromBinary, wantBinary)
+
 	allText := slices.Clone(fromText)
 	fromText = slices.DeleteFunc(fromText, func(c source.Change) bool { return !binary.Captures(c.Table.Name) })
-	identical(t, fromText, fromBinary)
+	wantSameChanges(t, fromText, fromBinary)
 	routetest.AssertBackfillMatchesStream(t, r.source(t, text), rules, allText)
 
 	for i, k := range all {
@@ -82,19 +94,21 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.source(t, one).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
+		got, err := r.source(t, one).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found)
+		if err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}
 	}
 }
 
-// printed returns the text that the database prints for a value, as a JSON string.
-func (r *dualFormatReader) printed(t *testing.T, sql, kind string) string {
+// textOf returns the text that the database prints for a value, as a JSON string.
+func (r *dualFormatReader) textOf(t *testing.T, sql, kind string) string {
 	t.Helper()
 	var text string
 	if err := r.conn.QueryRow(t.Context(), fmt.Sprintf("SELECT ((%s)::%s)::text", sql, kind)).Scan(&text); err != nil {
 		t.Fatalf("%s of %s: %v", sql, kind, err)
 	}
+
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -104,12 +118,13 @@ func (r *dualFormatReader) printed(t *testing.T, sql, kind string) string {
 	return strings.TrimSpace(out.String())
 }
 
-// bare returns a JSON value in the form that it has as a message key.
-func bare(t *testing.T, value string) string {
+// asMessageKey returns a JSON value in the form that it has as a message key.
+func asMessageKey(t *testing.T, value string) string {
 	t.Helper()
 	if !strings.HasPrefix(value, `"`) {
 		return value
 	}
+
 	var text string
 	if err := json.Unmarshal([]byte(value), &text); err != nil {
 		t.Fatal(err)
@@ -136,7 +151,10 @@ func numberTypeCases() []typeCase {
 	return []typeCase{
 		{"smallint", true, true, []sample{{"-32768", "-32768"}, {"0", "0"}, {"32767", "32767"}}},
 		{"integer", true, true, []sample{{"-2147483648", "-2147483648"}, {"7", "7"}}},
-		{"bigint", true, true, []sample{{"-9223372036854775808", "-9223372036854775808"}, {"9223372036854775807", "9223372036854775807"}}},
+		{
+			"bigint", true, true,
+			[]sample{{"-9223372036854775808", "-9223372036854775808"}, {"9223372036854775807", "9223372036854775807"}},
+		},
 		{"oid", true, true, []sample{{"4294967295", "4294967295"}}},
 		{"xid", true, false, []sample{{"'4294967295'", "4294967295"}}},
 		{"xid8", true, true, []sample{{"'18446744073709551615'", "18446744073709551615"}}},
@@ -192,7 +210,10 @@ func numberTypeCases() []typeCase {
 
 func textTypeCases() []typeCase {
 	return []typeCase{
-		{"text", true, true, []sample{{"''", `""`}, {`E'a"b\\c\n\t€\U0001F375'`, `"a\"b\\c\n\t€🍵"`}, {"repeat('long ', 400)", ""}}},
+		{
+			"text", true, true,
+			[]sample{{"''", `""`}, {`E'a"b\\c\n\t€\U0001F375'`, `"a\"b\\c\n\t€🍵"`}, {"repeat('long ', 400)", ""}},
+		},
 		{"varchar(20)", true, true, []sample{{"'v  '", `"v  "`}}},
 		{"char(5)", true, true, []sample{{"'ab'", `"ab   "`}, {"'日本'", `"日本   "`}}},
 		{`"char"`, false, true, []sample{
@@ -202,7 +223,13 @@ func textTypeCases() []typeCase {
 			{`(CASE WHEN current_setting('server_version_num')::int >= 150000 THEN -23 ELSE 92 END)::"char"`, ""},
 		}},
 		{"name", true, true, []sample{{"'Pg_Catalog'", `"Pg_Catalog"`}}},
-		{"uuid", true, true, []sample{{"'7F9C24E8-3B12-4FEF-91E0-56A2D5A5A5A5'", `"7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5"`}, {"'00000000-0000-0000-0000-000000000000'", ""}}},
+		{
+			"uuid", true, true,
+			[]sample{
+				{"'7F9C24E8-3B12-4FEF-91E0-56A2D5A5A5A5'", `"7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5"`},
+				{"'00000000-0000-0000-0000-000000000000'", ""},
+			},
+		},
 		{"inet", false, true, []sample{{"'::1'", `"::1"`}, {"'10.0.0.1'", `"10.0.0.1"`}, {"'10.0.0.1/8'", `"10.0.0.1/8"`}}},
 		{"cidr", false, true, []sample{{"'10.0.0.0/8'", `"10.0.0.0/8"`}, {"'2001:db8::/32'", ""}}},
 		{"macaddr", false, true, []sample{{"'08-00-2B-01-02-03'", `"08:00:2b:01:02:03"`}}},
@@ -227,9 +254,21 @@ func timeTypeCases() []typeCase {
 			{"'infinity'", `"infinity"`},
 			{"'-infinity'", `"-infinity"`},
 		}},
-		{"time", true, true, []sample{{"'00:00'", `"00:00:00"`}, {"'24:00'", `"24:00:00"`}, {"'10:50:00.500'", `"10:50:00.5"`}, {"'23:59:59.000001'", `"23:59:59.000001"`}}},
+		{
+			"time", true, true,
+			[]sample{
+				{"'00:00'", `"00:00:00"`},
+				{"'24:00'", `"24:00:00"`},
+				{"'10:50:00.500'", `"10:50:00.5"`},
+				{"'23:59:59.000001'", `"23:59:59.000001"`},
+			},
+		},
 		{"timetz", true, true, []sample{
-			{"'10:50:00.5+05:30'", `"10:50:00.5+05:30"`}, {"'10:50-08'", `"10:50:00-08"`}, {"'10:50Z'", `"10:50:00+00"`}, {"'24:00+15:59:59'", ""}, {"'10:00-00:00:30'", ""},
+			{"'10:50:00.5+05:30'", `"10:50:00.5+05:30"`},
+			{"'10:50-08'", `"10:50:00-08"`},
+			{"'10:50Z'", `"10:50:00+00"`},
+			{"'24:00+15:59:59'", ""},
+			{"'10:00-00:00:30'", ""},
 		}},
 		{"timestamp", true, true, []sample{
 			{"'2026-11-21 10:50:00'", `"2026-11-21T10:50:00"`},
@@ -250,12 +289,15 @@ func timeTypeCases() []typeCase {
 			{"'-infinity'", `"-infinity"`},
 		}},
 		{"timestamp(3)", true, true, []sample{{"'2026-11-21 10:50:00.12055'", `"2026-11-21T10:50:00.121"`}}},
-		{"interval", false, true, []sample{{"'1 year 2 mons -3 days 04:05:06.7'", `"1 year 2 mons -3 days +04:05:06.7"`}, {"'0'", `"00:00:00"`}}},
+		{
+			"interval", false, true,
+			[]sample{{"'1 year 2 mons -3 days 04:05:06.7'", `"1 year 2 mons -3 days +04:05:06.7"`}, {"'0'", `"00:00:00"`}},
+		},
 	}
 }
 
-// madeTypes creates user-defined types.
-const madeTypes = `
+// customTypesSQL creates user-defined types.
+const customTypesSQL = `
 	CREATE SCHEMA "my types";
 	CREATE TYPE "my types"."My Mood" AS ENUM ('good', 'so "so"', 'it''s');
 	CREATE TYPE pair AS (a int, b text);
@@ -272,7 +314,10 @@ const madeTypes = `
 
 func customTypeCases() []typeCase {
 	return []typeCase{
-		{`"my types"."My Mood"`, true, true, []sample{{"'good'", `"good"`}, {`'so "so"'`, `"so \"so\""`}, {"'it''s'", `"it's"`}}},
+		{
+			`"my types"."My Mood"`, true, true,
+			[]sample{{"'good'", `"good"`}, {`'so "so"'`, `"so \"so\""`}, {"'it''s'", `"it's"`}},
+		},
 		{"pair", false, true, []sample{{`(1, 'x "y"')`, `"(1,\"x \"\"y\"\"\")"`}, {"(NULL, '')", ""}}},
 		{"positive", true, true, []sample{{"9223372036854775807", "9223372036854775807"}}},
 		{"small_positive", true, true, []sample{{"1", "1"}}},
@@ -292,7 +337,10 @@ func otherTypeCases() []typeCase {
 		{"integer[]", false, true, []sample{{"'{}'", `"{}"`}, {"'{{1,2},{3,NULL}}'", `"{{1,2},{3,NULL}}"`}}},
 		{"text[]", false, true, []sample{{`ARRAY['a', 'b,"c"', NULL]`, `"{a,\"b,\\\"c\\\"\",NULL}"`}}},
 		{"double precision[]", false, true, []sample{{"'{0.1,1e-7,NaN}'", ""}}},
-		{"timestamptz[]", false, true, []sample{{"ARRAY['2026-11-21 10:50:00-05'::timestamptz]", `"{\"2026-11-21 15:50:00+00\"}"`}}},
+		{
+			"timestamptz[]", false, true,
+			[]sample{{"ARRAY['2026-11-21 10:50:00-05'::timestamptz]", `"{\"2026-11-21 15:50:00+00\"}"`}},
+		},
 		{"bytea[]", false, true, []sample{{`ARRAY['\xab'::bytea]`, ""}}},
 		{`"my types"."My Mood"[]`, false, true, []sample{{`'{good}'`, `"{good}"`}}},
 		{"int4range", false, true, []sample{{"'[1,5)'", `"[1,5)"`}, {"'empty'", ""}}},

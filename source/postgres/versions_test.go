@@ -29,32 +29,38 @@ func TestStream_StopsAtChangeWrittenBeforePublicationExisted(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	for _, version := range []string{devtest.DefaultPostgresVersion(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
+			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)),
+				"CREATE TABLE t (id int PRIMARY KEY)")
 			// The warning must arrive even if client_min_messages is set for the database.
 			db.run(t, "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET client_min_messages = error', current_database()); END $$")
+
 			wanted := columns{"public.t": nil}
-			p := db.begin(t, wanted)
+			p := db.startStream(t, wanted)
 			db.closeRecorder(t, p)
+
 			name := quoted(db.conn.Config().Database)
 			db.run(t, "DROP PUBLICATION "+name, "INSERT INTO t VALUES (1)",
 				"CREATE PUBLICATION "+name+" FOR TABLE t WITH (publish_via_partition_root = true)", "INSERT INTO t VALUES (2)")
-			err := followUntilItEnds(t, db.open(t, wanted), p.pos)
-			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "publication") || !strings.Contains(err.Error(), "to fix:") {
+
+			err := readUntilStop(t, db.newSource(t, wanted), p.pos)
+			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "publication") ||
+				!strings.Contains(err.Error(), "to fix:") {
 				t.Errorf("got %v, want a stop because of the publication, with its fix", err)
 			}
 		})
 	}
 }
 
-// followUntilItEnds reads until an error and returns it. The test fails if changes arrive before
+// readUntilStop reads until an error and returns it. The test fails if changes arrive before
 // that.
-func followUntilItEnds(t *testing.T, s source.Source, from source.Position) error {
+func readUntilStop(t *testing.T, s source.Source, from source.Position) error {
 	t.Helper()
 	stream, err := s.Open(t.Context(), from, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	var b source.Batch

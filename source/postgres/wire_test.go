@@ -24,7 +24,12 @@ func frames() (stream []byte, bodies [][]byte) {
 
 func TestStream_LogsSizeOfHugeRowBeforeReadingItIntoMemory(t *testing.T) {
 	var log strings.Builder
-	s := &stream{log: slog.New(slog.NewTextHandler(&log, nil)), wire: &messageReader{buf: make([]byte, readBufferSize)}, at: server.Position{System: "1", Timeline: 2, LSN: 3}}
+	s := &stream{
+		log:  slog.New(slog.NewTextHandler(&log, nil)),
+		wire: &messageReader{buf: make([]byte, readBufferSize)},
+		at:   server.Position{System: "1", Timeline: 2, LSN: 3},
+	}
+
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))
 	s.logLargeMessage(t.Context())
 	if got := log.String(); !strings.Contains(got, "bytes=209715201") || !strings.Contains(got, "after=1:2:0/3") {
@@ -47,11 +52,12 @@ func TestMessageReader_ReassemblesSplitMessages(t *testing.T) {
 					t.Fatalf("got %d bytes, want %d", len(got), len(want))
 				}
 			}
+
 			if err := w.fillBuffer(); !errors.Is(err, io.EOF) {
 				t.Errorf("got %v after the last message, want EOF", err)
 			}
 			if len(w.buf) != readBufferSize {
-				t.Errorf("the buffer stays at %d bytes after a large row, want %d", len(w.buf), readBufferSize)
+				t.Errorf("got a buffer of %d bytes after a large row, want %d", len(w.buf), readBufferSize)
 			}
 		})
 	}
@@ -61,13 +67,15 @@ func TestMessageReader_ReadStopsAtMessageEnd(t *testing.T) {
 	stream, bodies := frames()
 	w := new(messageReader)
 	w.newFrontend(bytes.NewReader(stream), io.Discard)
+
 	first := make([]byte, 4096)
 	n, err := io.ReadAtLeast(w, first, 8)
 	if err != nil || n != 8 {
 		t.Fatalf("got %d bytes %v, want the 8 of the first message", n, err)
 	}
+
 	if got := nextBody(t, w); !bytes.Equal(got, bodies[1]) {
-		t.Errorf("got %d bytes behind what pgx has read, want %d", len(got), len(bodies[1]))
+		t.Errorf("got %d bytes after what pgx has read, want %d", len(got), len(bodies[1]))
 	}
 }
 
@@ -77,8 +85,9 @@ func TestMessageReader_RejectsInvalidSize(t *testing.T) {
 	if err := w.fillBuffer(); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, _, err := w.nextMessage(); err == nil {
-		t.Error("got no error")
+		t.Error("got no error, want one")
 	}
 }
 

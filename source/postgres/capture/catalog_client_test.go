@@ -20,8 +20,9 @@ func TestCatalogClient_ReusesConnection(t *testing.T) {
 	if err := conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
 		t.Fatal(err)
 	}
+
 	c := &catalogClient{conn: conn.Config()}
-	ask := func(want ...string) (process uint32) {
+	describe := func(want ...string) (process uint32) {
 		t.Helper()
 		got, err := c.Describe(t.Context(), table)
 		if err != nil || !slices.Equal(got.PrimaryKey, want) {
@@ -36,25 +37,29 @@ func TestCatalogClient_ReusesConnection(t *testing.T) {
 		}
 		return process
 	}
+
 	const others = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
-	first := ask("b", "a")
+	first := describe("b", "a")
+
 	pgtest.Exec(t, conn, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
-	if second := ask("a", "b"); second != first {
+	if second := describe("a", "b"); second != first {
 		t.Errorf("got the processes %d and %d, want one connection", first, second)
 	}
+
 	pgtest.Exec(t, conn, "SELECT pg_terminate_backend(pid) "+others)
 	await(t, conn, "SELECT count(*) = 0 "+others)
-	if third := ask("a", "b"); third == first {
-		t.Errorf("got process %d again, which has ended", third)
+	if third := describe("a", "b"); third == first {
+		t.Errorf("got process %d again, want a new connection", third)
 	}
+
 	await(t, conn, "SELECT count(*) = 0 "+others) // it is closed when no question follows
 }
 
 // await waits until a query returns true.
 func await(t *testing.T, conn *pgx.Conn, query string) {
 	t.Helper()
-	for is := false; !is; wait.For(t.Context(), 10*time.Millisecond) {
-		if err := conn.QueryRow(t.Context(), query).Scan(&is); err != nil {
+	for done := false; !done; wait.For(t.Context(), 10*time.Millisecond) {
+		if err := conn.QueryRow(t.Context(), query).Scan(&done); err != nil {
 			t.Fatalf("%s: %v", query, err)
 		}
 	}

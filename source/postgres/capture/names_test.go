@@ -40,7 +40,8 @@ func TestTableNames_GiveLaggingStreamTheNameOfItsTime(t *testing.T) {
 		}
 	}
 	if got := n.NameAt(namedOID, "x.t", 150, 150); got != "x.t" || n.PositionLimit() != math.MaxUint64 {
-		t.Errorf("got %s and the limit %d, want the newer message's name, and no doubt about what a gap includes", got, n.PositionLimit())
+		t.Errorf("got %s and the limit %d, want the newer message's name, and no doubt about what a gap includes",
+			got, n.PositionLimit())
 	}
 
 	n.settle(300)

@@ -18,23 +18,30 @@ import (
 func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t,
-		`CREATE SCHEMA s`, `CREATE TABLE s.a (id int PRIMARY KEY)`, `CREATE TABLE b (x int, id int PRIMARY KEY, y text)`, `CREATE TABLE c (id int PRIMARY KEY)`,
-		`CREATE PUBLICATION "My pub" FOR TABLE b WHERE (id > 5) WITH (publish = 'insert, delete', publish_via_partition_root = true)`,
+		`CREATE SCHEMA s`,
+		`CREATE TABLE s.a (id int PRIMARY KEY)`,
+		`CREATE TABLE b (x int, id int PRIMARY KEY, y text)`,
+		`CREATE TABLE c (id int PRIMARY KEY)`,
+		`CREATE PUBLICATION "My pub" FOR TABLE b WHERE (id > 5)
+			WITH (publish = 'insert, delete', publish_via_partition_root = true)`,
 		`CREATE PUBLICATION lists FOR TABLE b (y, id), c`,
 		`CREATE PUBLICATION schemas FOR TABLES IN SCHEMA s`, `CREATE PUBLICATION everything FOR ALL TABLES`,
 	)
+
 	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil || len(found) != 3 {
 		t.Fatalf("got %v, %v, want three tables", found, err)
 	}
+
 	get := func(name string) *Publication {
 		t.Helper()
 		p, err := findPublication(t.Context(), conn, name)
 		if err != nil || p == nil {
-			t.Fatalf("%s: got %v, %v", name, p, err)
+			t.Fatalf("%s: got %v, %v, want a publication", name, p, err)
 		}
 		return p
 	}
+
 	p := get("My pub")
 	if !p.Insert || p.Update || !p.Delete || p.Truncate || !p.ViaRoot || p.AllTables || !p.Owned {
 		t.Errorf("got %+v, want inserts and deletes by the root", p)
@@ -42,9 +49,11 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	if m := p.member(found[0].OID); m == nil || m.Name != "public.b" || m.Filter != "(id > 5)" || m.Columns != nil {
 		t.Errorf("got %+v, want public.b with its filter", m)
 	}
+
 	if m := get("lists").member(found[0].OID); m == nil || !slices.Equal(m.Columns, []string{"id", "y"}) {
 		t.Errorf("got %+v, want the columns of the list", m)
 	}
+
 	for name, want := range map[string]string{
 		"My pub": "public.b", "lists": "public.b public.c", "schemas": "s.a", "everything": "public.b public.c s.a",
 	} {
@@ -55,9 +64,10 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 			}
 		}
 		if got := strings.Join(covered, " "); got != want {
-			t.Errorf("%s covers %q, want %q", name, got, want)
+			t.Errorf("%s: got the tables %q, want %q", name, got, want)
 		}
 	}
+
 	if p, err := findPublication(t.Context(), conn, "none"); p != nil || err != nil {
 		t.Errorf("got %v, %v, want no publication and no error", p, err)
 	}
@@ -87,22 +97,30 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close(t.Context(), conn)
+
 	run := func(sql string) error {
 		_, err := conn.Exec(t.Context(), sql)
 		return err
 	}
+
 	const columns = "(id int PRIMARY KEY, x int, g int NOT NULL GENERATED ALWAYS AS (x * 2) "
 	for _, sql := range []string{
 		"CREATE TABLE plain " + columns + "STORED)",
 		"CREATE TABLE whole " + columns + "STORED)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE virtual " + columns + "VIRTUAL)", "ALTER TABLE virtual REPLICA IDENTITY FULL",
-		"CREATE TABLE keyed " + columns + "STORED)", "CREATE UNIQUE INDEX g ON keyed (g)", "ALTER TABLE keyed REPLICA IDENTITY USING INDEX g",
-		"INSERT INTO plain VALUES (1, 1)", "INSERT INTO whole VALUES (1, 1)", "INSERT INTO virtual VALUES (1, 1)", "INSERT INTO keyed VALUES (1, 1)",
+		"CREATE TABLE keyed " + columns + "STORED)",
+		"CREATE UNIQUE INDEX g ON keyed (g)",
+		"ALTER TABLE keyed REPLICA IDENTITY USING INDEX g",
+		"INSERT INTO plain VALUES (1, 1)",
+		"INSERT INTO whole VALUES (1, 1)",
+		"INSERT INTO virtual VALUES (1, 1)",
+		"INSERT INTO keyed VALUES (1, 1)",
 	} {
 		if err := run(sql); err != nil {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
+
 	publisher := &Publisher{Name: "p", selector: pgtest.PrimaryKeys{}}
 	for name, publication := range map[string]string{
 		"by default":     "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed",
@@ -118,6 +136,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 					t.Error(err)
 				}
 			}()
+
 			_, found, err := catalog.List(t.Context(), conn, all)
 			if err != nil {
 				t.Fatal(err)
@@ -127,12 +146,13 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.AllowPublishedGeneratedColumns(found)
+
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].QuotedName() + " SET id = id")
 				got := publisher.requirePublishable(p, &found[i])
 				if broken := got != nil && strings.Contains(got.Error(), "generated column"); broken != (refused != nil) {
-					t.Errorf("%s: got %v, and the server says %v", found[i].Name, got, refused)
+					t.Errorf("%s: got %v, want an error exactly if the server has one: %v", found[i].Name, got, refused)
 				}
 			}
 		})
@@ -143,7 +163,9 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const many = tablesPerStatement + 1
-	conn := pgtest.Connect(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
+	conn := pgtest.Connect(t,
+		fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
+
 	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
@@ -151,27 +173,35 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 	if got := server.JoinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
 		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
 	}
+
 	publisher := NewPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Columns{})
 	if err := publisher.createPublicationIfAllowed(t.Context(), conn, found); err != nil {
 		t.Fatal(err)
 	}
+
 	var published, maxPerTransaction int
-	err = conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &maxPerTransaction)
+	const sql = "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions"
+	err = conn.QueryRow(t.Context(), sql).Scan(&published, &maxPerTransaction)
 	if err != nil || published != many || maxPerTransaction != tablesPerStatement {
-		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
+		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d",
+			published, maxPerTransaction, err, many, tablesPerStatement)
 	}
+
 	// Take the lock that VACUUM takes.
 	busy := pgtest.ConnectTo(t, conn.Config().ConnString(), "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
 	if err := publisher.shrinkPublication(t.Context(), conn); err != nil {
 		t.Fatalf("got %v, want the tables left that are locked", err)
 	}
+
 	if _, err := busy.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
 	if err := publisher.shrinkPublication(t.Context(), conn); err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published); err != nil || published != many-tablesPerStatement {
+
+	err = conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published)
+	if err != nil || published != many-tablesPerStatement {
 		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesPerStatement)
 	}
 }

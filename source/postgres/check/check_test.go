@@ -34,6 +34,7 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 		} else {
 			checkStandby(checks, s)
 		}
+
 		drops := func(f kafkasync.Finding) bool { return strings.Contains(f.Fix, ": SELECT pg_drop_replication_slot(") }
 		if got := slices.ContainsFunc(checks.All(), drops); got != c.want {
 			t.Errorf("%s: got %+v, want the statement that drops the slot: %t", name, checks.All(), c.want)
@@ -45,7 +46,9 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
 		checks := &checker{server: server.Facts{Version: 150000, Patroni: true}, slot: &slot.State{}}
-		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slot.State{Name: "kafkasync_shop"}, Feedback: feedback}})
+		checkSlotCopiesOnStandbys(checks, []standby{
+			{Address: "db1:5432", Slot: &slot.State{Name: "kafkasync_shop"}, Feedback: feedback},
+		})
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, ": SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
@@ -56,7 +59,9 @@ func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 	checks := &checker{server: server.Facts{Version: 150000}}
 	checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
-	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
+	got := checks.All()
+	if len(got) != 1 || got[0].ID != "P23" ||
+		got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
 		t.Errorf("got %+v, want the connection error", got)
 	}
 }
@@ -68,7 +73,8 @@ func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 		checks := &checker{server: server.Facts{Version: 180000, Patroni: true}}
 		checkSynchronizedStandbySlots(checks, true, []slot.Physical{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
-		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
+		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") ||
+			!strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
 			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)
 		}
 	}

@@ -32,7 +32,7 @@ func TestConvert_OnlyWiderTypeKeepsText(t *testing.T) {
 
 	for _, c := range cases {
 		if got := convert(c.from, c.to) == definition.KeepsText; got != c.keeps {
-			t.Errorf("%s to %s: got that the text is kept: %t, want %t", c.from, c.to, got, c.keeps)
+			t.Errorf("%s to %s: got the text kept: %t, want %t", c.from, c.to, got, c.keeps)
 		}
 	}
 }

@@ -34,6 +34,7 @@ type fixedCatalog []string
 func (c fixedCatalog) Describe(context.Context, uint32) (source.Definition, error) {
 	return source.Definition{PrimaryKey: c}, nil
 }
+
 func (fixedCatalog) BinaryEqualsText(context.Context, uint32) (bool, error)        { return false, nil }
 func (fixedCatalog) NewestMatchingPrimaryKey(uint32, func([]string) bool) []string { return nil }
 
@@ -52,7 +53,7 @@ func products(identity rune, flags ...byte) []byte {
 
 var begin = message('B', uint64(0x16B3748), uint64(0), uint32(1))
 
-func show(values []source.Value) string {
+func formatValues(values []source.Value) string {
 	var parts []string
 	for _, v := range values {
 		parts = append(parts, fmt.Sprintf("%d:%s", v.Kind, v.Bytes))
@@ -69,13 +70,47 @@ func TestDecode_ReturnsWantedColumns(t *testing.T) {
 		op       kafkasync.Op
 		new, old string
 	}{
-		{"insert", primaryKeySelector{}, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1.5")), 'c', "3:42", ""},
-		{"update", primaryKeySelector{}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "a", "1.5")), 'u', "3:42", ""},
-		{"update of the key", primaryKeySelector{}, products('d', 1, 0, 0), message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "a", "1")), 'u', "3:42", "3:41"},
-		{"delete", primaryKeySelector{}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42"},
-		{"what a key tuple does not hold is absent, not null", primaryKeySelector{[]string{"name"}}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42 0:"},
-		{"a full row holds nulls", primaryKeySelector{[]string{"name"}}, products('f', 1, 1, 1), message('D', uint32(7), 'O', tuple("42", nil, nil)), 'd', "", "3:42 1:"},
-		{"unchanged TOAST is absent", primaryKeySelector{[]string{"name"}}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "\x00", nil)), 'u', "3:42 0:", ""},
+		{
+			"insert",
+			primaryKeySelector{},
+			products('d', 1, 0, 0),
+			message('I', uint32(7), 'N', tuple("42", "a", "1.5")), 'c', "3:42", "",
+		},
+		{
+			"update",
+			primaryKeySelector{},
+			products('d', 1, 0, 0),
+			message('U', uint32(7), 'N', tuple("42", "a", "1.5")), 'u', "3:42", "",
+		},
+		{
+			"update of the key",
+			primaryKeySelector{},
+			products('d', 1, 0, 0),
+			message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "a", "1")), 'u', "3:42", "3:41",
+		},
+		{
+			"delete",
+			primaryKeySelector{},
+			products('d', 1, 0, 0),
+			message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42",
+		},
+		{
+			"what a key tuple does not hold is absent, not null",
+			primaryKeySelector{[]string{"name"}},
+			products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42 0:",
+		},
+		{
+			"a full row holds nulls",
+			primaryKeySelector{[]string{"name"}},
+			products('f', 1, 1, 1),
+			message('D', uint32(7), 'O', tuple("42", nil, nil)), 'd', "", "3:42 1:",
+		},
+		{
+			"unchanged TOAST is absent",
+			primaryKeySelector{[]string{"name"}},
+			products('d', 1, 0, 0),
+			message('U', uint32(7), 'N', tuple("42", "\x00", nil)), 'u', "3:42 0:", "",
+		},
 		{"truncate", primaryKeySelector{}, products('d', 1, 0, 0), message('T', uint32(1), byte(0), uint32(7)), 't', "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -86,12 +121,16 @@ func TestDecode_ReturnsWantedColumns(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if len(b.Changes) != 1 {
 				t.Fatalf("got %d changes, want 1", len(b.Changes))
 			}
 			got := b.Changes[0]
-			if got.Op != c.op || show(got.New) != c.new || show(got.Old) != c.old || got.Table.Name != "public.products" || got.Place != "0/16B3748" {
-				t.Errorf("got %s %q %q of %s at %s, want %s %q %q", got.Op, show(got.New), show(got.Old), got.Table.Name, got.Place, c.op, c.new, c.old)
+			if got.Op != c.op || formatValues(got.New) != c.new || formatValues(got.Old) != c.old ||
+				got.Table.Name != "public.products" || got.Place != "0/16B3748" {
+				t.Errorf("got %s %q %q of %s at %s, want %s %q %q",
+					got.Op, formatValues(got.New), formatValues(got.Old),
+					got.Table.Name, got.Place, c.op, c.new, c.old)
 			}
 		})
 	}
@@ -105,7 +144,8 @@ func TestDecode_CompositeKeyIsInKeyOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := show(b.Changes[0].New); got != "6:a 3:42" {
+
+	if got := formatValues(b.Changes[0].New); got != "6:a 3:42" {
 		t.Errorf("got %q, want the name first", got)
 	}
 }
@@ -118,13 +158,37 @@ func TestDecode_ErrorNamesUndecodableInput(t *testing.T) {
 		messages [][]byte
 		want     string
 	}{
-		{"a key of another time", []string{"id", "price"}, primaryKeySelector{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "written " +
+		{"a key of another time", []string{"id", "price"}, primaryKeySelector{}, [][]byte{
+			begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1")),
+		}, "written " +
 			"under an earlier primary key (columns id, name)"},
-		{"no key", nil, primaryKeySelector{}, [][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "public.products has no key"},
-		{"a row of an unknown table", nil, primaryKeySelector{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table OID 9, which has no Relation message"},
-		{"a row outside of a transaction", []string{"id"}, primaryKeySelector{}, [][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))}, "outside of a transaction"},
+		{
+			"no key", nil,
+			primaryKeySelector{},
+			[][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))},
+			"public.products has no key",
+		},
+		{
+			"a row of an unknown table", nil,
+			primaryKeySelector{},
+			[][]byte{begin, message('I', uint32(9), 'N', tuple("1"))},
+			"table OID 9, which has no Relation message",
+		},
+		{
+			"a row outside of a transaction",
+			[]string{"id"},
+			primaryKeySelector{},
+			[][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))},
+			"outside of a transaction",
+		},
 		{"a message cut short", nil, primaryKeySelector{}, [][]byte{begin[:9]}, "is truncated"},
-		{"a row of another width", []string{"id"}, primaryKeySelector{}, [][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))}, "has 1 columns, but the Relation message has 3"},
+		{
+			"a row of another width",
+			[]string{"id"},
+			primaryKeySelector{},
+			[][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))},
+			"has 1 columns, but the Relation message has 3",
+		},
 		{"an unknown message", nil, primaryKeySelector{}, [][]byte{message('Z')}, `unknown message type 'Z'`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -136,6 +200,7 @@ func TestDecode_ErrorNamesUndecodableInput(t *testing.T) {
 					break
 				}
 			}
+
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got error %v, want one with %q", err, c.want)
 			}
@@ -149,14 +214,16 @@ func TestDecode_MixesTextAndBinaryValues(t *testing.T) {
 	for _, m := range [][]byte{
 		begin, products('d', 1, 0, 0),
 		message('I', uint32(7), 'N', tuple("42", []byte("a"), "1.5")),
-		message('I', uint32(7), 'N', tuple([]byte{0, 0, 0, 0, 0, 0, 0, 42}, "a", []byte{0, 2, 0, 0, 0, 0, 0, 1, 0, 1, 0x13, 0x88})),
+		message('I', uint32(7), 'N',
+			tuple([]byte{0, 0, 0, 0, 0, 0, 0, 42}, "a", []byte{0, 2, 0, 0, 0, 0, 0, 1, 0, 1, 0x13, 0x88})),
 	} {
 		if err := d.Decode(t.Context(), &b, m); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range b.Changes {
-		if got, want := show(c.New), "3:42 6:a 6:1.5"; got != want {
+		if got, want := formatValues(c.New), "3:42 6:a 6:1.5"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -180,7 +247,8 @@ func TestDecode_DomainUsesBaseTypeFromWAL(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := show(b.Changes[0].New); got != c.want {
+
+		if got := formatValues(b.Changes[0].New); got != c.want {
 			t.Errorf("a domain over %s.%s: got %q, want %q", c.schema, c.name, got, c.want)
 		}
 	}
@@ -195,12 +263,16 @@ func commonTypesMessages(inBinary bool) (relation, row []byte) {
 		binary []byte
 	}{
 		{pgtype.Int8OID, "1234567890", message(uint64(1234567890))},
-		{pgtype.UUIDOID, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5", message(uint64(0x7f9c24e83b124fef), uint64(0x91e056a2d5a5a5a5))},
+		{
+			pgtype.UUIDOID, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5",
+			message(uint64(0x7f9c24e83b124fef), uint64(0x91e056a2d5a5a5a5)),
+		},
 		{pgtype.TextOID, "tenant", []byte("tenant")},
 		{pgtype.TimestamptzOID, "2026-11-21 10:50:00.12+00", message(uint64(0x0003037e9d0ea0c0))},
 		{pgtype.Int4OID, "7", message(uint32(7))},
 		{pgtype.BoolOID, "t", []byte{1}},
 	}
+
 	relation = message('R', uint32(7), "public", "frequent", 'f', uint16(len(columns)))
 	values := make([]any, len(columns))
 	for i, c := range columns {
@@ -218,6 +290,7 @@ func TestDecode_DoesNotAllocatePerRow(t *testing.T) {
 		relation, row := commonTypesMessages(inBinary)
 		d := newDecoder(primaryKeySelector{}, "c0", "c1", "c2", "c3", "c4", "c5")
 		b := new(source.Batch)
+
 		rows := func() {
 			b.Reset()
 			for range 1000 {
@@ -226,11 +299,13 @@ func TestDecode_DoesNotAllocatePerRow(t *testing.T) {
 				}
 			}
 		}
+
 		for _, m := range [][]byte{begin, relation} {
 			if err := d.Decode(t.Context(), b, m); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		rows() // grows the batch's memory before the measurement
 		rows()
 		if got := testing.AllocsPerRun(10, rows); got > 2 {
@@ -252,8 +327,16 @@ func BenchmarkDecode(b *testing.B) {
 		{"id/binary", []string{"id"}, func() (relation, row []byte) {
 			return products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple(message(uint64(1234567890)), wide, "1.5"))
 		}},
-		{"six/text", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return commonTypesMessages(false) }},
-		{"six/binary", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return commonTypesMessages(true) }},
+		{
+			"six/text",
+			[]string{"c0", "c1", "c2", "c3", "c4", "c5"},
+			func() (relation, row []byte) { return commonTypesMessages(false) },
+		},
+		{
+			"six/binary",
+			[]string{"c0", "c1", "c2", "c3", "c4", "c5"},
+			func() (relation, row []byte) { return commonTypesMessages(true) },
+		},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			relation, row := bench.make()
@@ -264,6 +347,7 @@ func BenchmarkDecode(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+
 			b.ReportAllocs()
 			for b.Loop() {
 				if len(batch.Changes) >= source.MaxBatchChanges {
@@ -286,6 +370,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(message('T', uint32(2), byte(1), uint32(7), uint32(7)))
 	// This TRUNCATE claims more tables than it contains.
 	f.Add(message('T', uint32(1<<30), byte(1), uint32(7)))
+
 	f.Fuzz(func(t *testing.T, garbage []byte) {
 		d := newDecoder(primaryKeySelector{}, "id")
 		var b source.Batch
@@ -294,6 +379,7 @@ func FuzzDecode(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
+
 		// An error is allowed, but not a panic, or a row with another number of columns.
 		err := d.Decode(t.Context(), &b, garbage)
 		for _, c := range b.Changes {

@@ -19,11 +19,13 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 		dir := t.TempDir()
 		var s spool
 		var want []byte
+
 		type place struct {
 			spoolPosition
 			size int
 		}
 		var places []place
+
 		for range 60 {
 			switch n := r.IntN(10); {
 			case n == 0:
@@ -41,16 +43,18 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 				want = append(want, record...)
 			}
 		}
+
 		held := 0
 		for _, b := range s.blocks {
 			held += cap(b.data)
 		}
 		if held != s.memoryBytes {
-			t.Fatalf("seed %d: it says that it holds %d bytes, and holds %d", seed, s.memoryBytes, held)
+			t.Fatalf("seed %d: got memoryBytes %d, want %d", seed, s.memoryBytes, held)
 		}
 		if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 			t.Fatalf("got the files %v and %v, want none with a name", files, err)
 		}
+
 		var got []byte
 		for {
 			block, err := s.readBlock()
@@ -64,8 +68,9 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 		}
 		s.free()
 		s.free()
+
 		if !bytes.Equal(got, want) {
-			t.Fatalf("seed %d: got %d bytes, want %d, or others", seed, len(got), len(want))
+			t.Fatalf("seed %d: got %d bytes that differ, want the %d that were written", seed, len(got), len(want))
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// in adds the id of a subtransaction to a message, as the server does in a stream.
-func in(id uint32, m []byte) []byte { return message(m[:1], id, m[1:]) }
+// inStream adds the id of a subtransaction to a message, as the server does in a stream.
+func inStream(id uint32, m []byte) []byte { return message(m[:1], id, m[1:]) }
 
 func streamStart(id uint32) []byte { return message('S', id, byte(0)) }
 
@@ -25,8 +25,8 @@ func streamCommit(id uint32, end uint64) []byte {
 	return message('c', id, byte(0), end-0x30, end, uint64(0))
 }
 
-// read decodes messages, and replays the transactions that commit.
-func read(t *testing.T, d *Decoder, b *source.Batch, messages ...[]byte) error {
+// decodeAll decodes messages, and replays the transactions that commit.
+func decodeAll(t *testing.T, d *Decoder, b *source.Batch, messages ...[]byte) error {
 	t.Helper()
 	for _, m := range messages {
 		if err := d.Decode(t.Context(), b, m); err != nil {
@@ -34,7 +34,7 @@ func read(t *testing.T, d *Decoder, b *source.Batch, messages ...[]byte) error {
 		}
 		for d.IsDecodingBufferedTx() {
 			if !d.Open {
-				t.Error("the transaction counts as complete before its last change was read")
+				t.Error("got a complete transaction before its last change was read, want an open one")
 			}
 			if err := d.DecodeNextBufferedMessage(t.Context(), b); err != nil {
 				return err
@@ -44,10 +44,11 @@ func read(t *testing.T, d *Decoder, b *source.Batch, messages ...[]byte) error {
 	return nil
 }
 
-func lines(b *source.Batch) []string {
+func formatChanges(b *source.Batch) []string {
 	var all []string
 	for _, c := range b.Changes {
-		all = append(all, strings.TrimSpace(fmt.Sprintf("%s %s %s|%s", c.Place, c.Op, show(c.New), show(c.Old))))
+		all = append(all,
+			strings.TrimSpace(fmt.Sprintf("%s %s %s|%s", c.Place, c.Op, formatValues(c.New), formatValues(c.Old))))
 	}
 	return all
 }
@@ -56,11 +57,14 @@ func insertOf(id string) []byte { return message('I', uint32(7), 'N', tuple(id, 
 
 // The rows of a savepoint become visible with their transaction.
 func TestStreamed_ChangeHasTopLevelXid(t *testing.T) {
-	d, described := newDecoder(primaryKeySelector{}, "id"), products('d', 1, 0, 0)
+	d := newDecoder(primaryKeySelector{}, "id")
+	described := products('d', 1, 0, 0)
 	defer d.Close()
 	var b source.Batch
-	err := read(t, d, &b, streamStart(10), in(11, described), in(11, insertOf("1")), streamStop,
-		begin, described, insertOf("2"), message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(10, 0x2000030))
+
+	err := decodeAll(t, d, &b, streamStart(10), inStream(11, described), inStream(11, insertOf("1")), streamStop,
+		begin, described, insertOf("2"),
+		message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(10, 0x2000030))
 	if err != nil || len(b.Changes) != 2 || b.Changes[0].Xid != 1 || b.Changes[1].Xid != 10 {
 		t.Errorf("got %+v and %v, want changes of the transactions 1 and 10", b.Changes, err)
 	}
@@ -69,45 +73,61 @@ func TestStreamed_ChangeHasTopLevelXid(t *testing.T) {
 func TestStreamed_DeliversBufferedRowsAtCommit(t *testing.T) {
 	described := products('d', 1, 0, 0)
 	row := func(of, sub uint32, ids ...string) [][]byte {
-		all := [][]byte{streamStart(of), in(sub, described)}
+		all := [][]byte{streamStart(of), inStream(sub, described)}
 		for _, id := range ids {
-			all = append(all, in(sub, insertOf(id)))
+			all = append(all, inStream(sub, insertOf(id)))
 		}
 		return append(all, streamStop)
 	}
+
 	for _, c := range []struct {
 		name     string
 		messages [][]byte
 		want     []string
 	}{
 		{"two at once, and an ordinary one", slices.Concat(row(10, 10, "1"), row(20, 20, "2"), [][]byte{
-			begin, described, insertOf("3"), message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(20, 0x2000030), streamCommit(10, 0x3000030),
+			begin, described, insertOf("3"), message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)),
+			streamCommit(20, 0x2000030), streamCommit(10, 0x3000030),
 		}), []string{"0/16B3748 c 3:3|", "0/2000000 c 3:2|", "0/3000000 c 3:1|"}},
 		{"rolled back", slices.Concat(row(10, 10, "1"), [][]byte{message('A', uint32(10), uint32(10))}), nil},
 		{"a savepoint rolled back, with those inside it", slices.Concat(row(10, 10, "1"), row(10, 11, "2"), row(10, 12, "3"), row(10, 11, "4"), [][]byte{
 			message('A', uint32(10), uint32(12)), message('A', uint32(10), uint32(11)),
 		}, row(10, 13, "5"), [][]byte{streamCommit(10, 0x2000030)}), []string{"0/2000000 c 3:1|", "0/2000000 c 3:5|"}},
-		{"a savepoint of which nothing was sent", slices.Concat(row(10, 10, "1"), [][]byte{message('A', uint32(10), uint32(11)), streamCommit(10, 0x2000030)}), []string{"0/2000000 c 3:1|"}},
+		{
+			"a savepoint of which nothing was sent",
+			slices.Concat(row(10, 10, "1"), [][]byte{message('A', uint32(10), uint32(11)), streamCommit(10, 0x2000030)}),
+			[]string{"0/2000000 c 3:1|"},
+		},
 		{"ids that wrap around", slices.Concat(row(1<<32-2, 1<<32-2, "1"), row(1<<32-2, 1<<32-1, "2"), row(1<<32-2, 3, "3"), [][]byte{
 			message('A', uint32(1<<32-2), uint32(3)), streamCommit(1<<32-2, 0x2000030),
 		}), []string{"0/2000000 c 3:1|", "0/2000000 c 3:2|"}},
 		{"without changes", [][]byte{streamCommit(10, 0x2000030)}, nil},
-		{"its table serves later transactions", slices.Concat(row(10, 10, "1"), [][]byte{streamCommit(10, 0x2000030), begin, insertOf("2")}), []string{"0/2000000 c 3:1|", "0/16B3748 c 3:2|"}},
+		{
+			"its table serves later transactions",
+			slices.Concat(row(10, 10, "1"), [][]byte{streamCommit(10, 0x2000030), begin, insertOf("2")}),
+			[]string{"0/2000000 c 3:1|", "0/16B3748 c 3:2|"},
+		},
 		{"every kind of message", [][]byte{
-			streamStart(10), message('O', uint64(1), "origin"), in(10, message('M', byte(0), uint64(1), "kafkasync", uint32(0))), in(10, message('Y', uint32(20001), "", "int8")), in(10, described),
-			in(10, message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "\x00", []byte{1}))), in(10, message('D', uint32(7), 'K', tuple("42", nil, nil))),
-			in(10, message('T', uint32(1), byte(0), uint32(7))), streamStop, streamCommit(10, 0x2000030),
+			streamStart(10), message('O', uint64(1), "origin"),
+			inStream(10, message('M', byte(0), uint64(1), "kafkasync", uint32(0))),
+			inStream(10, message('Y', uint32(20001), "", "int8")), inStream(10, described),
+			inStream(10, message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "\x00", []byte{1}))),
+			inStream(10, message('D', uint32(7), 'K', tuple("42", nil, nil))),
+			inStream(10, message('T', uint32(1), byte(0), uint32(7))), streamStop, streamCommit(10, 0x2000030),
 		}, []string{"0/2000000 u 3:42|3:41", "0/2000000 d |3:42", "0/2000000 t |"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDecoder(primaryKeySelector{}, "id")
-			d.streams.limit, d.TempDir = 1, t.TempDir() // all blocks but the last one are in a file
+			d.streams.limit = 1
+			d.TempDir = t.TempDir() // all blocks but the last one are in a file
 			defer d.Close()
+
 			var b source.Batch
-			if err := read(t, d, &b, c.messages...); err != nil {
+			if err := decodeAll(t, d, &b, c.messages...); err != nil {
 				t.Fatal(err)
 			}
-			if got := lines(&b); !slices.Equal(got, c.want) {
+
+			if got := formatChanges(&b); !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 			if last := c.messages[len(c.messages)-1]; last[0] == 'c' && d.End != 0x2000030 && d.End != 0x3000030 {
@@ -122,13 +142,18 @@ func TestStreamed_DeliversBufferedRowsAtCommit(t *testing.T) {
 
 // A Relation message that arrived meanwhile for another transaction supersedes the streamed one.
 func TestStreamed_LatestRelationMessageWins(t *testing.T) {
-	wide := message('R', uint32(7), "public", "products", 'd', uint16(2), byte(0), "name", uint32(pgtype.TextOID), uint32(0), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
+	wide := message('R', uint32(7), "public", "products", 'd', uint16(2), byte(0), "name", uint32(pgtype.TextOID),
+		uint32(0), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
 	d := newDecoder(primaryKeySelector{}, "id")
 	var b source.Batch
-	err := read(t, d, &b, streamStart(10), in(10, products('d', 1, 0, 0)), in(10, insertOf("1")), streamStop, begin, wide, message('I', uint32(7), 'N', tuple("a", "2")),
-		message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(10, 0x2000030), begin, message('I', uint32(7), 'N', tuple("a", "3")))
-	if want := []string{"0/16B3748 c 3:2|", "0/2000000 c 3:1|", "0/16B3748 c 3:3|"}; err != nil || !slices.Equal(lines(&b), want) {
-		t.Errorf("got %q %v, want %q", lines(&b), err, want)
+
+	err := decodeAll(t, d, &b, streamStart(10), inStream(10, products('d', 1, 0, 0)), inStream(10, insertOf("1")),
+		streamStop, begin, wide, message('I', uint32(7), 'N', tuple("a", "2")),
+		message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)),
+		streamCommit(10, 0x2000030), begin, message('I', uint32(7), 'N', tuple("a", "3")))
+	want := []string{"0/16B3748 c 3:2|", "0/2000000 c 3:1|", "0/16B3748 c 3:3|"}
+	if err != nil || !slices.Equal(formatChanges(&b), want) {
+		t.Errorf("got %q %v, want %q", formatChanges(&b), err, want)
 	}
 }
 
@@ -150,33 +175,47 @@ func TestStreamed_TransactionIsReadAgainIfBufferingFails(t *testing.T) {
 		change func(d *Decoder)
 		want   string
 	}{
-		{"there is no folder", filepath.Join(t.TempDir(), "missing"), func(*Decoder) {}, "writing the transaction's changes to a spool file: open "},
+		{
+			"there is no folder", filepath.Join(t.TempDir(), "missing"),
+			func(*Decoder) {}, "writing the transaction's changes to a spool file: open ",
+		},
 		{"a column that was left out", t.TempDir(), func(*Decoder) { wanted = []string{"id", "name"} }, `column "name"`},
-		{"the file is broken", t.TempDir(), func(d *Decoder) { _ = d.streams.running[10].spool.file.Close() }, "reading the transaction's changes from a spool file"},
+		{
+			"the file is broken", t.TempDir(), func(d *Decoder) { _ = d.streams.running[10].spool.file.Close() },
+			"reading the transaction's changes from a spool file",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			wanted = []string{"id"}
 			var again atomic.Uint64
 			d := newDecoder(changingSelector{primaryKeySelector{}, &wanted}, "id")
-			d.TempDir, d.Unstreamed, d.streams.limit = c.folder, &again, 1
+			d.TempDir = c.folder
+			d.Unstreamed = &again
+			d.streams.limit = 1
 			defer d.Close()
+
 			var b source.Batch
 			piece := func(id uint32) error {
-				return read(t, d, &b, streamStart(id), in(id, products('d', 1, 0, 0)), in(id, insertOf("1")), streamStop)
+				return decodeAll(t, d, &b, streamStart(id), inStream(id, products('d', 1, 0, 0)),
+					inStream(id, insertOf("1")), streamStop)
 			}
+
 			if err := piece(10); err != nil {
 				t.Fatal(err)
 			}
 			if err := piece(20); err != nil {
 				t.Fatal(err)
 			}
-			if err := read(t, d, &b, message('A', uint32(20), uint32(20))); err != nil || again.Load() != 0 {
-				t.Fatalf("the other transaction was rolled back: got %v, and to read without streaming up to %d, want neither", err, again.Load())
+
+			if err := decodeAll(t, d, &b, message('A', uint32(20), uint32(20))); err != nil || again.Load() != 0 {
+				t.Fatalf("after the other transaction's rollback: got %v and streaming off up to %d, want neither",
+					err, again.Load())
 			}
+
 			c.change(d)
-			err := read(t, d, &b, streamCommit(10, 0x2000030))
+			err := decodeAll(t, d, &b, streamCommit(10, 0x2000030))
 			if err == nil || !strings.Contains(err.Error(), c.want) || again.Load() != 0x2000030 || d.End != 0 {
-				t.Errorf("got %v, to read without streaming up to %s, and the position %s, want an error with %q, the end of the transaction, and 0/0",
+				t.Errorf("got %v, streaming off up to %s, and the position %s, want an error with %q, the end of the transaction, and 0/0",
 					err, pglogrepl.LSN(again.Load()), d.End, c.want)
 			}
 		})
@@ -185,13 +224,16 @@ func TestStreamed_TransactionIsReadAgainIfBufferingFails(t *testing.T) {
 
 func TestLargeUncommittedTransaction_SpillsToFileToStayWithinMemoryLimit(t *testing.T) {
 	d := newDecoder(primaryKeySelector{}, "id")
-	d.TempDir, d.streams.limit = t.TempDir(), blockSize
+	d.TempDir = t.TempDir()
+	d.streams.limit = blockSize
 	defer d.Close()
 	var b source.Batch
-	row := in(10, message('U', uint32(7), 'N', tuple(message(uint64(1234567890)), strings.Repeat("x", 300), "1.5")))
-	if err := read(t, d, &b, streamStart(10), in(10, products('d', 1, 0, 0))); err != nil {
+
+	row := inStream(10, message('U', uint32(7), 'N', tuple(message(uint64(1234567890)), strings.Repeat("x", 300), "1.5")))
+	if err := decodeAll(t, d, &b, streamStart(10), inStream(10, products('d', 1, 0, 0))); err != nil {
 		t.Fatal(err)
 	}
+
 	const rows = 250_000
 	for range rows {
 		if err := d.Decode(t.Context(), &b, row); err != nil {
@@ -204,13 +246,16 @@ func TestLargeUncommittedTransaction_SpillsToFileToStayWithinMemoryLimit(t *test
 	if d.streams.running[10].spool.file == nil {
 		t.Error("got no file, want one")
 	}
+
 	if err := d.Decode(t.Context(), &b, streamStop); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Decode(t.Context(), &b, streamCommit(10, 0x2000030)); err != nil {
 		t.Fatal(err)
 	}
-	got, left := 0, d.BufferedBytesLeft()
+
+	got := 0
+	left := d.BufferedBytesLeft()
 	replay := func() {
 		b.Reset()
 		for len(b.Changes) < 1000 && d.IsDecodingBufferedTx() {
@@ -224,12 +269,14 @@ func TestLargeUncommittedTransaction_SpillsToFileToStayWithinMemoryLimit(t *test
 		}
 		left = d.BufferedBytesLeft()
 	}
+
 	for range 3 {
 		replay() // grows the batch's memory before the measurement
 	}
 	if allocs := testing.AllocsPerRun(100, replay); allocs > 2 {
 		t.Errorf("got %v allocations for 1000 rows, want none", allocs)
 	}
+
 	for d.IsDecodingBufferedTx() {
 		replay()
 	}
@@ -244,15 +291,18 @@ func FuzzStream(f *testing.F) {
 	f.Add(message('D', uint32(7), 'K', tuple([]byte{0, 0, 0, 0, 0, 0, 0, 42}, nil, nil)))
 	f.Add(message('T', uint32(1<<30), byte(1), uint32(7)))
 	f.Add(message('R', uint32(7), "public", "products", 'f', uint16(0)))
+
 	f.Fuzz(func(t *testing.T, garbage []byte) {
 		if len(garbage) == 0 {
 			return
 		}
+
 		d := newDecoder(primaryKeySelector{}, "id")
 		defer d.Close()
 		var b source.Batch
 		// An error is allowed, but not a panic, or a row with another number of columns.
-		err := read(t, d, &b, streamStart(10), in(10, products('d', 1, 0, 0)), in(11, garbage), in(10, insertOf("1")), streamStop, streamCommit(10, 0x2000030))
+		err := decodeAll(t, d, &b, streamStart(10), inStream(10, products('d', 1, 0, 0)), inStream(11, garbage),
+			inStream(10, insertOf("1")), streamStop, streamCommit(10, 0x2000030))
 		for _, c := range b.Changes {
 			if err == nil && c.New != nil && len(c.New) != len(c.Table.Columns) {
 				t.Errorf("got a row of %d columns, want %d", len(c.New), len(c.Table.Columns))
@@ -280,16 +330,20 @@ func TestDecode_FindsRenamedKeyColumn(t *testing.T) {
 	described := products('f', 1, 1, 1)
 	for name, messages := range map[string][][]byte{
 		"ordinary": {begin, described, insertOf("1")},
-		"streamed": {streamStart(10), in(10, described), in(10, insertOf("1")), streamStop, streamCommit(10, 0x2000030)},
+		"streamed": {
+			streamStart(10), inStream(10, described), inStream(10, insertOf("1")),
+			streamStop, streamCommit(10, 0x2000030),
+		},
 	} {
 		d := newDecoder(primaryKeySelector{})
 		d.Catalog = keyHistoryCatalog{fixedCatalog{"product_id"}, [][]string{{"product_id"}, {"id"}}}
+
 		var b source.Batch
-		if err := read(t, d, &b, messages...); err != nil {
+		if err := decodeAll(t, d, &b, messages...); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if len(b.Changes) != 1 || show(b.Changes[0].New) != "3:1" {
-			t.Errorf("%s: got %q, want the id", name, lines(&b))
+		if len(b.Changes) != 1 || formatValues(b.Changes[0].New) != "3:1" {
+			t.Errorf("%s: got %q, want the id", name, formatChanges(&b))
 		}
 		d.Close()
 	}
@@ -299,19 +353,26 @@ func TestDecode_FindsRenamedKeyColumn(t *testing.T) {
 // two partitions again.
 func TestStreamed_NewPrimaryKeyAppliesToAllPartitions(t *testing.T) {
 	table := func(oid uint32, name, at byte) []byte {
-		return message('R', oid, "public", fmt.Sprintf("t%d", oid), 'd', uint16(3), byte(1), "id", uint32(pgtype.Int8OID), uint32(0),
+		return message('R', oid, "public", fmt.Sprintf("t%d", oid), 'd', uint16(3), byte(1), "id",
+			uint32(pgtype.Int8OID), uint32(0),
 			name, "name", uint32(pgtype.TextOID), uint32(0), at, "at", uint32(pgtype.TextOID), uint32(0))
 	}
+
 	update := message('U', uint32(7), 'N', tuple("1", "a", "b"))
 	d := newDecoder(primaryKeySelector{}, "id", "at")
 	d.Catalog = keyHistoryCatalog{fixedCatalog{"id", "at"}, [][]string{{"id", "at"}, {"id", "name"}}}
 	defer d.Close()
+
 	var b source.Batch
-	if err := read(t, d, &b, begin, table(7, 1, 0), table(8, 1, 0), update, table(7, 1, 0), table(9, 1, 0), update, message('C', byte(0), uint64(0), uint64(0x20), uint64(0)),
-		streamStart(10), in(10, table(7, 0, 1)), in(10, table(9, 0, 1)), in(10, update), streamStop, streamCommit(10, 0x2000030), begin, update); err != nil {
+	err := decodeAll(t, d, &b,
+		begin, table(7, 1, 0), table(8, 1, 0), update, table(7, 1, 0), table(9, 1, 0), update,
+		message('C', byte(0), uint64(0), uint64(0x20), uint64(0)),
+		streamStart(10), inStream(10, table(7, 0, 1)), inStream(10, table(9, 0, 1)), inStream(10, update), streamStop,
+		streamCommit(10, 0x2000030), begin, update)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if len(b.Changes) != 4 || show(b.Changes[1].New) != "3:1 6:a" || show(b.Changes[3].New) != "3:1 6:b" {
-		t.Errorf("got %q, want each row with the key of its time", lines(&b))
+	if len(b.Changes) != 4 || formatValues(b.Changes[1].New) != "3:1 6:a" || formatValues(b.Changes[3].New) != "3:1 6:b" {
+		t.Errorf("got %q, want each row with the key of its time", formatChanges(&b))
 	}
 }

@@ -40,12 +40,18 @@ func TestCodec_DecodesTextAndBinaryAlike(t *testing.T) {
 		{pgtype.NumericOID, "0.00", "0000000000000002", source.Text, "0.00"},
 		{pgtype.NumericOID, "-10000.0001", "0003000140000004000100000001", source.Text, "-10000.0001"},
 		{pgtype.NumericOID, "NaN", "00000000c0000000", source.Text, "NaN"},
-		{pgtype.TextOID, "a 'quoted' \"text\"", hex.EncodeToString([]byte("a 'quoted' \"text\"")), source.Text, "a 'quoted' \"text\""},
+		{
+			pgtype.TextOID, "a 'quoted' \"text\"",
+			hex.EncodeToString([]byte("a 'quoted' \"text\"")), source.Text, "a 'quoted' \"text\"",
+		},
 		{pgtype.BPCharOID, "ab   ", "6162202020", source.Text, "ab   "},
 		{pgtype.QCharOID, "\xe9", "-", source.Text, `\351`},
 		{pgtype.BoolOID, "t", "01", source.Bool, "true"},
 		{pgtype.BoolOID, "f", "00", source.Bool, "false"},
-		{pgtype.UUIDOID, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5", "7f9c24e83b124fef91e056a2d5a5a5a5", source.Text, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5"},
+		{
+			pgtype.UUIDOID, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5",
+			"7f9c24e83b124fef91e056a2d5a5a5a5", source.Text, "7f9c24e8-3b12-4fef-91e0-56a2d5a5a5a5",
+		},
 		{pgtype.ByteaOID, `\x00ff`, "00ff", source.Binary, "\x00\xff"},
 		{pgtype.DateOID, "0044-03-15 BC", "fff49d7b", source.Text, "0044-03-15 BC"},
 		{pgtype.TimeOID, "24:00:00", "000000141dd76000", source.Text, "24:00:00"},
@@ -61,21 +67,25 @@ func TestCodec_DecodesTextAndBinaryAlike(t *testing.T) {
 		types := codecOf(c.oid)
 		got, err := types.text(&b, []byte(c.text))
 		if err != nil || got.Kind != c.kind || string(got.Bytes) != c.want {
-			t.Errorf("decoding %q of type %d: got %d %q %v, want %d %q", c.text, c.oid, got.Kind, got.Bytes, err, c.kind, c.want)
+			t.Errorf("decoding %q of type %d: got %d %q %v, want %d %q",
+				c.text, c.oid, got.Kind, got.Bytes, err, c.kind, c.want)
 		}
+
 		if (types.binary == nil) != (c.binary == "-") {
 			t.Errorf("type %d: got a binary decoder %v, want %v", c.oid, types.binary != nil, c.binary != "-")
 		}
 		if c.binary == "-" {
 			continue
 		}
+
 		wire, err := hex.DecodeString(c.binary)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got, err = types.binary(&b, wire)
 		if err != nil || got.Kind != c.kind || string(got.Bytes) != c.want {
-			t.Errorf("decoding %s of type %d: got %d %q %v, want %d %q", c.binary, c.oid, got.Kind, got.Bytes, err, c.kind, c.want)
+			t.Errorf("decoding %s of type %d: got %d %q %v, want %d %q",
+				c.binary, c.oid, got.Kind, got.Bytes, err, c.kind, c.want)
 		}
 	}
 }
@@ -115,6 +125,9 @@ func TestCodec_RejectsMalformedValue(t *testing.T) {
 			t.Errorf("type %d, %s: got %q, want an error", c.oid, c.wire, got.Bytes)
 		}
 	}
+}
+
+func TestCodec_RejectsMalformedText(t *testing.T) {
 	for oid, text := range map[uint32]string{
 		pgtype.BoolOID: "true", pgtype.ByteaOID: "abc", pgtype.Float8OID: "1,5", pgtype.Float4OID: "1e400",
 	} {
@@ -123,6 +136,7 @@ func TestCodec_RejectsMalformedValue(t *testing.T) {
 			t.Errorf("type %d, %q: got %q, want an error", oid, text, got.Bytes)
 		}
 	}
+
 	var b source.Batch
 	for _, text := range []string{`\x0`, `\x0g`} {
 		if got, err := decodeByteaText(&b, []byte(text)); err == nil {
@@ -141,6 +155,7 @@ func TestDecodeDate_MatchesCalendar(t *testing.T) {
 		if year <= 0 {
 			year, era = 1-year, true
 		}
+
 		want := fmt.Sprintf("%04d-%02d-%02d", year, date.Month(), date.Day())
 		if got, bc := appendDate(nil, days); string(got) != want || bc != era {
 			t.Fatalf("day %d: got %s %v, want %s %v", days, got, bc, want, era)
@@ -154,23 +169,26 @@ func FuzzBinary(f *testing.F) {
 		f.Add(uint8(i), []byte{0, 2, 0, 1, 0x40, 0, 0, 4, 0, 1, 0, 9})
 		f.Add(uint8(i), []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
 	}
+
 	types := builtinTypes()
 	f.Fuzz(func(t *testing.T, i uint8, wire []byte) {
-		is := types[int(i)%len(types)]
-		if is.binary == nil {
+		builtin := types[int(i)%len(types)]
+		if builtin.binary == nil {
 			return
 		}
+
 		var b source.Batch
-		v, err := is.binary(&b, wire)
+		v, err := builtin.binary(&b, wire)
 		if err != nil {
 			return
 		}
+
 		if v.Kind <= source.Null {
-			t.Errorf("%s %x: got kind %d, want a value", is.name, wire, v.Kind)
+			t.Errorf("%s %x: got kind %d, want a value", builtin.name, wire, v.Kind)
 		}
 		if v.Kind == source.Float && strings.Trim(string(v.Bytes), "NaInfity") != "" {
 			if _, err := strconv.ParseFloat(string(v.Bytes), 64); err != nil {
-				t.Errorf("%s %x: got %s, want a number", is.name, wire, v.Bytes)
+				t.Errorf("%s %x: got %s, want a number", builtin.name, wire, v.Bytes)
 			}
 		}
 	})

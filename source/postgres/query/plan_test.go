@@ -20,9 +20,9 @@ import (
 
 const shopProducts = 1000
 
-// shopSQL creates a shop in a schema. The ordinary plan scans its small tables, categories and tags,
-// whose rows are stored against the order of their indexes. Only the last product has two tags of
-// one rank.
+// shopSQL creates a shop in a schema. The ordinary plan scans its small tables, categories and
+// tags, whose rows are stored against the order of their indexes. Only the last product has two
+// tags of one rank.
 const shopSQL = `CREATE SCHEMA IF NOT EXISTS %[1]s; SET search_path = %[1]s;
 	CREATE TABLE categories (id int PRIMARY KEY, name text);
 	CREATE TABLE tags (id int PRIMARY KEY, name text, rank int, weight float8, category int);
@@ -137,7 +137,7 @@ func TestRowOrder_TakesUnknownCallForSensitiveAggregate(t *testing.T) {
 		`JSON_ARRAYAGG(t.name ORDER BY t."position" RETURNING json)`: false,
 	} {
 		if got := o.aggregatesIgnoreOrder(planNode{"Output": output}); got != want {
-			t.Errorf("%s: got that the order is ignored: %t, want %t", output, got, want)
+			t.Errorf("%s: got the order ignored: %t, want %t", output, got, want)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func wantIndexPlans(t *testing.T, l *documents.Loader[*documentConn], offered ma
 			}
 			expected, err := runForAllProducts(ctx, ordinary)
 			if !slices.Equal(got, expected) {
-				t.Errorf("%s: got different documents, such as %s and %s", field, got[shopProducts-1], expected[shopProducts-1])
+				t.Errorf("%s: got documents such as %s, want such as %s", field, got[shopProducts-1], expected[shopProducts-1])
 			}
 			return err
 		})
@@ -217,7 +217,8 @@ func TestIndexPlan_ScansNoTableOfAnyTenant(t *testing.T) {
 				s := []documents.Statement{indexed, indexed.WithTimeout(documents.Timeout), ordinary}[plan]
 				texts, scans := runAndCountScans(t, c, s, schema+".categories")
 				if scans != want || texts[1] != "1 "+schema+"1 " {
-					t.Errorf("tenant %s, plan %d: got %d scans and the document %q, want %d scans", schema, plan, scans, texts[1], want)
+					t.Errorf("tenant %s, plan %d: got %d scans and the document %q, want %d scans",
+						schema, plan, scans, texts[1], want)
 				}
 			}
 		}
@@ -268,7 +269,8 @@ func TestLoader_MovesBulkWorkToIndexPlan(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			const runsSQL = `SELECT concat_ws(' ', sum(generic_plans) FILTER (WHERE name ~ '^documents_[0-9a-f]+$'), current_setting('statement_timeout'))
+			const runsSQL = `SELECT concat_ws(' ', sum(generic_plans) FILTER (WHERE name ~ '^documents_[0-9a-f]+$'),
+				current_setting('statement_timeout'))
 				FROM pg_prepared_statements`
 			ordinaryRuns, err := l.QueryValue(t.Context(), runsSQL)
 			if err != nil || !strings.HasSuffix(ordinaryRuns, " 5s") {

@@ -20,11 +20,14 @@ func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
-		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
+		`INSERT INTO things SELECT generate_series(1, 5000)`,
+		`INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
+
 	db := &Database{Dialer: &server.Dialer{Settings: conn.Config()}, Selector: pgtest.Columns{"public.things": {"id"}}}
 	l := db.NewLoader(func() source.Position { return "" })
 	defer l.Close(t.Context())
+
 	for query, scans := range map[string]bool{
 		"SELECT t.id, s.most FROM things t LEFT JOIN (SELECT thing, max(n) AS most FROM stars GROUP BY 1) s ON s.thing = t.id":    false,
 		"WITH s AS MATERIALIZED (SELECT thing AS id, max(n) FROM stars WHERE thing IN (1, 2 /*ids*/) GROUP BY 1) SELECT * FROM s": false,
@@ -35,10 +38,11 @@ func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			rows, _ := c.conn.Query(ctx, "EXPLAIN EXECUTE "+s.name+"('{7,8}')")
 			lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
 			if plan := strings.Join(lines, "\n"); strings.Contains(plan, "Seq Scan") != scans {
-				t.Errorf("%s: want that it reads a whole table: %v; got\n%s", query, scans, plan)
+				t.Errorf("%s: got the plan\n%s\nwant a sequential scan: %t", query, plan, scans)
 			}
 			return err
 		})
@@ -53,6 +57,7 @@ func TestTxSnapshot_HandlesIDWraparound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for c, want := range map[source.Commit]string{
 		{Xid: math.MaxUint32 - 100}:           "visible",
 		{Xid: math.MaxUint32 - 5}:             "running",

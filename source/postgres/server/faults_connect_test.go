@@ -12,7 +12,7 @@ func TestLoginFault_SaysThatPasswordEndsWithLineBreak(t *testing.T) {
 		got := loginFault(&pgconn.PgError{Code: "28P01"}, &pgconn.Config{User: "cdc", Password: password}).Error()
 
 		if strings.Contains(got, "ends with a line break") != want || strings.Contains(got, "hunter2") {
-			t.Errorf("%q: got %q, want no password, and a word of the line break: %t", password, got, want)
+			t.Errorf("%q: got %q, want no password, and the line break mentioned: %t", password, got, want)
 		}
 	}
 }

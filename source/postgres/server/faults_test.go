@@ -32,8 +32,16 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 		{"slot in use", pgconn.PgError{Code: "55006"}, kafkasync.Wait, "in use by another process"},
 		{"no free slot", pgconn.PgError{Code: "53400"}, kafkasync.Wait, "all replication slots are in use"},
 		{"no free walsender", pgconn.PgError{Code: "53300"}, kafkasync.Wait, "no free connection or walsender"},
-		{"wal_level", pgconn.PgError{Code: "55000", Message: "logical decoding requires wal_level >= logical"}, kafkasync.Wait, "logical decoding"},
-		{"wal_level, German", pgconn.PgError{Code: "55000", Message: "logische Dekodierung erfordert wal_level >= logical"}, kafkasync.Wait, "logical decoding"},
+		{
+			"wal_level",
+			pgconn.PgError{Code: "55000", Message: "logical decoding requires wal_level >= logical"},
+			kafkasync.Wait, "logical decoding",
+		},
+		{
+			"wal_level, German",
+			pgconn.PgError{Code: "55000", Message: "logische Dekodierung erfordert wal_level >= logical"},
+			kafkasync.Wait, "logical decoding",
+		},
 		{
 			"slot invalidated, 14 to 16",
 			pgconn.PgError{
@@ -42,18 +50,42 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 			},
 			kafkasync.Stop, "invalidated (This slot has been invalidated because it exceeded the maximum reserved size)",
 		},
-		{"slot invalidated, 17", pgconn.PgError{Code: "55000", Message: `can no longer get changes from replication slot "s"`}, kafkasync.Stop, "invalidated"},
-		{"slot of another database", pgconn.PgError{Code: "55000", Message: `replication slot "s" was not created in this database`}, kafkasync.Stop, "is a physical slot, or belongs to another database"},
-		{"physical slot", pgconn.PgError{Code: "55000", Message: "cannot use physical replication slot for logical decoding"}, kafkasync.Stop, "is a physical slot, or belongs to another database"},
+		{
+			"slot invalidated, 17",
+			pgconn.PgError{Code: "55000", Message: `can no longer get changes from replication slot "s"`},
+			kafkasync.Stop, "invalidated",
+		},
+		{
+			"slot of another database",
+			pgconn.PgError{Code: "55000", Message: `replication slot "s" was not created in this database`},
+			kafkasync.Stop, "is a physical slot, or belongs to another database",
+		},
+		{
+			"physical slot",
+			pgconn.PgError{Code: "55000", Message: "cannot use physical replication slot for logical decoding"},
+			kafkasync.Stop, "is a physical slot, or belongs to another database",
+		},
 		{"unknown state", pgconn.PgError{Code: "55000", Message: "?"}, kafkasync.Wait, "state does not allow"},
-		{"slot missing", pgconn.PgError{Code: "42704", Message: `replication slot "s" does not exist`}, kafkasync.Stop, "slot does not exist"},
-		{"publication missing", pgconn.PgError{Code: "42704", Message: `publication "p" does not exist`}, kafkasync.Stop, "publication did not exist"},
+		{
+			"slot missing",
+			pgconn.PgError{Code: "42704", Message: `replication slot "s" does not exist`},
+			kafkasync.Stop, "slot does not exist",
+		},
+		{
+			"publication missing",
+			pgconn.PgError{Code: "42704", Message: `publication "p" does not exist`},
+			kafkasync.Stop, "publication did not exist",
+		},
 		{
 			"publication missing, German",
 			pgconn.PgError{Code: "42704", Message: "Publikation »p« existiert nicht", Routine: "get_publication_oid"}, //nolint:misspell // German
 			kafkasync.Stop, "publication did not exist",
 		},
-		{"slot missing, German", pgconn.PgError{Code: "42704", Message: "Replikations-Slot »s« existiert nicht", Routine: "ReplicationSlotAcquire"}, kafkasync.Stop, "slot does not exist"},
+		{
+			"slot missing, German",
+			pgconn.PgError{Code: "42704", Message: "Replikations-Slot »s« existiert nicht", Routine: "ReplicationSlotAcquire"},
+			kafkasync.Stop, "slot does not exist",
+		},
 		{
 			"log removed",
 			pgconn.PgError{Code: "58P01", Message: "requested WAL segment 000000010000000000000001 has already been removed"},
@@ -61,16 +93,31 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 		},
 		{
 			"log removed, German",
-			pgconn.PgError{Code: "58P01", Message: "das angeforderte WAL-Segment 000000010000000000000001 wurde schon entfernt", Routine: "WalSndSegmentOpen"},
+			pgconn.PgError{
+				Code: "58P01", Message: "das angeforderte WAL-Segment 000000010000000000000001 wurde schon entfernt",
+				Routine: "WalSndSegmentOpen",
+			},
 			kafkasync.Stop, "removed WAL",
 		},
-		{"a file away", pgconn.PgError{Code: "58P01", Message: `could not access file "pgoutput"`}, kafkasync.Wait, "a file is missing"},
+		{
+			"a file away",
+			pgconn.PgError{Code: "58P01", Message: `could not access file "pgoutput"`},
+			kafkasync.Wait, "a file is missing",
+		},
 		{"no privilege", pgconn.PgError{Code: "42501"}, kafkasync.Wait, "privilege"},
 		{"disk full", pgconn.PgError{Code: "53100"}, kafkasync.Wait, "disk is full"},
-		{"no room for locks", pgconn.PgError{Code: "53200", Hint: "You might need to increase \"max_locks_per_transaction\"."}, kafkasync.Retry, "lock table is full"},
+		{
+			"no room for locks",
+			pgconn.PgError{Code: "53200", Hint: "You might need to increase \"max_locks_per_transaction\"."},
+			kafkasync.Retry, "lock table is full",
+		},
 		{"read-only", pgconn.PgError{Code: "25006"}, kafkasync.Wait, "is read-only"},
 		{"standby", pgconn.PgError{Code: "0A000"}, kafkasync.Wait, "standby"},
-		{"pooler", pgconn.PgError{Code: "08P01", Message: "unsupported startup parameter: replication"}, kafkasync.Wait, "pooler"},
+		{
+			"pooler",
+			pgconn.PgError{Code: "08P01", Message: "unsupported startup parameter: replication"},
+			kafkasync.Wait, "pooler",
+		},
 		{"shutdown", pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down"},
 		{"crash", pgconn.PgError{Code: "57P02"}, kafkasync.Retry, "after a crash"},
 		{"starting", pgconn.PgError{Code: "57P03"}, kafkasync.Retry, "not accepting connections yet"},
@@ -84,29 +131,39 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 			if !errors.As(err, &fault) {
 				t.Fatalf("got %v, want a Fault", err)
 			}
-			if fault.Class != test.class || !strings.HasPrefix(fault.What, "reading: ") || !strings.Contains(fault.What, test.what) {
+
+			if fault.Class != test.class || !strings.HasPrefix(fault.What, "reading: ") ||
+				!strings.Contains(fault.What, test.what) {
 				t.Errorf("got %v %q, want %v and %q", fault.Class, fault.What, test.class, test.what)
 			}
 			if fault.Class != kafkasync.Retry && fault.Fix == "" {
-				t.Error("got no fix for what does not heal by itself")
+				t.Error("got no fix, want one for a fault that is not retried")
 			}
-			if fault.Class == kafkasync.Stop && fault.Risk == "" && !strings.Contains(fault.What, "belongs to another database") {
-				t.Error("got a stop without what is at risk")
+			if fault.Class == kafkasync.Stop && fault.Risk == "" &&
+				!strings.Contains(fault.What, "belongs to another database") {
+				t.Error("got a stop without a risk, want one")
 			}
+
 			var pg *pgconn.PgError
 			if !errors.As(err, &pg) {
-				t.Error("the server's error is not in the chain")
+				t.Error("got a chain without the server's error, want it wrapped")
 			}
 		})
 	}
 }
 
 func TestSkippedChangesWarning_IsRecognizedWhenLocalized(t *testing.T) {
-	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
+	skipped := pgproto3.NoticeResponse{
+		Severity: "WARNUNG", Code: "55000", Routine: "LoadPublications",
+		Message: "Laden der Publikation »p« übersprungen", //nolint:misspell // German
+	}
 	if err := ErrorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := ErrorIfServerSkippedChanges(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
+	err := ErrorIfServerSkippedChanges(&pgproto3.NoticeResponse{
+		Severity: "WARNUNG", Code: "55000", Message: "etwas anderes",
+	})
+	if err != nil {
 		t.Errorf("another warning: got %v, want nil", err)
 	}
 }
@@ -121,18 +178,51 @@ func TestClassifyError_ExplainsNetworkAndTLSErrors(t *testing.T) {
 		{"refused", &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, kafkasync.Retry, "nothing is listening"},
 		{"no such name", &net.DNSError{Name: "db1", IsNotFound: true}, kafkasync.Wait, "db1 cannot be resolved"},
 		{"name server down", &net.DNSError{Name: "db1", IsTimeout: true}, kafkasync.Retry, "db1 cannot be resolved"},
-		{"certificate", &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, kafkasync.Wait, "not signed by a trusted CA"},
-		{"certificate of an unknown kind", &tls.CertificateVerificationError{Err: x509.SystemRootsError{}}, kafkasync.Wait, "TLS"},
-		{"certificate that has expired", &tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Reason: x509.Expired}}, kafkasync.Wait, "has expired"},
-		{"TLS alert about our certificate", &net.OpError{Op: "remote error", Err: tls.AlertError(42)}, kafkasync.Wait, "rejects the client certificate of kafkasync"},
+		{
+			"certificate", &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}},
+			kafkasync.Wait, "not signed by a trusted CA",
+		},
+		{
+			"certificate of an unknown kind",
+			&tls.CertificateVerificationError{Err: x509.SystemRootsError{}}, kafkasync.Wait, "TLS",
+		},
+		{
+			"certificate that has expired",
+			&tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Reason: x509.Expired}},
+			kafkasync.Wait, "has expired",
+		},
+		{
+			"TLS alert about our certificate", &net.OpError{Op: "remote error", Err: tls.AlertError(42)},
+			kafkasync.Wait, "rejects the client certificate of kafkasync",
+		},
 		{"TLS alert", &net.OpError{Op: "remote error", Err: tls.AlertError(70)}, kafkasync.Wait, "TLS"},
 		{"not accept TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
-		{"no TLS, then only standbys", errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
-		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), ErrOtherServer), kafkasync.Retry, "a different server"},
-		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing is listening"},
-		{"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
-		{"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection), kafkasync.Wait, "accepts writes"},
-		{"one address down, one with a wrong certificate", errors.Join(syscall.ECONNREFUSED, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}), kafkasync.Wait, "not signed by a trusted CA"},
+		{
+			"no TLS, then only standbys",
+			errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection),
+			kafkasync.Wait, "accepts writes",
+		},
+		{
+			"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), ErrOtherServer),
+			kafkasync.Retry, "a different server",
+		},
+		{
+			"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED),
+			kafkasync.Retry, "nothing is listening",
+		},
+		{
+			"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection),
+			kafkasync.Wait, "accepts writes",
+		},
+		{
+			"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection),
+			kafkasync.Wait, "accepts writes",
+		},
+		{
+			"one address down, one with a wrong certificate",
+			errors.Join(syscall.ECONNREFUSED, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}),
+			kafkasync.Wait, "not signed by a trusted CA",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var fault *kafkasync.Fault
@@ -152,13 +242,20 @@ func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 	server := devtest.Postgres(t)
 	address := "postgres://nobody_of_this_name@" + server.Addr() + "/postgres?sslmode="
 	const noRole = `role "nobody_of_this_name" does not exist`
-	for mode, want := range map[string]string{"prefer": noRole, "allow": noRole, "require": "server refused TLS connection"} {
+
+	for mode, want := range map[string]string{
+		"prefer":  noRole,
+		"allow":   noRole,
+		"require": "server refused TLS connection",
+	} {
 		_, err := pgconn.Connect(t.Context(), address+mode)
 		if err == nil {
-			t.Fatalf("%s: got a connection", mode)
+			t.Fatalf("%s: got a connection, want an error", mode)
 		}
+
 		got := Classify(err, "connecting").Error()
-		if strings.Count(got, want) != 1 || strings.Contains(got, "TLS") != (mode == "require") || strings.Count(got, server.Addr()) != 1 {
+		if strings.Count(got, want) != 1 || strings.Contains(got, "TLS") != (mode == "require") ||
+			strings.Count(got, server.Addr()) != 1 {
 			t.Errorf("%s: got %q, want %q, and nothing of other attempts", mode, got, want)
 		}
 	}
@@ -167,8 +264,14 @@ func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 	for _, test := range []struct{ attempts, want []string }{
 		{[]string{"a: tls error: server refused TLS connection", "a: server error: no"}, []string{"a: server error: no"}},
-		{[]string{"a: tls error: server refused TLS connection", "b: server error: no"}, []string{"a: tls error: server refused TLS connection", "b: server error: no"}},
-		{[]string{"a: dial error: refused", "b: tls error: x", "a: dial error: refused", "b: server error: no"}, []string{"a: dial error: refused", "b: tls error: x", "b: server error: no"}},
+		{
+			[]string{"a: tls error: server refused TLS connection", "b: server error: no"},
+			[]string{"a: tls error: server refused TLS connection", "b: server error: no"},
+		},
+		{
+			[]string{"a: dial error: refused", "b: tls error: x", "a: dial error: refused", "b: server error: no"},
+			[]string{"a: dial error: refused", "b: tls error: x", "b: server error: no"},
+		},
 	} {
 		var attempts []error
 		for _, text := range test.attempts {
@@ -181,7 +284,10 @@ func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 }
 
 func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
-	for _, cause := range []error{io.ErrUnexpectedEOF, context.Canceled, context.DeadlineExceeded, &pgconn.PgError{Code: "XX000"}, &pgconn.PgError{}} {
+	for _, cause := range []error{
+		io.ErrUnexpectedEOF, context.Canceled, context.DeadlineExceeded,
+		&pgconn.PgError{Code: "XX000"}, &pgconn.PgError{},
+	} {
 		err := Classify(cause, "reading")
 		if !errors.Is(err, cause) || !strings.HasPrefix(err.Error(), "reading: ") {
 			t.Errorf("got %q, want it to wrap %q", err, cause)
@@ -190,8 +296,9 @@ func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 			t.Errorf("%v: got class %v, want retry", cause, got)
 		}
 	}
+
 	if err := Classify(nil, "reading"); err != nil {
-		t.Errorf("got %v for no error", err)
+		t.Errorf("got %v for no error, want nil", err)
 	}
 }
 
@@ -206,11 +313,12 @@ func TestClassify_IsIdempotent(t *testing.T) {
 func TestClassify_InvalidURLErrorOmitsPassword(t *testing.T) {
 	_, parseErr := pgconn.ParseConfig("postgres://cdc:top@secret@db:port/x?sslmode=never")
 	if parseErr == nil {
-		t.Fatal("the URL was read")
+		t.Fatal("got no error, want an invalid URL")
 	}
+
 	err := Classify(parseErr, "reading source.postgres.url")
 	if strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "top") {
-		t.Errorf("the password is in %q", err)
+		t.Errorf("got %q, want no password in it", err)
 	}
 	if got := kafkasync.ClassOf(err); got != kafkasync.Stop {
 		t.Errorf("got class %v, want stop", got)
@@ -223,15 +331,18 @@ func TestClassify_RetriesUnresponsiveServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err = pgconn.Connect(ctx, "postgres://cdc@"+silent.Addr().String()+"/shop?sslmode=disable")
+
 	var fault *kafkasync.Fault
-	if err = Classify(err, "connecting"); !errors.As(err, &fault) {
+	err = Classify(err, "connecting")
+	if !errors.As(err, &fault) {
 		t.Fatalf("got %v, want a Fault", err)
 	}
 	if fault.Class != kafkasync.Retry || !strings.Contains(fault.What, "does not respond") {
-		t.Errorf("got %v %q, want retry and that the server does not answer", fault.Class, fault.What)
+		t.Errorf("got %v %q, want a retry for a server that does not respond", fault.Class, fault.What)
 	}
 }
 
@@ -243,17 +354,35 @@ func TestLoginFault_IncludesFixStatement(t *testing.T) {
 		fix  string
 	}{
 		{"password", pgconn.PgError{Code: "28P01"}, `ALTER ROLE "c""dc" PASSWORD`},
-		{"no role", pgconn.PgError{Code: "28000", Message: `role "cdc" does not exist`}, `CREATE ROLE "c""dc" LOGIN REPLICATION`},
-		{"no role, German", pgconn.PgError{Code: "28000", Message: "Rolle »cdc« existiert nicht"}, `if there is no such role: CREATE ROLE "c""dc" LOGIN REPLICATION`},
-		{"no login", pgconn.PgError{Code: "28000", Message: `role "cdc" is not permitted to log in`}, `ALTER ROLE "c""dc" LOGIN`},
+		{
+			"no role",
+			pgconn.PgError{Code: "28000", Message: `role "cdc" does not exist`},
+			`CREATE ROLE "c""dc" LOGIN REPLICATION`,
+		},
+		{
+			"no role, German",
+			pgconn.PgError{Code: "28000", Message: "Rolle »cdc« existiert nicht"},
+			`if there is no such role: CREATE ROLE "c""dc" LOGIN REPLICATION`,
+		},
+		{
+			"no login",
+			pgconn.PgError{Code: "28000", Message: `role "cdc" is not permitted to log in`},
+			`ALTER ROLE "c""dc" LOGIN`,
+		},
 		{
 			"pg_hba.conf",
-			pgconn.PgError{Code: "28000", Message: `no pg_hba.conf entry for host "10.0.0.7", user "cdc", database "shop", no encryption`},
+			pgconn.PgError{
+				Code:    "28000",
+				Message: `no pg_hba.conf entry for host "10.0.0.7", user "cdc", database "shop", no encryption`,
+			},
 			`host "shop" "c""dc" 10.0.0.7/32 scram-sha-256`,
 		},
 		{
 			"pg_hba.conf, German",
-			pgconn.PgError{Code: "28000", Message: "kein pg_hba.conf-Eintrag für Host »10.0.0.7«, Benutzer »cdc«, Datenbank »shop«, keine Verschlüsselung"},
+			pgconn.PgError{
+				Code:    "28000",
+				Message: "kein pg_hba.conf-Eintrag für Host »10.0.0.7«, Benutzer »cdc«, Datenbank »shop«, keine Verschlüsselung",
+			},
 			`host "shop" "c""dc" 10.0.0.7/32 scram-sha-256`,
 		},
 		{
@@ -267,19 +396,27 @@ func TestLoginFault_IncludesFixStatement(t *testing.T) {
 			`local "shop" "c""dc" scram-sha-256`,
 		},
 		{"no database", pgconn.PgError{Code: "3D000"}, "correct the database"},
-		{"no CONNECT", pgconn.PgError{Code: "42501", Detail: "User does not have CONNECT privilege."}, `GRANT CONNECT ON DATABASE "shop" TO "c""dc";`},
-		{"no REPLICATION", pgconn.PgError{Code: "42501", Message: "must be superuser or replication role to start walsender"}, `ALTER ROLE "c""dc" REPLICATION;`},
+		{
+			"no CONNECT",
+			pgconn.PgError{Code: "42501", Detail: "User does not have CONNECT privilege."},
+			`GRANT CONNECT ON DATABASE "shop" TO "c""dc";`,
+		},
+		{
+			"no REPLICATION",
+			pgconn.PgError{Code: "42501", Message: "must be superuser or replication role to start walsender"},
+			`ALTER ROLE "c""dc" REPLICATION;`,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			fault := loginFault(&test.err, cfg)
 			if fault == nil {
-				t.Fatal("got no Fault")
+				t.Fatal("got no Fault, want one")
 			}
 			if fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, test.fix) {
 				t.Errorf("got %v %q, want wait and %q", fault.Class, fault.Fix, test.fix)
 			}
 			if strings.Contains(fault.Error(), cfg.Password) {
-				t.Errorf("the password is in %q", fault)
+				t.Errorf("got %q, want no password in it", fault)
 			}
 		})
 	}

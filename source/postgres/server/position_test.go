@@ -15,9 +15,11 @@ func TestParsePosition_RoundTrips(t *testing.T) {
 }
 
 func TestParsePosition_RejectsInvalidInput(t *testing.T) {
-	for _, p := range []source.Position{"", "1:1", "1:1:0/0", "1:0:0/1", ":1:0/1", "1:x:0/1", "1:1:zz", "1:1:0/01", "1:1:0/1:9"} {
+	for _, p := range []source.Position{
+		"", "1:1", "1:1:0/0", "1:0:0/1", ":1:0/1", "1:x:0/1", "1:1:zz", "1:1:0/01", "1:1:0/1:9",
+	} {
 		if _, err := ParsePosition(p); err == nil {
-			t.Errorf("got no error for %q", p)
+			t.Errorf("%q: got no error, want one", p)
 		}
 	}
 }
@@ -27,7 +29,7 @@ func FuzzPosition(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		at, err := ParsePosition(source.Position(text))
 		if err == nil && at.Encode() != source.Position(text) {
-			t.Errorf("%q became %q", text, at.Encode())
+			t.Errorf("got %q, want %q", at.Encode(), text)
 		}
 	})
 }

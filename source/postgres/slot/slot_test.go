@@ -27,12 +27,17 @@ func TestApplicationName_TruncationPreservesClusterIDAndLeaseNumber(t *testing.T
 		}
 		run, ok := parseApplicationName(got)
 		if !ok || !strings.HasPrefix(c.cluster, run.cluster) || run.epoch != c.epoch {
-			t.Errorf("%q was read as cluster %q, epoch %d, %t", got, run.cluster, run.epoch, ok)
+			t.Errorf("%q: got cluster %q, epoch %d and %t, want a prefix of %q and %d",
+				got, run.cluster, run.epoch, ok, c.cluster, c.epoch)
 		}
 	}
-	for _, name := range []string{"", "psql", "kafkasync", "kafkasync shop/orders", "a b", "a .1", "a b.", "a b.01", "a b.-1", "a b.x", "a.1 b", "1f3c9a2e.1"} {
+
+	for _, name := range []string{
+		"", "psql", "kafkasync", "kafkasync shop/orders", "a b", "a .1",
+		"a b.", "a b.01", "a b.-1", "a b.x", "a.1 b", "1f3c9a2e.1",
+	} {
 		if run, ok := parseApplicationName(name); ok {
-			t.Errorf("%q was read as %+v", name, run)
+			t.Errorf("%q: got %+v, want it rejected", name, run)
 		}
 	}
 }
@@ -54,7 +59,10 @@ func TestIsEarlierRunOfPipeline_RequiresSamePipelineAndOlderLease(t *testing.T) 
 		{"another program", "psql", ours, false},
 		{"a name that was cut less", applicationName(long, someCluster, 9), applicationName(long, someCluster, 10), true},
 		{"a name that was cut alike", applicationName(long, someCluster, 10), applicationName(long, someCluster, 11), true},
-		{"a cut name of something else", applicationName(long, someCluster, 9), applicationName("kafkasync y"+long, someCluster, 10), false},
+		{
+			"a cut name of something else", applicationName(long, someCluster, 9),
+			applicationName("kafkasync y"+long, someCluster, 10), false,
+		},
 	} {
 		if got := isEarlierRunOfPipeline(c.reader, c.ours); got != c.want {
 			t.Errorf("%s: %q precedes %q: got %t, want %t", c.name, c.reader, c.ours, got, c.want)
@@ -69,13 +77,14 @@ func FuzzApplication(f *testing.F) {
 		if strings.ContainsAny(cluster, " .") || cluster == "" {
 			return // not a valid cluster id
 		}
+
 		name := applicationName(base, cluster, epoch)
 		run, ok := parseApplicationName(name)
 		if len(name) > 63 || !ok || run.epoch != epoch || !strings.HasPrefix(cluster, run.cluster) {
-			t.Errorf("%q was read as %+v %t", name, run, ok)
+			t.Errorf("%q: got %+v and %t, want the same cluster and epoch in at most 63 bytes", name, run, ok)
 		}
 		if epoch > 0 && !isEarlierRunOfPipeline(applicationName(base, cluster, epoch-1), name) {
-			t.Errorf("the run before %q does not precede it", name)
+			t.Errorf("%q: got false for the previous epoch, want an earlier run", name)
 		}
 	})
 }
@@ -96,7 +105,11 @@ func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 		{"less than half of it", State{WALStatus: "reserved", SafeWALSize: gb/4 - 1}, gb / 2, LowHeadroom},
 		{"beyond max_wal_size", State{WALStatus: "extended", SafeWALSize: -1}, -1 << 20, Extended},
 		{"beyond the limit", State{WALStatus: "unreserved", SafeWALSize: -5}, gb, Unreserved},
-		{"an old transaction", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb + 2}, -1 << 20, Pinned},
+		{
+			"an old transaction",
+			State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb + 2},
+			-1 << 20, Pinned,
+		},
 		{"a younger one", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb}, -1 << 20, NoDanger},
 		{"a slot that is being made", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1}, -1 << 20, NoDanger},
 	} {
@@ -112,10 +125,12 @@ func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
 		slot State
 		want time.Duration
 	}{
-		"left an hour ago, a quarter used": {State{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour},
-		"read at the moment":               {State{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"left just now":                    {State{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"nothing written":                  {State{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
+		"left an hour ago, a quarter used": {
+			State{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour,
+		},
+		"read at the moment": {State{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"left just now":      {State{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"nothing written":    {State{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
 	} {
 		if got := c.slot.TimeToInvalidation(now); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)

@@ -22,7 +22,11 @@ func TestParseTimelineHistory_ReadsServerFormat(t *testing.T) {
 			t.Errorf("got %v, want %v", a, want[i])
 		}
 	}
-	for _, text := range []string{"1", "x\t0/1\tw", "0\t0/1\tw", "-1\t0/1\tw", "1\t01\tw", "2\t0/1\tw\n1\t0/2\tw", "1\t0/1\tw\n1\t0/2\tw", "99999999999\t0/1\tw"} {
+
+	for _, text := range []string{
+		"1", "x\t0/1\tw", "0\t0/1\tw", "-1\t0/1\tw", "1\t01\tw",
+		"2\t0/1\tw\n1\t0/2\tw", "1\t0/1\tw\n1\t0/2\tw", "99999999999\t0/1\tw",
+	} {
 		if history, err := parseTimelineHistory([]byte(text)); err == nil {
 			t.Errorf("%q: got %v, want an error", text, history)
 		}
@@ -39,7 +43,7 @@ func FuzzHistory(f *testing.F) {
 			}
 		}
 		if err == nil && len(history) > strings.Count(string(content), "\n")+1 {
-			t.Errorf("got %d ancestors of %q", len(history), content)
+			t.Errorf("got %d ancestors of %q, want at most one per line", len(history), content)
 		}
 	})
 }
@@ -50,23 +54,41 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 	at := func(timeline int32, lsn pglogrepl.LSN) server.Position {
 		return server.Position{System: "7", Timeline: timeline, LSN: lsn}
 	}
+
 	for _, c := range []struct {
-		name           string
-		server         server.Position
-		confirmed      pglogrepl.LSN
-		checkpoint     server.Position
-		want, wantsFix string // "": reading continues
+		name          string
+		server        server.Position
+		confirmed     pglogrepl.LSN
+		checkpoint    server.Position
+		want, wantFix string // "": reading continues
 	}{
 		{"the slot before the checkpoint, that before the switch", at(5, 0x900), 0x300, at(3, 0x400), "", ""},
 		{"the slot at the checkpoint, that at the switch", at(5, 0x900), 0x500, at(3, 0x500), "", ""},
 		{"a checkpoint that the new primary has lost", at(5, 0x900), 0x300, at(3, 0x800), "", ""},
 		{"two switches", at(5, 0x900), 0x100, at(1, 0x200), "", ""},
-		{"a slot beyond the checkpoint", at(5, 0x900), 0x450, at(3, 0x400), "is at 0/450, beyond the pipeline's checkpoint at 0/400", "--adopt-slot"},
-		{"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800), "branched off from timeline 3 at 0/500, but the replication slot s has moved past that point, to 0/600", "--adopt-slot"},
+		{
+			"a slot beyond the checkpoint", at(5, 0x900), 0x450, at(3, 0x400),
+			"is at 0/450, beyond the pipeline's checkpoint at 0/400", "--adopt-slot",
+		},
+		{
+			"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800),
+			"branched off from timeline 3 at 0/500, but the replication slot s has moved past that point, to 0/600",
+			"--adopt-slot",
+		},
 		{"a branch that is no ancestor", at(5, 0x900), 0x300, at(2, 0x400), "does not descend from timeline 2", "--new-slot"},
-		{"the old primary", at(2, 0x900), 0x300, at(3, 0x400), "the old primary from before a failover", "point source.postgres.url at the current primary"},
-		{"another system", server.Position{System: "8", Timeline: 5, LSN: 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
-		{"a server restored on the same timeline", at(3, 0x300), 0x200, at(3, 0x400), "restored to an earlier point", "--new-slot"},
+		{
+			"the old primary", at(2, 0x900), 0x300, at(3, 0x400),
+			"the old primary from before a failover", "point source.postgres.url at the current primary",
+		},
+		{
+			"another system",
+			server.Position{System: "8", Timeline: 5, LSN: 0x900},
+			0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot",
+		},
+		{
+			"a server restored on the same timeline", at(3, 0x300), 0x200,
+			at(3, 0x400), "restored to an earlier point", "--new-slot",
+		},
 		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
 		slot := &State{Name: "s", ConfirmedFlush: c.confirmed}
@@ -76,8 +98,9 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: got %v, want it to be read", c.name, err)
 			}
-		case kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), c.wantsFix):
-			t.Errorf("%s: got %v, want a stop with %q and %q", c.name, err, c.want, c.wantsFix)
+		case kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.want) ||
+			!strings.Contains(err.Error(), c.wantFix):
+			t.Errorf("%s: got %v, want a stop with %q and %q", c.name, err, c.want, c.wantFix)
 		}
 	}
 }
@@ -86,7 +109,9 @@ func TestProve_TellsLostCommitsFromLostHistory(t *testing.T) {
 	at := func(timeline int32, lsn pglogrepl.LSN) server.Position {
 		return server.Position{System: "7", Timeline: timeline, LSN: lsn}
 	}
-	h, unknown := History{Server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, server.Position{}
+	h := History{Server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}
+	unknown := server.Position{}
+
 	for name, c := range map[string]struct {
 		Progress
 		want  source.Continuity
