@@ -16,7 +16,8 @@ import (
 // and the number of those answers.
 func startAnsweringCluster(t *testing.T) (*cluster, *atomic.Int64) {
 	t.Helper()
-	c, answers := newCluster(t, "a", "b", "c"), new(atomic.Int64)
+	c := newCluster(t, "a", "b", "c")
+	answers := new(atomic.Int64)
 	c.adjust = func(cfg *raftstate.Config) {
 		cfg.Answer = func(context.Context, []byte) ([]byte, error) {
 			answers.Add(1)

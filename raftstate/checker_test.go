@@ -31,6 +31,7 @@ func (c *applyChecker) watch(id string, n *raftstate.Node) {
 			c.t.Errorf("node %s applied %+v, another node %+v", id, a, known)
 		}
 		c.entries[a.Index] = a
+
 		var epoch uint64
 		var i int
 		if _, err := fmt.Sscanf(string(a.Position), "epoch %d, commit %d", &epoch, &i); err != nil || a.Refused {

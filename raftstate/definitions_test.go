@@ -14,13 +14,15 @@ import (
 
 func saveDefinitions(t *testing.T, n *raftstate.Node, encoded string) {
 	t.Helper()
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SaveDefinitions(ctx, encoded) })
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return l.SaveDefinitions(ctx, encoded)
+	})
 }
 
-// wantDefinitions checks what a new lease finds.
-func wantDefinitions(t *testing.T, n *raftstate.Node, want string) {
+// checkDefinitions checks what a new lease finds.
+func checkDefinitions(t *testing.T, n *raftstate.Node, want string) {
 	t.Helper()
-	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
 		if got := l.Definitions(); got != want {
 			t.Errorf("got the definitions %q, want %q", got, want)
 		}
@@ -30,45 +32,45 @@ func wantDefinitions(t *testing.T, n *raftstate.Node, want string) {
 
 func TestDefinitions_OutlastLeasesThatDoNotSaveThem(t *testing.T) {
 	dir := t.TempDir()
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
 	saveDefinitions(t, n, "tables")
 
-	wantDefinitions(t, n, "tables")
+	checkDefinitions(t, n, "tables")
 	stop()
 
-	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
-	wantDefinitions(t, n, "tables")
+	n, _ = runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	checkDefinitions(t, n, "tables")
 }
 
 func TestDefinitions_AreDiscardedAfterEarlierRelease(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	saveDefinitions(t, n, "before the rollback")
 
 	if err := n.GrantLeaseAsEarlierRelease(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	wantDefinitions(t, n, "")
+	checkDefinitions(t, n, "")
 
 	saveDefinitions(t, n, "after the second upgrade")
-	wantDefinitions(t, n, "after the second upgrade")
+	checkDefinitions(t, n, "after the second upgrade")
 }
 
 func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	saveDefinitions(t, n, "tables")
 
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return l.SkipChangesUpTo(ctx, "p9", "a lost slot")
 	})
 
-	wantDefinitions(t, n, "")
+	checkDefinitions(t, n, "")
 }
 
 func TestDefinitions_OutdatedLeaseCannotSaveThem(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 
 	var outdated *raftstate.Lease
-	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
 		outdated = l
 		return nil
 	})
@@ -77,11 +79,11 @@ func TestDefinitions_OutdatedLeaseCannotSaveThem(t *testing.T) {
 	if err := outdated.SaveDefinitions(t.Context(), "old"); !errors.Is(err, raftstate.ErrFenced) {
 		t.Errorf("got %v, want %v", err, raftstate.ErrFenced)
 	}
-	wantDefinitions(t, n, "new")
+	checkDefinitions(t, n, "new")
 }
 
 func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	now := time.Now()
 	first := []source.Notice{
 		{Table: "public.old", Cause: "expired", Since: now.Add(-source.NoticeLifetime - time.Hour)},
@@ -90,7 +92,7 @@ func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
 	}
 	second := []source.Notice{{Table: "public.sales", Cause: "newest", Since: now}}
 
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(l.AddNotices(ctx, first), l.AddNotices(ctx, second))
 	})
 

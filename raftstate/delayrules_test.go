@@ -19,10 +19,12 @@ var (
 
 func TestDelayedTopics_SurviveNodeRestart(t *testing.T) {
 	dir := t.TempDir()
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon))
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(l.RegisterDelayedTopic(ctx, products),
+			l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon))
 	})
+
 	want := []kafkasync.Pair{prices, soon, products}
 	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -32,7 +34,7 @@ func TestDelayedTopics_SurviveNodeRestart(t *testing.T) {
 	}
 	stop()
 
-	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
+	n, _ = runNode(t, raftstate.Config{ID: "a", Dir: dir})
 	awaitPairs(t, n, want)
 }
 
@@ -41,12 +43,14 @@ func TestDelayedTopics_CanBeWatchedBeforeNodeStarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got, changed := n.DelayedTopics(); len(got) > 0 || changed == nil {
 		t.Errorf("got %v, want no pairs, and something to wait for", got)
 	}
 	if err := n.RegisterDelayRules(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
-		t.Errorf("got %v from Name, want ErrStopped", err)
+		t.Errorf("got %v from RegisterDelayRules, want ErrStopped", err)
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
@@ -55,24 +59,26 @@ func TestDelayedTopics_CanBeWatchedBeforeNodeStarts(t *testing.T) {
 		defer close(seen)
 		awaitPairs(t, n, []kafkasync.Pair{products})
 	}()
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return l.RegisterDelayedTopic(ctx, products)
 	})
 	<-seen
+
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
 	if got, _ := n.DelayedTopics(); len(got) != 1 {
-		t.Errorf("got %v, want a node that has stopped to know what it knew", got)
+		t.Errorf("got %v, want a stopped node to keep its pairs", got)
 	}
 }
 
 func TestRegisterDelayedTopic_RejectsInvalidDelay(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if err := l.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
-			t.Error("got no error for a delay that a header cannot say")
+			t.Error("got no error for a delay that a header cannot hold, want one")
 		}
 		return nil
 	})
@@ -82,33 +88,44 @@ func TestRegisterDelayedTopic_RejectsInvalidDelay(t *testing.T) {
 }
 
 func TestUnregisterDelayedTopic_RemovesUnusedTopic(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
-			n.RegisterDelayRules(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
-			l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon),
+			n.RegisterDelayRules(ctx, []raftstate.DelayRule{
+				{Topics: "shop.pro*", Delay: 5 * time.Minute},
+				{Topics: "shop.p?????", Delay: 5 * time.Minute},
+			}),
+			l.RegisterDelayedTopic(ctx, products),
+			l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon),
 		)
 	})
-	unnamed, revision := n.UnusedDelayedTopics()
-	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
-		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
+
+	unused, revision := n.UnusedDelayedTopics()
+	if !reflect.DeepEqual(unused, []kafkasync.Pair{soon}) {
+		t.Fatalf("got %v, want the pair with a delay that no rule has", unused)
 	}
+
 	if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "*", Delay: time.Second}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.UnregisterDelayedTopic(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
+	err := n.UnregisterDelayedTopic(t.Context(), soon.Topic, soon.Delay, revision)
+	if !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a rule names the pair by now", err)
 	}
-	unnamed, revision = n.UnusedDelayedTopics()
-	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{prices, products}) {
-		t.Fatalf("got %v, want what the new rules do not name", unnamed)
+
+	unused, revision = n.UnusedDelayedTopics()
+	if !reflect.DeepEqual(unused, []kafkasync.Pair{prices, products}) {
+		t.Fatalf("got %v, want what the new rules do not name", unused)
 	}
+
 	_, changed := n.DelayedTopics()
 	if err := n.UnregisterDelayedTopic(t.Context(), prices.Topic, prices.Delay, revision); err != nil {
 		t.Fatal(err)
 	}
 	receive(t, changed)
-	if err := n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
+
+	err = n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision)
+	if !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a release is a change itself", err)
 	}
 	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, []kafkasync.Pair{soon, products}) {
@@ -117,11 +134,16 @@ func TestUnregisterDelayedTopic_RemovesUnusedTopic(t *testing.T) {
 }
 
 func TestRegisterDelayRules_SameRulesInOtherOrderChangeNothing(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
-	given := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
-	turned := []raftstate.DelayRule{given[2], given[1], given[0], given[2]}
-	for _, delayRules := range [][]raftstate.DelayRule{given, turned} {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	holdLease(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
+
+	given := []raftstate.DelayRule{
+		{Topics: "b", Delay: time.Second},
+		{Topics: "a", Delay: time.Minute},
+		{Topics: "a", Delay: time.Second},
+	}
+	reordered := []raftstate.DelayRule{given[2], given[1], given[0], given[2]}
+	for _, delayRules := range [][]raftstate.DelayRule{given, reordered} {
 		if err := n.RegisterDelayRules(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
@@ -129,9 +151,11 @@ func TestRegisterDelayRules_SameRulesInOtherOrderChangeNothing(t *testing.T) {
 			t.Errorf("got revision %d after %v, want 1", revision, delayRules)
 		}
 	}
+
 	if given[0].Topics != "b" {
 		t.Errorf("got %v, want the caller's list as it was", given)
 	}
+
 	for _, none := range [][]raftstate.DelayRule{nil, {}} {
 		if err := n.RegisterDelayRules(t.Context(), none); err != nil {
 			t.Fatal(err)
@@ -146,10 +170,14 @@ func TestRegisterDelayRules_SameRulesInOtherOrderChangeNothing(t *testing.T) {
 // the snapshot, while the log holds newer ones that are not applied yet.
 func TestRegisterDelayRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	dir := t.TempDir()
-	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
+	before := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}
+	between := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
+
 	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
-		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-		eventually(t, "the node to name its pairs", func() bool { return n.RegisterDelayRules(t.Context(), delayRules) == nil })
+		n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+		eventually(t, "the node to name its pairs", func() bool {
+			return n.RegisterDelayRules(t.Context(), delayRules) == nil
+		})
 		if _, revision := n.UnusedDelayedTopics(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
@@ -164,21 +192,25 @@ func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 		if err := leader.lease.RegisterDelayedTopic(t.Context(), products); err != nil {
 			t.Fatal(err)
 		}
+
 		for id, n := range c.nodes {
 			awaitPairs(t, n, []kafkasync.Pair{products})
-			unnamed, revision := n.UnusedDelayedTopics()
+			unused, revision := n.UnusedDelayedTopics()
 			if id != leader.node {
-				if len(unnamed) != 1 {
-					t.Errorf("got %v, want the pair that nobody names", unnamed)
+				if len(unused) != 1 {
+					t.Errorf("got %v, want the unused pair", unused)
 				}
-				if err := n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrLeadershipLost) {
-					t.Errorf("got %v from Release on a follower, want ErrLeadershipLost", err)
+				err := n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision)
+				if !errors.Is(err, raftstate.ErrLeadershipLost) {
+					t.Errorf("got %v from UnregisterDelayedTopic on a follower, want ErrLeadershipLost", err)
 				}
 			}
 		}
+
 		for id, n := range c.nodes {
-			if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
-				t.Errorf("naming what node %s names: %v", id, err)
+			err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}})
+			if err != nil {
+				t.Errorf("registering the rules of node %s: %v", id, err)
 			}
 		}
 		for id, n := range c.nodes {
@@ -187,13 +219,17 @@ func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 				return revision == 4
 			})
 		}
+
 		follower := c.nodes[c.follower()]
-		if err := follower.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
+		err := follower.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{
+			Topics: products.Topic, Delay: products.Delay,
+		}})
+		if err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {
-			unnamed, _ := c.nodes[leader.node].UnusedDelayedTopics()
-			return len(unnamed) == 0
+			unused, _ := c.nodes[leader.node].UnusedDelayedTopics()
+			return len(unused) == 0
 		})
 	})
 }

@@ -28,6 +28,7 @@ func (d *brokenDisk) write() error {
 	d.left--
 	fails := d.left < 0
 	d.mu.Unlock()
+
 	if !fails {
 		return nil
 	}
@@ -55,10 +56,12 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 		{"leader", true, "a disk write timed out"}, // it still sends heartbeats
 	} {
 		role := tt.role
+
 		t.Run(fmt.Sprintf("%s, hangs %t", role, tt.hangs), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := newCluster(t, "a", "b", "c")
-				disks, ended := map[string]*brokenDisk{}, map[string]<-chan error{}
+				disks := map[string]*brokenDisk{}
+				ended := map[string]<-chan error{}
 				for _, p := range c.peers {
 					disk := &brokenDisk{left: 1 << 30}
 					disks[p.ID] = disk
@@ -72,6 +75,7 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 						t.Cleanup(func() { close(disk.hangs) })
 					}
 				}
+
 				c.awaitVoters("a", "b", "c")
 				granted := c.compete("shop")
 				first := receive(t, granted)
@@ -86,20 +90,23 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 					defer cancel()
 					return h.lease.Commit(ctx, underEpoch(h.lease.LeaseEpoch(), n))
 				}
+
 				err := commit(first, 1)
 				if role == "follower" && err != nil {
 					t.Errorf("got %v, want two nodes to be enough", err)
 				}
+
 				err = receive(t, ended[broken])
 				for _, want := range []string{"the Raft log in the data directory", "cannot be written", tt.says} {
 					if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
 						t.Errorf("got %v, want %q in it", err, want)
 					}
 				}
+
 				if role == "leader" {
 					first = receive(t, granted)
 					if first.node == broken {
-						t.Fatal("got the lease on the node whose disk fails")
+						t.Fatal("got the lease on the node whose disk fails, want it on another")
 					}
 				}
 				if err := commit(first, 2); err != nil {
@@ -114,8 +121,10 @@ func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		var slow atomic.Pointer[string] // the node whose disk is slow
-		works, asked := make(chan struct{}), make(chan string, 1000)
+		works := make(chan struct{})
+		asked := make(chan string, 1000)
 		repair := sync.OnceFunc(func() { close(works) })
+
 		for _, p := range c.peers {
 			c.adjust = func(cfg *raftstate.Config) {
 				cfg.DiskTimeout = 500 * time.Millisecond
@@ -135,12 +144,14 @@ func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 			}
 			c.start(p.ID)
 		}
+
 		c.awaitVoters("a", "b", "c")
 		leading := receive(t, c.compete("shop"))
 		gone := c.follower()
 		c.stop(gone)
 		slow.Store(&leading.node)
 		t.Cleanup(repair)
+
 		committed := make(chan error, 1)
 		go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.LeaseEpoch(), 1)) }()
 		for _, p := range c.peers {
@@ -151,6 +162,7 @@ func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 				}
 			}
 		}
+
 		repair()
 		if err := receive(t, committed); err != nil {
 			t.Errorf("got %v, want the leader to go on once its disk works", err)
@@ -168,10 +180,12 @@ func TestDisk_TermWriteFailureDoesNotPanic(t *testing.T) {
 		}
 		c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
 		_, ended, _ := c.launch("a")
+
 		c.awaitVoters("a", "b", "c")
 		eventually(t, "another node to lead", func() bool {
 			return c.nodes["b"].Status().Leader != "a" || c.nodes["b"].TransferLeadership(t.Context(), "b") == nil
 		})
+
 		disk.fail()
 		leader := c.leader()
 		to := "b"

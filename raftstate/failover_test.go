@@ -24,6 +24,7 @@ func TestFailover_ResumesAtLastCommit(t *testing.T) {
 				c := startCluster(t)
 				granted := c.compete("shop")
 				first := receive(t, granted)
+
 				var last source.Position
 				for i := range 5 {
 					last = underEpoch(first.lease.LeaseEpoch(), i+1)
@@ -31,6 +32,7 @@ func TestFailover_ResumesAtLastCommit(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				c.net.isolate(first.node, true)
 				if second := receive(t, granted); second.lease.Position() != last {
 					t.Errorf("got a lease that begins at %q, want %q", second.lease.Position(), last)
@@ -45,18 +47,21 @@ func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		first := receive(t, granted)
+
 		c.net.isolate(first.node, true)
 		second := receive(t, granted)
 		want := underEpoch(second.lease.LeaseEpoch(), 1)
 		if err := second.lease.Commit(t.Context(), want); err != nil {
 			t.Fatal(err)
 		}
+
 		c.net.isolate(first.node, false)
 		old := c.nodes[first.node]
 		eventually(t, "the deposed node to know its successor", func() bool {
 			s := old.Status()
 			return s.Leader == second.node && len(s.Pipelines) == 1 && s.Pipelines[0].Position == want
 		})
+
 		for n := range 3 {
 			err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), n+1))
 			if !errors.Is(err, raftstate.ErrLeadershipLost) && !errors.Is(err, raftstate.ErrFenced) {
@@ -66,16 +71,19 @@ func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 		if t.Failed() {
 			return // a holder that keeps running blocks every other HoldLease
 		}
+
 		// The same holds when the first node leads again.
 		if err := c.nodes[second.node].TransferLeadership(t.Context(), first.node); err != nil {
 			t.Fatal(err)
 		}
 		third := receive(t, granted)
-		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 9)); !errors.Is(err, raftstate.ErrFenced) {
+		err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 9))
+		if !errors.Is(err, raftstate.ErrFenced) {
 			t.Errorf("got %v from a commit under the old lease, want ErrFenced", err)
 		}
 		if third.node != first.node || third.lease.Position() != want {
-			t.Errorf("got a lease on %s at %q, want it on %s at %q", third.node, third.lease.Position(), first.node, want)
+			t.Errorf("got a lease on %s at %q, want it on %s at %q",
+				third.node, third.lease.Position(), first.node, want)
 		}
 	})
 }
@@ -101,15 +109,18 @@ func (l *ledger) acknowledged() (epoch, commit int) {
 func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	epoch, commit := l.acknowledged()
 	var fromEpoch, fromCommit int
-	if _, err := fmt.Sscanf(string(lease.Position()), "epoch %d, commit %d", &fromEpoch, &fromCommit); err != nil && lease.Position() != "" {
+	position := string(lease.Position())
+	if _, err := fmt.Sscanf(position, "epoch %d, commit %d", &fromEpoch, &fromCommit); err != nil && position != "" {
 		return err
 	}
 	if epoch < int(lease.LeaseEpoch()) && (fromEpoch < epoch || fromEpoch == epoch && fromCommit < commit) {
 		l.t.Errorf("got a lease at %q after epoch %d, commit %d was acknowledged", lease.Position(), epoch, commit)
 	}
+
 	l.mu.Lock()
 	l.leases++
 	l.mu.Unlock()
+
 	for n := 1; ; n++ {
 		ended := ctx.Err() != nil
 		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
@@ -118,11 +129,13 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 		if err != nil {
 			return err
 		}
+
 		l.mu.Lock()
 		if e := int(lease.LeaseEpoch()); e > l.epoch || e == l.epoch && n > l.commit {
 			l.epoch, l.commit = e, n
 		}
 		l.mu.Unlock()
+
 		if ended {
 			return context.Cause(ctx)
 		}
@@ -141,11 +154,13 @@ func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 		t.Logf("seed %d", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
 		c := startCluster(t)
+
 		l := &ledger{t: t}
 		enter := func(id string) { c.keepHolding(id, "shop", l.run) }
 		for id := range c.nodes {
 			enter(id)
 		}
+
 		ids := []string{"a", "b", "c"}
 		for range 8 {
 			id, other := ids[random.IntN(3)], ids[random.IntN(3)]
@@ -166,15 +181,18 @@ func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 				c.awaitVoters(ids...) // or the next wipe could hit a majority
 				enter(id)
 			}
+
 			eventually(t, "the others to go on", func() bool {
 				e, n := l.acknowledged()
 				// The same holder goes on if its node was left alone.
 				return e > epoch || n >= commit+20
 			})
+
 			for _, from := range ids {
 				c.net.isolate(from, false)
 			}
 		}
+
 		c.awaitVoters(ids...)
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -193,20 +211,24 @@ func TestFailover_NewLeaderTakesOverWithDefaultElectionTimeout(t *testing.T) {
 					c.start(p.ID)
 				}
 				c.awaitVoters("a", "b", "c")
+
 				granted := c.compete("shop")
 				first := receive(t, granted)
+
 				start := time.Now()
 				if how == "killed" {
 					c.net.isolate(first.node, true)
 				} else {
 					go c.stops[first.node]() //nolint:errcheck // the cleanup looks at it
 				}
+
 				second := receive(t, granted)
 				if took := time.Since(start); how == "stopped" && took >= c.timeout {
-					t.Errorf("got the next lease after %s, want a leadership transfer before the election timeout", took)
+					t.Errorf("got the next lease after %s, want a leadership transfer before the election timeout",
+						took)
 				}
 				if second.node == first.node {
-					t.Errorf("got the lease on %s again", first.node)
+					t.Errorf("got the lease on %s again, want it on another node", first.node)
 				}
 			})
 		})

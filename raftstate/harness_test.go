@@ -48,6 +48,7 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 		checker: &applyChecker{t: t, entries: map[uint64]raftstate.Applied{}},
 		nodes:   map[string]*raftstate.Node{}, stops: map[string]func() error{},
 	}
+
 	for _, id := range ids {
 		c.peers = append(c.peers, raftstate.Peer{ID: id, Address: c.net.join(id)})
 	}
@@ -77,8 +78,10 @@ func (c *cluster) form() *cluster {
 
 func (c *cluster) config(id string) raftstate.Config {
 	cfg := raftstate.Config{
-		ID: id, Dir: filepath.Join(c.dir, id), Address: c.address(id), Peers: slices.Clone(c.peers), ElectionTimeout: c.timeout,
-		NewListener: c.net.Listen, Dial: c.net.dialer(id), Logger: slog.New(slog.NewTextHandler(c.log, nil)).With("node", id),
+		ID: id, Dir: filepath.Join(c.dir, id), Address: c.address(id),
+		Peers: slices.Clone(c.peers), ElectionTimeout: c.timeout,
+		NewListener: c.net.Listen, Dial: c.net.dialer(id),
+		Logger: slog.New(slog.NewTextHandler(c.log, nil)).With("node", id),
 	}
 	if c.adjust != nil {
 		c.adjust(&cfg)
@@ -121,8 +124,10 @@ func (c *cluster) launch(id string) (n *raftstate.Node, ended <-chan error, canc
 		c.t.Fatal(err)
 	}
 	c.checker.watch(id, n)
+
 	ctx, cancel := context.WithCancel(context.Background())
-	done, gone := make(chan error, 1), make(chan struct{})
+	done := make(chan error, 1)
+	gone := make(chan struct{})
 	go func() {
 		defer close(gone)
 		done <- n.Run(ctx)
@@ -131,6 +136,7 @@ func (c *cluster) launch(id string) (n *raftstate.Node, ended <-chan error, canc
 		cancel()
 		<-gone
 	})
+
 	c.nodes[id] = n
 	return n, done, cancel
 }
@@ -169,6 +175,7 @@ func (c *cluster) awaitVoters(ids ...string) {
 			if len(members) != len(ids) || len(incarnations) != len(ids) {
 				return false
 			}
+
 			// A node that has lost its directory receives the old entries first, in which its
 			// former incarnation votes.
 			if slices.Contains(ids, id) && incarnations[n.MemberID()] == "" {
@@ -203,7 +210,9 @@ func (c *cluster) leader() string {
 // awaitLeader waits until a node knows the leader.
 func (c *cluster) awaitLeader(id, leader string) {
 	c.t.Helper()
-	eventually(c.t, "node "+id+" to know that "+leader+" leads", func() bool { return c.nodes[id].Status().Leader == leader })
+	eventually(c.t, "node "+id+" to know that "+leader+" leads", func() bool {
+		return c.nodes[id].Status().Leader == leader
+	})
 }
 
 func (c *cluster) follower() string {
@@ -285,7 +294,7 @@ func eventually(t *testing.T, what string, is func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("waited %s in vain for %s", patience, what)
+			t.Fatalf("timed out after %s waiting for %s", patience, what)
 		}
 	}
 }

@@ -21,6 +21,7 @@ func TestBootstrap_FormsOneClusterInAnyStartOrder(t *testing.T) {
 					c.start(id)
 				}
 				c.awaitVoters("a", "b", "c")
+
 				first := receive(t, c.compete("shop"))
 				if first.lease.LeaseEpoch() != 1 {
 					t.Errorf("got epoch %d, want the first", first.lease.LeaseEpoch())
@@ -49,6 +50,7 @@ func TestBootstrap_WaitsForAllNodes(t *testing.T) {
 				return err != nil && strings.Contains(err.Error(), want)
 			})
 		}
+
 		c.start("c")
 		c.awaitVoters("a", "b", "c")
 	})
@@ -58,6 +60,7 @@ func TestBootstrap_RejectsDifferingPeerLists(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		ended := make(chan error, 3)
+
 		for _, id := range []string{"a", "c", "b"} {
 			if id == "b" {
 				c.peers[0], c.peers[1] = c.peers[1], c.peers[0]
@@ -66,11 +69,13 @@ func TestBootstrap_RejectsDifferingPeerLists(t *testing.T) {
 			go func() { ended <- <-done }()
 			defer func() {
 				if role := n.Status().Role; role == "leader" {
-					t.Errorf("node %s leads", id)
+					t.Errorf("got node %s as a leader, want none", id)
 				}
 			}()
 		}
-		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list different nodes") {
+
+		err := receive(t, ended)
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list different nodes") {
 			t.Errorf("got %v, want the files to be named", err)
 		}
 	})
@@ -85,6 +90,7 @@ func (c *cluster) formAlone() *raftstate.Node {
 	_, third, _ := c.launch("c")
 	c.adjust = nil
 	a := c.start("a")
+
 	for _, ended := range []<-chan error{b, third} {
 		if err := receive(c.t, ended); kafkasync.ClassOf(err) != kafkasync.Wait {
 			c.t.Errorf("got %v, want the disk to be named", err)
@@ -100,15 +106,20 @@ func TestHoldLease_WaitsUntilMajorityAreVoters(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		a := c.formAlone()
 		eventually(t, "the first node to lead", func() bool { return a.Status().Role == "leader" })
+
 		held := make(chan error, 1)
 		go func() {
-			held <- a.HoldLease(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
+			held <- a.HoldLease(t.Context(), "shop",
+				func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
 		}()
-		eventually(t, "the lease to be asked for, and the members to be counted", func() bool { return a.Barrier(t.Context()) == nil })
+		eventually(t, "the lease to be asked for, and the members to be counted",
+			func() bool { return a.Barrier(t.Context()) == nil })
+
 		c.stop("a")
 		if err := receive(t, held); !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v, want ErrStopped", err)
 		}
+
 		// The directories of b and c are empty, so they have acknowledged nothing. They come back
 		// as new incarnations.
 		c.start("a")

@@ -13,6 +13,7 @@ func TestTrackLeadership_ReelectionStartsNewTerm(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		leads := make(chan bool)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -26,11 +27,13 @@ func TestTrackLeadership_ReelectionStartsNewTerm(t *testing.T) {
 		first := next(true)
 		second := next(true)
 		if first == second || !first.over() || !errors.Is(first.cause, ErrLeadershipLost) || second.over() {
-			t.Error("a second true without a false between: want the first term ended and another begun")
+			t.Error("reelection: got the same term or a wrong state, want the first term ended and another begun")
 		}
+
 		if none := next(false); none != nil || !second.over() {
-			t.Error("false: want the term ended and no other begun")
+			t.Error("loss of leadership: got a running term, want none")
 		}
+
 		third := next(true)
 		cancel()
 		if err := <-ended; err != nil || !third.over() || !errors.Is(third.cause, ErrStopped) {
@@ -44,10 +47,12 @@ func TestTrackLeadership_StopsAtUndecodableEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
+
 	err = n.HoldLease(ctx, "shop", func(ctx context.Context, _ *Lease) error {
 		if err := n.raft.Apply([]byte{99, 1}, 0).Error(); err != nil {
 			return err
@@ -55,8 +60,9 @@ func TestTrackLeadership_StopsAtUndecodableEntry(t *testing.T) {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	})
+
 	if want := n.machine.failure(); want == nil || !errors.Is(err, want) {
-		t.Errorf("got %v from Hold, want %v", err, want)
+		t.Errorf("got %v from HoldLease, want %v", err, want)
 	}
 	if got := <-ended; !errors.Is(got, n.machine.failure()) {
 		t.Errorf("got %v from Run, want %v", got, n.machine.failure())

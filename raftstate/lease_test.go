@@ -14,39 +14,49 @@ func TestLease_CapturedTablesAndMissedRangesSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	covered := []source.Coverage{{Table: "public.a", ID: "1"}, {Table: "public.b", ID: "2", Since: "p1"}}
 	late := source.Gap{Table: "public.b", To: "p1", Cause: "covered late"}
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if got := l.CapturedTables(); len(got) != 0 {
 			t.Errorf("got %v, want a fresh pipeline to cover nothing", got)
 		}
 		if err := errors.Join(l.Commit(ctx, "p1"), l.SaveCapturedTables(ctx, covered, []source.Gap{late})); err != nil {
 			return err
 		}
+
 		got := l.CapturedTables()
 		if !reflect.DeepEqual(got, covered) {
 			t.Errorf("got %v, want %v", got, covered)
 		}
+
 		got[0].Table = "changed" // the caller owns the slice
 		if l.CapturedTables()[0].Table != "public.a" {
-			t.Error("a list that was handed out is shared with the lease")
+			t.Error("got a list that the lease shares, want a copy")
 		}
 		if l.ClusterID() != n.Status().ClusterID || l.ClusterID() == "" {
 			t.Errorf("got cluster %q, want %q", l.ClusterID(), n.Status().ClusterID)
 		}
 		return nil
 	})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SkipChangesUpTo(ctx, "", "a lost slot") })
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return l.SkipChangesUpTo(ctx, "", "a lost slot")
+	})
 	stop()
 
-	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, _ = runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if l.Position() != "" || !l.ServerSetupStarted() || !reflect.DeepEqual(l.CapturedTables(), covered) {
-			t.Errorf("got %q, declared %t, %v, want no position, declared and %v", l.Position(), l.ServerSetupStarted(), l.CapturedTables(), covered)
+			t.Errorf("got %q, declared %t, %v, want no position, declared and %v",
+				l.Position(), l.ServerSetupStarted(), l.CapturedTables(), covered)
 		}
 		return l.Commit(ctx, "p9")
 	})
+
 	want := []source.Gap{
-		late, {Table: "public.a", From: "p1", To: "p9", Cause: "a lost slot"}, {Table: "public.b", From: "p1", To: "p9", Cause: "a lost slot"},
+		late,
+		{Table: "public.a", From: "p1", To: "p9", Cause: "a lost slot"},
+		{Table: "public.b", From: "p1", To: "p9", Cause: "a lost slot"},
 	}
 	if got := n.Status().Pipelines[0]; !reflect.DeepEqual(got.Gaps, want) || !reflect.DeepEqual(got.Covered, covered) {
 		t.Errorf("got %v covered with gaps %v, want %v", got.Covered, got.Gaps, want)
@@ -56,7 +66,7 @@ func TestLease_CapturedTablesAndMissedRangesSurviveRestart(t *testing.T) {
 // SetSourceSpecificState adds no entry to the log: the next commit carries the position.
 func TestLease_SourceMetadataIsPersistedWithNextCheckpoint(t *testing.T) {
 	dir := t.TempDir()
-	intact := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
+	expectSourceState := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
 		return func(_ context.Context, l *raftstate.Lease) error {
 			t.Helper()
 			if got := l.SourceSpecificState(); got != want {
@@ -65,52 +75,61 @@ func TestLease_SourceMetadataIsPersistedWithNextCheckpoint(t *testing.T) {
 			return nil
 		}
 	}
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if got := l.SourceSpecificState(); got != "" {
 			t.Errorf("got %q of a fresh pipeline, want nothing", got)
 		}
+
 		l.SetSourceSpecificState("i1")
 		if got := l.SourceSpecificState(); got != "i1" {
 			t.Errorf("got %q, want i1 at once", got)
 		}
+
 		err := l.Commit(ctx, "p1")
 		l.SetSourceSpecificState("i2")
 		// The position has not changed, so nothing is stored.
 		return errors.Join(err, l.Commit(ctx, "p1"))
 	})
-	hold(t, n, "shop", intact(t, "i1"))
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, "p2") })
+
+	holdLease(t, n, "shop", expectSourceState(t, "i1"))
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, "p2") })
 	stop()
 
-	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", intact(t, "i1"))
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, _ = runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", expectSourceState(t, "i1"))
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(l.SkipChangesUpTo(ctx, "p9", "x"), l.Commit(ctx, "p10"))
 	})
-	hold(t, n, "shop", intact(t, ""))
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	holdLease(t, n, "shop", expectSourceState(t, ""))
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		l.SetSourceSpecificState("i3")
 		return errors.Join(l.Commit(ctx, "p11"), l.DeletePipelineState(ctx))
 	})
-	hold(t, n, "shop", intact(t, ""))
+	holdLease(t, n, "shop", expectSourceState(t, ""))
 }
 
 func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		floor = l.FirstMessageSequenceNumber() + 1_000_000_000
 		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, floor), l.Commit(ctx, "p1"),
 			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}),
 			l.SaveSlotClaim(ctx, source.SlotClaim{Name: "kafkasync_shop"}), l.DeletePipelineState(ctx))
 	})
-	if got := n.Status().Pipelines[0]; got.Position != "" || got.Declared || got.Slot != "" || len(got.Covered)+len(got.Gaps) != 0 {
+
+	got := n.Status().Pipelines[0]
+	if got.Position != "" || got.Declared || got.Slot != "" || len(got.Covered)+len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want nothing known of it", got)
 	}
-	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.LeaseEpoch() != 2 || l.FirstMessageSequenceNumber() < floor || l.Position() != "" || l.ServerSetupStarted() {
-			t.Errorf("got epoch %d, floor %d, %q, declared %t, want a fresh pipeline with epoch 2 and a floor of at least %d",
+	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+		if l.LeaseEpoch() != 2 || l.FirstMessageSequenceNumber() < floor || l.Position() != "" ||
+			l.ServerSetupStarted() {
+			t.Errorf("got epoch %d, floor %d, %q, declared %t, "+
+				"want a fresh pipeline with epoch 2 and a floor of at least %d",
 				l.LeaseEpoch(), l.FirstMessageSequenceNumber(), l.Position(), l.ServerSetupStarted(), floor)
 		}
 		return nil
@@ -118,15 +137,16 @@ func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
 }
 
 func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var old *raftstate.Lease
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		old = l
 		return errors.Join(l.VerifyLease(ctx), l.Commit(ctx, "p1"))
 	})
+
 	// A lease of another pipeline does not fence this one.
-	hold(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.VerifyLease(ctx) })
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.VerifyLease(ctx) })
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Verify": old.VerifyLease(ctx),
 			"Cover":  old.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, nil),
@@ -139,8 +159,9 @@ func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
 		}
 		return l.VerifyLease(ctx)
 	})
+
 	if got := n.Status().Pipelines[0]; got.Position != "p1" || len(got.Covered) != 0 {
-		t.Errorf("got %+v, want what the old lease tried to have no effect", got)
+		t.Errorf("got %+v, want no effect of the old lease", got)
 	}
 }
 
@@ -152,30 +173,32 @@ func TestVerifyLease_FailsWithoutQuorum(t *testing.T) {
 		if err := first.lease.VerifyLease(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		c.net.isolate(first.node, true)
 		if err := first.lease.VerifyLease(t.Context()); !errors.Is(err, raftstate.ErrLeadershipLost) {
 			t.Errorf("got %v without a quorum, want ErrLeadershipLost", err)
 		}
+
 		second := receive(t, granted)
 		c.net.isolate(first.node, false)
 		if err := second.lease.VerifyLease(t.Context()); err != nil {
 			t.Errorf("got %v for the new lease, want nil", err)
 		}
 		if err := first.lease.VerifyLease(t.Context()); err == nil {
-			t.Error("got no error for the old lease")
+			t.Error("got no error for the old lease, want one")
 		}
 	})
 }
 
 func TestLease_KeepsSlotClaimUntilItIsWithdrawn(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 
 	for _, want := range []source.SlotClaim{{Name: "kafkasync_shop", Server: "7380012345678901234"}, {}} {
-		hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 			return errors.Join(l.SaveSlotClaim(ctx, want), l.SkipChangesUpTo(ctx, "", "a new slot"))
 		})
 
-		hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+		holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
 			if got, shown := l.SlotClaim(), n.Status().Pipelines[0].Slot; got != want || shown != want.Name {
 				t.Errorf("got the claim %+v, shown as %q, want %+v", got, shown, want)
 			}

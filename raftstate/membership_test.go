@@ -21,6 +21,7 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 		if err := first.lease.Commit(t.Context(), "p1"); err != nil {
 			t.Fatal(err)
 		}
+
 		follower := c.nodes[c.follower()]
 		added := raftstate.Peer{ID: "d", Address: c.net.join("d")}
 		for range 2 { // the second changes nothing
@@ -32,30 +33,38 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 			members := follower.Status().Nodes
 			return len(members) == 4 && members[3] == raftstate.Member{ID: "d", Address: added.Address, Role: "awaited"}
 		})
+
 		for _, p := range []raftstate.Peer{{ID: "d", Address: "x:1"}, {ID: "e", Address: added.Address}} {
-			if err := follower.AddMember(t.Context(), p); err == nil || !strings.Contains(err.Error(), "is already a member") {
+			err := follower.AddMember(t.Context(), p)
+			if err == nil || !strings.Contains(err.Error(), "is already a member") {
 				t.Errorf("adding %v: got %v, want an error", p, err)
 			}
 		}
+
 		c.peers = append(c.peers, added)
 		d := c.start("d")
 		c.awaitVoters("a", "b", "c", "d")
-		eventually(t, "the new node to know the position", func() bool { return d.Status().Pipelines[0].Position == "p1" })
+		eventually(t, "the new node to know the position", func() bool {
+			return d.Status().Pipelines[0].Position == "p1"
+		})
 
 		gone := c.follower()
 		if gone == "d" {
 			gone = first.node
 		}
-		if err := c.nodes[gone].RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
+		err := c.nodes[gone].RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}})
+		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, revision := c.nodes[first.node].UnusedDelayedTopics()
 		if err := d.RemoveMember(t.Context(), gone); err != nil {
 			t.Fatal(err)
 		}
 		if _, after := c.nodes[first.node].UnusedDelayedTopics(); gone != first.node && after == revision {
-			t.Error("what the removed node named is still there")
+			t.Error("got the removed node's delay rules kept, want them removed")
 		}
+
 		if err := d.RemoveMember(t.Context(), gone); !errors.Is(err, raftstate.ErrNotMember) {
 			t.Errorf("got %v, want ErrNotMember", err)
 		}
@@ -72,22 +81,27 @@ func TestRemoveMember_RemovedNodeReportsFault(t *testing.T) {
 				c.start("b")
 				_, ended, cancel := c.launch("c")
 				c.awaitVoters("a", "b", "c")
+
 				if when == "while it was down" {
 					cancel()
 					if err := receive(t, ended); err != nil {
 						t.Fatal(err)
 					}
 				}
+
 				if err := c.nodes["a"].RemoveMember(t.Context(), "c"); err != nil {
 					t.Fatal(err)
 				}
 				if when == "while it was down" {
 					_, ended, _ = c.launch("c")
 				}
+
 				err := receive(t, ended)
-				if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `node "c" is no longer a member of the cluster: it was removed`) {
+				if kafkasync.ClassOf(err) != kafkasync.Stop ||
+					!strings.Contains(err.Error(), `node "c" is no longer a member of the cluster: it was removed`) {
 					t.Errorf("got %v, want it to say that it was removed", err)
 				}
+
 				delete(c.nodes, "c")
 				c.awaitVoters("a", "b")
 
@@ -110,12 +124,15 @@ func TestRemoveMember_RefusesToLoseQuorum(t *testing.T) {
 		down := c.follower()
 		c.kill(down)
 		left := c.follower()
-		if err := c.nodes[first.node].RemoveMember(t.Context(), left); err == nil || !strings.Contains(err.Error(), "only 1 of the 2 remaining voting nodes") {
+
+		err := c.nodes[first.node].RemoveMember(t.Context(), left)
+		if err == nil || !strings.Contains(err.Error(), "only 1 of the 2 remaining voting nodes") {
 			t.Errorf("got %v, want it refused", err)
 		}
 		if err := first.lease.Commit(t.Context(), "p1"); err != nil {
 			t.Errorf("got %v, want the cluster to go on", err)
 		}
+
 		if err := c.nodes[left].RemoveMember(t.Context(), down); err != nil {
 			t.Errorf("got %v, want the node that is down to be removed", err)
 		}
@@ -133,11 +150,12 @@ func TestRemoveMember_LeaderRemovesItself(t *testing.T) {
 		c.awaitVoters("a", "b", "c")
 		granted := c.compete("shop")
 		first := receive(t, granted)
+
 		if err := c.nodes[first.node].RemoveMember(t.Context(), first.node); err != nil {
 			t.Fatal(err)
 		}
 		if second := receive(t, granted); second.node == first.node {
-			t.Error("got the next lease on the node that was removed")
+			t.Error("got the next lease on the node that was removed, want it on another")
 		}
 		if err := receive(t, ended[first.node]); kafkasync.ClassOf(err) != kafkasync.Stop {
 			t.Errorf("got %v, want it to say that it was removed", err)
@@ -160,6 +178,7 @@ func TestDiscovery_FindsRelocatedNodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := startCluster(t)
+
 				to := move(c)
 				for id := range to {
 					c.kill(id)
@@ -173,11 +192,15 @@ func TestDiscovery_FindsRelocatedNodes(t *testing.T) {
 				for id := range to {
 					c.start(id)
 				}
+
 				c.awaitVoters("a", "b", "c")
 				eventually(t, "the leader to know the new addresses", func() bool {
 					members := c.nodes[c.leader()].Status().Nodes
-					return !slices.ContainsFunc(members, func(m raftstate.Member) bool { return to[m.ID] != "" && m.Address != to[m.ID] })
+					return !slices.ContainsFunc(members, func(m raftstate.Member) bool {
+						return to[m.ID] != "" && m.Address != to[m.ID]
+					})
 				})
+
 				c.stop(c.leader())
 				c.leader() // the two that are left have to reach each other
 			})
@@ -194,10 +217,13 @@ func TestDiscovery_FollowerReportsThatLeaderCannotReachIt(t *testing.T) {
 				c.net.block(p.ID, away, true)
 			}
 		}
+
 		eventually(t, "the node to say what its leader says", func() bool {
 			err := c.nodes[away].Ready()
-			return err != nil && strings.Contains(err.Error(), fmt.Sprintf("node %q cannot be reached at %s", away, c.address(away)))
+			return err != nil &&
+				strings.Contains(err.Error(), fmt.Sprintf("node %q cannot be reached at %s", away, c.address(away)))
 		})
+
 		for _, p := range c.peers {
 			c.net.block(p.ID, away, false)
 		}
@@ -210,8 +236,8 @@ func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		lone := c.config("a")
 		lone.Peers, lone.Address = nil, ""
-		n, stop := run(t, lone)
-		hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, "p1") })
+		n, stop := runNode(t, lone)
+		holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, "p1") })
 		stop()
 
 		a := c.start("a")
@@ -219,6 +245,7 @@ func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 			members := a.Status().Nodes
 			return len(members) == 1 && members[0].Address == c.peers[0].Address
 		})
+
 		for _, p := range c.peers[1:] {
 			if err := a.AddMember(t.Context(), p); err != nil {
 				t.Fatal(err)
@@ -226,16 +253,20 @@ func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 			c.start(p.ID)
 		}
 		c.awaitVoters("a", "b", "c")
+
 		for id, n := range c.nodes {
 			eventually(t, "node "+id+" to know the position", func() bool {
 				s := n.Status()
 				return len(s.Pipelines) == 1 && s.Pipelines[0].Position == "p1"
 			})
 		}
+
 		for _, id := range []string{"a", "b", "c"} {
 			c.stop(id)
 		}
-		if err := runOnce(t, lone); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "belongs to a cluster of 3 nodes") {
+		err := runUntilError(t, lone)
+		if kafkasync.ClassOf(err) != kafkasync.Stop ||
+			!strings.Contains(err.Error(), "belongs to a cluster of 3 nodes") {
 			t.Errorf("got %v, want a node of a cluster not to run alone", err)
 		}
 	})
@@ -247,15 +278,19 @@ func TestPeerRequest_ReachesLeaderOrNamedMember(t *testing.T) {
 		c.adjust = func(cfg *raftstate.Config) {
 			cfg.Answer = func(_ context.Context, payload []byte) ([]byte, error) {
 				if string(payload) == "fail" {
-					return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "it fails", Fix: "nothing", Err: errors.New("because")}
+					return nil, &kafkasync.Fault{
+						Class: kafkasync.Stop, What: "it fails", Fix: "nothing", Err: errors.New("because"),
+					}
 				}
 				return []byte(cfg.ID + " answers " + string(payload)), nil
 			}
 		}
+
 		for _, p := range c.peers {
 			c.start(p.ID)
 		}
 		c.awaitVoters("a", "b", "c")
+
 		leader := c.leader()
 		for id, n := range c.nodes {
 			if got, err := n.AskLeader(t.Context(), []byte("1")); string(got) != leader+" answers 1" || err != nil {
@@ -266,8 +301,11 @@ func TestPeerRequest_ReachesLeaderOrNamedMember(t *testing.T) {
 					t.Errorf("node %s: got %q, %v, want the answer of %s", id, got, err, of)
 				}
 			}
+
 			var fault *kafkasync.Fault
-			if _, err := n.AskLeader(t.Context(), []byte("fail")); !errors.As(err, &fault) || fault.Error() != "it fails: because; to fix: nothing" || fault.Class != kafkasync.Stop {
+			_, err := n.AskLeader(t.Context(), []byte("fail"))
+			if !errors.As(err, &fault) || fault.Error() != "it fails: because; to fix: nothing" ||
+				fault.Class != kafkasync.Stop {
 				t.Errorf("node %s: got %v, want the leader's fault", id, err)
 			}
 			if _, err := n.AskNode(t.Context(), "x", nil); !errors.Is(err, raftstate.ErrNotMember) {

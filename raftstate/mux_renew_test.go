@@ -51,14 +51,18 @@ func TestTransport_ReplacesConnectionsWithoutElection(t *testing.T) {
 						return dial(ctx, address)
 					}
 				}
+
 				held := receive(t, c.form().compete("shop"))
+
 				wait.For(t.Context(), time.Second)
 				moved.Store(true)
 				wait.For(t.Context(), 55*time.Second)
 				oldWrites.Store(0)
 				wait.For(t.Context(), 5*time.Second)
+
 				if got := oldWrites.Load(); (got > 0) != test.kept || len(held.ended) > 0 {
-					t.Errorf("got %d writes to old connections and %d lost leases, want kept = %t and none", got, len(held.ended), test.kept)
+					t.Errorf("got %d writes to old connections and %d lost leases, want kept = %t and none",
+						got, len(held.ended), test.kept)
 				}
 				moved.Store(false)
 			})

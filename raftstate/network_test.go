@@ -65,6 +65,7 @@ func (n *network) dialer(from string) func(context.Context, string) (net.Conn, e
 		w := link{from, n.nodes[address]}
 		cut := n.blocked[w]
 		n.mu.Unlock()
+
 		if cut {
 			return nil, errors.New("the network is cut")
 		}
@@ -72,6 +73,7 @@ func (n *network) dialer(from string) func(context.Context, string) (net.Conn, e
 		if err != nil {
 			return nil, err
 		}
+
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.blocked[w] { // it was blocked while the connection was made
@@ -105,6 +107,7 @@ func (n *network) isolate(id string, cut bool) {
 		}
 	}
 	n.mu.Unlock()
+
 	for _, other := range others {
 		n.block(id, other, cut)
 		n.block(other, id, cut)

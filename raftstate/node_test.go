@@ -20,8 +20,10 @@ func TestRun_SingleNodeLeadsImmediately(t *testing.T) {
 	for name, address := range map[string]string{"in memory": "", "over TCP": "127.0.0.1:0"} {
 		t.Run(name, func(t *testing.T) {
 			// With this timeout, a regular election would take longer than the test waits.
-			n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Address: address, ElectionTimeout: 3 * patience})
-			hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
+			n, _ := runNode(t, raftstate.Config{
+				ID: "a", Dir: t.TempDir(), Address: address, ElectionTimeout: 3 * patience,
+			})
+			holdLease(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 			if err := n.Ready(); err != nil {
 				t.Errorf("got %v, want the node ready", err)
 			}
@@ -33,30 +35,39 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	var ceiling int64
 	var clusterID string
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if l.Position() != "" || l.LeaseEpoch() != 1 || l.ServerSetupStarted() {
-			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
+			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline",
+				l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if now := time.Now().UnixMicro(); l.FirstMessageSequenceNumber() > now || l.FirstMessageSequenceNumber() < now-patience.Microseconds() || l.SequenceNumberLimit() != l.FirstMessageSequenceNumber() {
-			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), now)
+
+		now := time.Now().UnixMicro()
+		floor, limit := l.FirstMessageSequenceNumber(), l.SequenceNumberLimit()
+		if floor > now || floor < now-patience.Microseconds() || limit != floor {
+			t.Errorf("got floor %d, ceiling %d, want both at about %d", floor, limit, now)
 		}
+
 		ceiling = l.FirstMessageSequenceNumber() + time.Hour.Microseconds() // ahead of the clock of the next lease
-		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
+		return errors.Join(l.MarkServerSetupStarted(ctx),
+			l.ReserveSequenceNumbersUpTo(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
 	})
 	clusterID = n.Status().ClusterID
 	stop()
 
-	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+	n, _ = runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
 		if l.Position() != "p2" || l.LeaseEpoch() != 2 || !l.ServerSetupStarted() {
-			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
+			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared",
+				l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
 		if l.FirstMessageSequenceNumber() != ceiling || l.SequenceNumberLimit() != ceiling {
-			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), ceiling)
+			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d",
+				l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), ceiling)
 		}
 		return nil
 	})
+
 	uuid := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 	if got := n.Status().ClusterID; got != clusterID || !uuid.MatchString(got) {
 		t.Errorf("got cluster %q after %q, want the same UUID", got, clusterID)
@@ -64,16 +75,18 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 }
 
 func TestLease_FencedByNewerGrant(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var old *raftstate.Lease
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		old = l
 		return l.Commit(ctx, "p1")
 	})
+
 	if err := old.Commit(t.Context(), "p2"); err != nil {
 		t.Errorf("got %v, want a lease to be of use until the next is granted", err)
 	}
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Commit":  old.Commit(ctx, "p3"),
 			"Raise":   old.ReserveSequenceNumbersUpTo(ctx, old.SequenceNumberLimit()+1),
@@ -96,29 +109,31 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 
 func TestCommit_SamePositionIsNoOp(t *testing.T) {
 	var commits int
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Observe: func(d time.Duration) {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Observe: func(d time.Duration) {
 		commits++
 		if d <= 0 {
 			t.Errorf("got a commit of %s, want a duration", d)
 		}
 	}})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(l.Commit(ctx, "p1"), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"), l.Commit(ctx, "p1"))
 	})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if err := l.Commit(ctx, ""); err == nil {
-			t.Error("got no error for an empty position")
+			t.Error("got no error for an empty position, want one")
 		}
 		return l.Commit(ctx, "p1") // the position that the last lease committed
 	})
+
 	if commits != 3 {
 		t.Errorf("got %d commits, want 3", commits)
 	}
 }
 
 func TestCommit_HonorsContext(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		ended, cancel := context.WithCancelCause(ctx)
 		cancel(errors.New("enough"))
 		// Either result of the race is allowed. But the
@@ -134,21 +149,22 @@ func TestCommit_HonorsContext(t *testing.T) {
 }
 
 func TestHoldLease_RejectsConcurrentCall(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	hold(t, n, "shop", func(ctx context.Context, _ *raftstate.Lease) error {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	holdLease(t, n, "shop", func(ctx context.Context, _ *raftstate.Lease) error {
 		err := n.HoldLease(ctx, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 		if !errors.Is(err, raftstate.ErrHeld) {
 			t.Errorf("got %v, want ErrHeld", err)
 		}
-		hold(t, n, "crm", func(context.Context, *raftstate.Lease) error { return nil })
+		holdLease(t, n, "crm", func(context.Context, *raftstate.Lease) error { return nil })
 		return nil
 	})
 }
 
 func TestHoldLease_ReturnsCallbackError(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	want := errors.New("the source is down")
-	if got := n.HoldLease(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return want }); !errors.Is(got, want) {
+	got := n.HoldLease(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return want })
+	if !errors.Is(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -159,10 +175,12 @@ func TestHoldLease_AllowsCommitDuringShutdown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	runCtx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(runCtx) }()
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		stop()
 		<-ctx.Done()
 		if cause := context.Cause(ctx); !errors.Is(cause, raftstate.ErrStopped) {
@@ -170,6 +188,7 @@ func TestHoldLease_AllowsCommitDuringShutdown(t *testing.T) {
 		}
 		return l.Commit(context.WithoutCancel(ctx), "drained")
 	})
+
 	if err := <-ended; err != nil {
 		t.Errorf("got %v from Run, want nil", err)
 	}
@@ -177,13 +196,13 @@ func TestHoldLease_AllowsCommitDuringShutdown(t *testing.T) {
 		t.Errorf("got %+v, want a stopped node that drained", got)
 	}
 	if err := n.HoldLease(t.Context(), "shop", nil); !errors.Is(err, raftstate.ErrStopped) {
-		t.Errorf("got %v from Hold, want ErrStopped", err)
+		t.Errorf("got %v from HoldLease, want ErrStopped", err)
 	}
 	if err := n.Ready(); !errors.Is(err, raftstate.ErrStopped) {
 		t.Errorf("got %v from Ready, want ErrStopped", err)
 	}
 	if err := n.Run(t.Context()); err == nil {
-		t.Error("got no error from a second Run")
+		t.Error("got no error from a second Run, want one")
 	}
 }
 
@@ -193,8 +212,9 @@ func TestHoldLease_StopsWaitingForLeadershipWhenContextIsCanceled(t *testing.T) 
 		t.Fatal(err)
 	}
 	if err := n.Ready(); err == nil {
-		t.Error("got no error from Ready before Run")
+		t.Error("got no error from Ready before Run, want one")
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- n.HoldLease(ctx, "shop", nil) }()
@@ -205,11 +225,17 @@ func TestHoldLease_StopsWaitingForLeadershipWhenContextIsCanceled(t *testing.T) 
 }
 
 func TestStatus_ShowsClusterAndPipelines(t *testing.T) {
-	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	for _, name := range []string{"shop", "crm"} {
-		hold(t, n, name, func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, source.Position("at-"+name)) })
+		holdLease(t, n, name, func(ctx context.Context, l *raftstate.Lease) error {
+			return l.Commit(ctx, source.Position("at-"+name))
+		})
 	}
-	eventually(t, "the last entry to be counted as applied", func() bool { s := n.Status(); return s.Applied > 0 && s.Applied == s.Committed })
+	eventually(t, "the last entry to be counted as applied", func() bool {
+		s := n.Status()
+		return s.Applied > 0 && s.Applied == s.Committed
+	})
+
 	s := n.Status()
 	if s.ID != "a" || s.Leader != "a" || s.Role != "leader" {
 		t.Errorf("got %+v, want node a leading", s)
@@ -229,9 +255,13 @@ func TestNew_ReportsAllConfigErrors(t *testing.T) {
 		Peers:           []raftstate.Peer{{ID: "a", Address: "x:1"}, {ID: "a", Address: "x:2"}, {ID: "b"}},
 	})
 	if err == nil {
-		t.Fatal("got no error")
+		t.Fatal("got no error, want one")
 	}
-	for _, want := range []string{"node id", "data directory", "election timeout", "address is required", "listed twice", "both an id and an address", "missing from the list"} {
+
+	for _, want := range []string{
+		"node id", "data directory", "election timeout", "address is required",
+		"listed twice", "both an id and an address", "missing from the list",
+	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}
@@ -240,28 +270,30 @@ func TestNew_ReportsAllConfigErrors(t *testing.T) {
 
 func TestRun_RejectsDataDirInUseOrOwnedByAnotherNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "by", "run")
-	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error {
-		if err := runOnce(t, raftstate.Config{ID: "a", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Wait ||
+	n, stop := runNode(t, raftstate.Config{ID: "a", Dir: dir})
+	holdLease(t, n, "shop", func(context.Context, *raftstate.Lease) error {
+		if err := runUntilError(t, raftstate.Config{ID: "a", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Wait ||
 			!strings.Contains(err.Error(), "another process is using the data directory") {
 			t.Errorf("got %v, want the folder in use", err)
 		}
 		return nil
 	})
 	stop()
-	if err := runOnce(t, raftstate.Config{ID: "b", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Stop ||
+
+	if err := runUntilError(t, raftstate.Config{ID: "b", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Stop ||
 		!strings.Contains(err.Error(), `belongs to node "a", but this is node "b"`) {
 		t.Errorf("got %v, want the folder of another node refused", err)
 	}
 }
 
-// run starts a node, which runs until stop is called or the test ends.
-func run(t *testing.T, cfg raftstate.Config) (n *raftstate.Node, stop func()) {
+// runNode starts a node, which runs until stop is called or the test ends.
+func runNode(t *testing.T, cfg raftstate.Config) (n *raftstate.Node, stop func()) {
 	t.Helper()
 	n, err := raftstate.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
@@ -278,8 +310,8 @@ func run(t *testing.T, cfg raftstate.Config) (n *raftstate.Node, stop func()) {
 	return n, stop
 }
 
-// runOnce returns the error with which a node fails to start.
-func runOnce(t *testing.T, cfg raftstate.Config) error {
+// runUntilError returns the error with which a node fails to start.
+func runUntilError(t *testing.T, cfg raftstate.Config) error {
 	t.Helper()
 	n, err := raftstate.New(cfg)
 	if err != nil {
@@ -290,8 +322,8 @@ func runOnce(t *testing.T, cfg raftstate.Config) error {
 	return n.Run(ctx)
 }
 
-// hold calls HoldLease on a node that is expected to lead.
-func hold(t *testing.T, n *raftstate.Node, name string, fn func(context.Context, *raftstate.Lease) error) {
+// holdLease calls HoldLease on a node that is expected to lead.
+func holdLease(t *testing.T, n *raftstate.Node, name string, fn func(context.Context, *raftstate.Lease) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

@@ -62,7 +62,8 @@ func TestCallMember_IdentifiesNodeOfOlderRelease(t *testing.T) {
 
 			got, err := client.callMember(t.Context(), Peer{ID: "c", Address: "h:1"}, nil)
 			if !errors.As(err, new(*OtherNodeError)) || slices.Contains(*kinds, askMember) {
-				t.Errorf("asking c: got %q, %v after the requests %v, want an OtherNodeError and no execution", got, err, *kinds)
+				t.Errorf("asking c: got %q, %v after the requests %v, want an OtherNodeError and no execution",
+					got, err, *kinds)
 			}
 
 			got, err = client.callMember(t.Context(), Peer{ID: "b", Address: "h:1"}, nil)

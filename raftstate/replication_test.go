@@ -23,8 +23,12 @@ func TestTransport_SurvivesRejectedAppendEntries(t *testing.T) {
 	v := &rejectingFollower{transport: raftstate.TransportOver(listenPlain(t))}
 	transport := raftstate.TransportOver(listenPlain(t))
 	go v.answer(t.Context())
-	rc, store, snaps := raft.DefaultConfig(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
-	rc.LocalID, rc.Logger = "leader", hclog.NewNullLogger()
+
+	rc := raft.DefaultConfig()
+	rc.LocalID = "leader"
+	rc.Logger = hclog.NewNullLogger()
+	store, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
+
 	if err := raft.BootstrapCluster(rc, store, store, snaps, transport, raft.Configuration{Servers: []raft.Server{
 		{ID: rc.LocalID, Address: transport.LocalAddr()}, {ID: "other", Address: v.transport.LocalAddr()},
 	}}); err != nil {
@@ -56,13 +60,14 @@ func TestTransport_SurvivesRejectedAppendEntries(t *testing.T) {
 		writers.Wait()
 	}()
 	receive(t, written)
+
 	ended := make(chan error)
 	go func() { ended <- r.Shutdown().Error() }()
 	if err := receive(t, ended); err != nil {
 		t.Error(err)
 	}
 	if v.refused.Load() == 0 {
-		t.Error("nothing was refused, so this has proved nothing")
+		t.Error("got no rejected entries, want some: without them the test proves nothing")
 	}
 }
 
@@ -82,15 +87,19 @@ func (v *rejectingFollower) answer(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		switch req := rpc.Command.(type) {
 		case *raft.RequestPreVoteRequest:
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: req.RPCHeader, Term: req.Term, Granted: true}, nil)
 		case *raft.RequestVoteRequest:
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: req.RPCHeader, Term: req.Term, Granted: true}, nil)
 		case *raft.AppendEntriesRequest:
-			resp := &raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: v.last, Success: req.PrevLogEntry <= v.last}
+			resp := &raft.AppendEntriesResponse{
+				RPCHeader: req.RPCHeader, Term: req.Term, LastLog: v.last, Success: req.PrevLogEntry <= v.last,
+			}
 			if len(req.Entries) > 0 {
-				if batches++; batches%5 == 0 {
+				batches++
+				if batches%5 == 0 {
 					resp.Success = false
 				}
 				if !resp.Success {

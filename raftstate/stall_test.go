@@ -37,7 +37,8 @@ func TestTransferLeadership_WaitsForStalledSuccessor(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c, stall := startStallingCluster(t)
 		granted := c.compete("shop")
-		first, to := receive(t, granted), c.follower()
+		first := receive(t, granted)
+		to := c.follower()
 
 		stall()
 		if err := c.nodes[first.node].TransferLeadership(t.Context(), to); err != nil {
@@ -53,7 +54,8 @@ func TestTransferLeadership_WaitsForStalledSuccessor(t *testing.T) {
 func TestRemoveMember_WaitsForStalledVoter(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c, stall := startStallingCluster(t)
-		leader, removed := receive(t, c.compete("shop")).node, c.follower()
+		leader := receive(t, c.compete("shop")).node
+		removed := c.follower()
 		c.stop(removed)
 
 		stall()
@@ -97,7 +99,8 @@ func TestConfirmLeadership_AppliesEntriesOfPredecessor(t *testing.T) {
 		old := receive(t, c.form().compete("shop")).node
 
 		slow.Store(true)
-		err := c.nodes[old].UpdateStoreState(t.Context(), "search", func(string) (string, error) { return "verifying", nil })
+		err := c.nodes[old].UpdateStoreState(t.Context(), "search",
+			func(string) (string, error) { return "verifying", nil })
 		if err != nil {
 			t.Fatal(err)
 		}

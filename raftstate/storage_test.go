@@ -30,7 +30,8 @@ func openDir(t *testing.T, dir string) *storage {
 
 func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	dir := t.TempDir()
-	fill(t, dir)
+	fillDir(t, dir)
+
 	s := openDir(t, dir)
 	first, err := s.log.FirstIndex()
 	if err != nil || first < 2 {
@@ -39,14 +40,15 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := New(testConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, changed := n.DelayedTopics()
-	lead(t, n, func(_ context.Context, l *Lease, n *Node) error {
+	runAsLeader(t, n, func(_ context.Context, l *Lease, n *Node) error {
 		if !isClosed(changed) {
-			t.Error("pairs were restored and nobody was told")
+			t.Error("got restored pairs without a notification, want one")
 		}
 		if l.Position() != "p99" || l.LeaseEpoch() != 2 {
 			t.Errorf("got %q, epoch %d, want p99, epoch 2", l.Position(), l.LeaseEpoch())
@@ -54,8 +56,8 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 		if pairs, _ := n.DelayedTopics(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
 			t.Errorf("got pairs %v, want the one from before the snapshot", pairs)
 		}
-		if unnamed, revision := n.UnusedDelayedTopics(); len(unnamed) > 0 || revision != 2 {
-			t.Errorf("got %v unnamed at revision %d, want none at 2", unnamed, revision)
+		if unused, revision := n.UnusedDelayedTopics(); len(unused) > 0 || revision != 2 {
+			t.Errorf("got %v unused at revision %d, want none at 2", unused, revision)
 		}
 		return nil
 	})
@@ -87,13 +89,15 @@ func TestStorage_ReportsDamage(t *testing.T) {
 			return err
 		},
 	}
+
 	for name, damage := range tests {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			fill(t, dir)
+			fillDir(t, dir)
 			if err := damage(dir); err != nil {
 				t.Fatal(err)
 			}
+
 			n, err := New(testConfig(dir))
 			if err != nil {
 				t.Fatal(err)
@@ -101,7 +105,8 @@ func TestStorage_ReportsDamage(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			err = n.Run(ctx)
-			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the data directory "+dir+" is damaged") {
+			if kafkasync.ClassOf(err) != kafkasync.Stop ||
+				!strings.Contains(err.Error(), "the data directory "+dir+" is damaged") {
 				t.Errorf("got %v, want a fault that names the folder", err)
 			}
 		})
@@ -111,16 +116,18 @@ func TestStorage_ReportsDamage(t *testing.T) {
 // A newer release has replaced both snapshots, and the node is then downgraded.
 func TestStorage_NewerFormatIsNotReportedAsDamage(t *testing.T) {
 	dir := t.TempDir()
-	fill(t, dir)
+	fillDir(t, dir)
 	s := openDir(t, dir)
 	snaps, err := s.snaps.List()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	last := snaps[0]
 	_, transport := raft.NewInmemTransport("")
 	for i := range uint64(retainedSnapshots) {
-		sink, err := s.snaps.Create(last.Version, last.Index+1+i, last.Term, last.Configuration, last.ConfigurationIndex, transport)
+		sink, err := s.snaps.Create(last.Version, last.Index+1+i, last.Term,
+			last.Configuration, last.ConfigurationIndex, transport)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,6 +138,7 @@ func TestStorage_NewerFormatIsNotReportedAsDamage(t *testing.T) {
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := New(testConfig(dir))
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +146,9 @@ func TestStorage_NewerFormatIsNotReportedAsDamage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := n.Run(ctx); kafkasync.ClassOf(err) != kafkasync.Stop ||
-		!strings.Contains(err.Error(), "upgrade this node to the newest kafkasync version that has run in this cluster") || strings.Contains(err.Error(), "damaged") {
+		!strings.Contains(err.Error(),
+			"upgrade this node to the newest kafkasync version that has run in this cluster") ||
+		strings.Contains(err.Error(), "damaged") {
 		t.Errorf("got %v, want the fault to ask for the newer version", err)
 	}
 }
@@ -150,29 +160,33 @@ func TestStorage_SurvivesCrashDuringBootstrap(t *testing.T) {
 	if err := errors.Join(s.log.SetUint64([]byte(keyTerm), 1), s.close()); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := New(testConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead(t, n, func(ctx context.Context, l *Lease, _ *Node) error { return l.Commit(ctx, "p1") })
+	runAsLeader(t, n, func(ctx context.Context, l *Lease, _ *Node) error { return l.Commit(ctx, "p1") })
 }
 
 func testConfig(dir string) Config {
 	return Config{ID: "a", Dir: dir, SnapshotThreshold: 10}
 }
 
-// fill writes a pair, 100 commits and a snapshot to a directory.
-func fill(t *testing.T, dir string) {
+// fillDir writes a pair, 100 commits and a snapshot to a directory.
+func fillDir(t *testing.T, dir string) {
 	t.Helper()
 	n, err := New(testConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead(t, n, func(ctx context.Context, l *Lease, n *Node) error {
-		err := errors.Join(n.RegisterDelayRules(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
+	runAsLeader(t, n, func(ctx context.Context, l *Lease, n *Node) error {
+		err := errors.Join(n.RegisterDelayRules(ctx, []DelayRule{{
+			Topics: "t", Delay: time.Second,
+		}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
 		if err != nil {
 			return err
 		}
+
 		for i := range 100 {
 			if err := l.Commit(ctx, source.Position(fmt.Sprint("p", i))); err != nil {
 				return err
@@ -182,8 +196,8 @@ func fill(t *testing.T, dir string) {
 	})
 }
 
-// lead runs a node for as long as fn takes.
-func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) {
+// runAsLeader runs a node for as long as fn takes.
+func runAsLeader(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -192,6 +206,7 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 	if err := n.HoldLease(ctx, "shop", func(ctx context.Context, l *Lease) error { return fn(ctx, l, n) }); err != nil {
 		t.Errorf("holding: %v", err)
 	}
+
 	cancel()
 	if err := <-ended; err != nil {
 		t.Fatalf("running: %v", err)
@@ -201,22 +216,31 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 // The Raft library stores the term of a heartbeat in the goroutine of the connection, for which its
 // Shutdown does not wait.
 func TestStorage_CloseDuringWriteUnlocksDir(t *testing.T) {
-	cfg := Config{ID: "a", Dir: t.TempDir(), Disk: func() error { return nil }, DiskTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{
+		ID:          "a",
+		Dir:         t.TempDir(),
+		Disk:        func() error { return nil },
+		DiskTimeout: time.Hour,
+		Logger:      slog.New(slog.DiscardHandler),
+	}
 	s, err := openStorage(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	start, ended := make(chan struct{}), make(chan struct{})
 	s.log.beforeWrite = func() error {
 		close(start)
 		<-ended
 		return nil
 	}
+
 	s.log.enableWriteTimeoutWhen(func() bool { return false })
 	go func() { _ = s.log.SetUint64([]byte(keyTerm), 2) }()
 	<-start
 	err = s.close()
 	close(ended)
+
 	if err == nil {
 		s, err = openStorage(cfg)
 	}

@@ -45,12 +45,14 @@ func (a *testCA) sign(name string, template *x509.Certificate) (*x509.Certificat
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	parent, signer := template, key
 	if a.cert != nil {
 		parent, signer = a.cert, a.key
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
 	if err != nil {
 		a.t.Fatal(err)
@@ -63,7 +65,11 @@ func (a *testCA) sign(name string, template *x509.Certificate) (*x509.Certificat
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	for suffix, block := range map[string]*pem.Block{".pem": {Type: "CERTIFICATE", Bytes: der}, ".key": {Type: "PRIVATE KEY", Bytes: private}} {
+
+	for suffix, block := range map[string]*pem.Block{
+		".pem": {Type: "CERTIFICATE", Bytes: der},
+		".key": {Type: "PRIVATE KEY", Bytes: private},
+	} {
 		if err := os.WriteFile(filepath.Join(a.dir, name+suffix), pem.EncodeToMemory(block), 0o600); err != nil {
 			a.t.Fatal(err)
 		}
@@ -82,7 +88,11 @@ func (a *testCA) node(id, address string) *raftstate.TLS {
 		IPAddresses: []net.IP{net.ParseIP(host)}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
-	return &raftstate.TLS{Cert: filepath.Join(a.dir, id+".pem"), Key: filepath.Join(a.dir, id+".key"), CA: filepath.Join(a.dir, "ca.pem")}
+	return &raftstate.TLS{
+		Cert: filepath.Join(a.dir, id+".pem"),
+		Key:  filepath.Join(a.dir, id+".key"),
+		CA:   filepath.Join(a.dir, "ca.pem"),
+	}
 }
 
 func TestTLS_AuthenticatesBothNodes(t *testing.T) {
@@ -92,6 +102,7 @@ func TestTLS_AuthenticatesBothNodes(t *testing.T) {
 		c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
 		a := c.start("a")
 		c.start("b")
+
 		// Trusts the authority of the other nodes, but has a certificate of another authority.
 		c.adjust = func(cfg *raftstate.Config) {
 			cfg.TLS = other.node(cfg.ID, cfg.Address)
@@ -99,6 +110,7 @@ func TestTLS_AuthenticatesBothNodes(t *testing.T) {
 		}
 		_, ended, stop := c.launch("c")
 		synctest.Wait() // until the nodes listen
+
 		for _, caller := range []*tls.Config{
 			{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true},
 			{MaxVersion: tls.VersionTLS11, InsecureSkipVerify: true},
@@ -112,12 +124,14 @@ func TestTLS_AuthenticatesBothNodes(t *testing.T) {
 			_, err = conn.Read(make([]byte, 1))
 			conn.Close()
 			if err == nil {
-				t.Error("got no error without a certificate")
+				t.Error("got no error without a certificate, want one")
 			}
 		}
+
 		eventually(t, "the first to wait for the third, and to say why", func() bool {
 			err := a.Ready()
-			return err != nil && a.Status().Role == "starting" && strings.Contains(err.Error(), "certificate signed by unknown authority")
+			return err != nil && a.Status().Role == "starting" &&
+				strings.Contains(err.Error(), "certificate signed by unknown authority")
 		})
 		stop()
 		if err := receive(t, ended); err != nil {

@@ -16,6 +16,7 @@ func TestTransferLeadership_MakesNamedNodeLeader(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		h := receive(t, granted)
+
 		for i := range 6 {
 			to := []string{"a", "b", "c"}[i%3]
 			if to == h.node {
@@ -35,15 +36,18 @@ func TestTransferLeadership_MakesNamedNodeLeader(t *testing.T) {
 				t.Errorf("got the lease on %s, want it on %s", h.node, to)
 			}
 		}
+
 		c.awaitLeader("a", h.node)
 		if err := c.nodes["a"].TransferLeadership(t.Context(), "x"); !errors.Is(err, raftstate.ErrNotMember) {
 			t.Errorf("got %v, want ErrNotMember", err)
 		}
+
 		if err := c.nodes["a"].AddMember(t.Context(), raftstate.Peer{ID: "x", Address: c.net.join("x")}); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.nodes["a"].TransferLeadership(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "not a voter yet") {
-			t.Errorf("got %v, want that the member is not a voter", err)
+		err := c.nodes["a"].TransferLeadership(t.Context(), "x")
+		if err == nil || !strings.Contains(err.Error(), "not a voter yet") {
+			t.Errorf("got %v, want a refusal because the member is not a voter", err)
 		}
 	})
 }
@@ -55,11 +59,13 @@ func TestTransferLeadership_FailureKeepsCurrentLeader(t *testing.T) {
 		first := receive(t, granted)
 		down := c.follower()
 		c.kill(down)
+
 		if err := c.nodes[first.node].TransferLeadership(t.Context(), down); err == nil {
-			t.Error("got no error from handing over to a node that is down")
+			t.Error("got no error from a transfer to a node that is down, want one")
 		}
 		second := receive(t, granted)
-		if second.node != first.node || second.lease.Commit(t.Context(), underEpoch(second.lease.LeaseEpoch(), 1)) != nil {
+		if second.node != first.node ||
+			second.lease.Commit(t.Context(), underEpoch(second.lease.LeaseEpoch(), 1)) != nil {
 			t.Errorf("got %s after %s, want it to go on", second.node, first.node)
 		}
 	})
@@ -80,7 +86,9 @@ func TestTransferLeadership_SurvivesSlowConnection(t *testing.T) {
 			}
 		}
 		granted := c.form().compete("shop")
-		first, to := receive(t, granted), c.follower()
+		first := receive(t, granted)
+		to := c.follower()
+
 		slow.Store(true)
 		if err := c.nodes[first.node].TransferLeadership(t.Context(), to); err != nil {
 			t.Fatal(err)
@@ -100,6 +108,7 @@ func TestTransferLeadership_OnShutdownSkipsUnreachableNode(t *testing.T) {
 		down := c.follower()
 		c.kill(down)
 		next := c.follower()
+
 		c.stop(first.node)
 		c.start(down) // two of three are needed to go on
 		if second := receive(t, granted); second.node != next {

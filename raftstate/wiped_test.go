@@ -38,12 +38,14 @@ func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 				after := slices.Sorted(maps.Keys(n.Incarnations()))
 				for i := range before {
 					if node := strings.Split(before[i], "#")[0]; (before[i] == after[i]) != (node != id) {
-						t.Errorf("got members %v after %v, want a new incarnation of %s and the others as before", after, before, id)
+						t.Errorf("got members %v after %v, want a new incarnation of %s and the others as before",
+							after, before, id)
 					}
 				}
 				eventually(t, "the node to know what was committed", func() bool {
 					s := n.Status()
-					return s.ClusterID == cluster && len(s.Pipelines) == 1 && s.Pipelines[0].Position == underEpoch(first.lease.LeaseEpoch(), 1)
+					return s.ClusterID == cluster && len(s.Pipelines) == 1 &&
+						s.Pipelines[0].Position == underEpoch(first.lease.LeaseEpoch(), 1)
 				})
 			})
 		})
@@ -58,6 +60,7 @@ func TestWipedNode_DoesNotFormSecondCluster(t *testing.T) {
 		c.peers = all[:1]
 		a := c.start("a")
 		eventually(t, "the first node to lead", func() bool { return a.Status().Role == "leader" })
+
 		c.peers = all
 		for _, p := range all[1:] {
 			if err := a.AddMember(t.Context(), p); err != nil {
@@ -66,13 +69,16 @@ func TestWipedNode_DoesNotFormSecondCluster(t *testing.T) {
 			c.start(p.ID)
 		}
 		c.awaitVoters("a", "b", "c")
+
 		c.kill("a")
 		c.wipe("a")
 		c.leader() // it will call the node
 
 		c.peers = all[:1]
 		_, ended, _ := c.launch("a")
-		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list all nodes of that cluster under cluster.nodes") {
+		err := receive(t, ended)
+		if kafkasync.ClassOf(err) != kafkasync.Stop ||
+			!strings.Contains(err.Error(), "list all nodes of that cluster under cluster.nodes") {
 			t.Errorf("got %v, want it to ask for the members", err)
 		}
 		c.peers = all
@@ -89,10 +95,12 @@ func TestWipedNode_RestoresFromSnapshot(t *testing.T) {
 			c.start(p.ID)
 		}
 		c.awaitVoters("a", "b", "c")
+
 		first := receive(t, c.compete("shop"))
 		lost := c.follower()
 		c.kill(lost)
 		c.wipe(lost)
+
 		var last source.Position
 		for n := range 50 {
 			last = underEpoch(first.lease.LeaseEpoch(), n+1)
@@ -103,6 +111,7 @@ func TestWipedNode_RestoresFromSnapshot(t *testing.T) {
 		if err := c.nodes[first.node].TakeSnapshot(); err != nil {
 			t.Fatal(err)
 		}
+
 		for range 2 {
 			c.start(lost)
 			c.awaitVoters("a", "b", "c")
@@ -122,16 +131,19 @@ func TestMajorityLost_WipedNodesDoNotFormNewCluster(t *testing.T) {
 		if err := first.lease.Commit(t.Context(), "p1"); err != nil {
 			t.Fatal(err)
 		}
+
 		eventually(t, "the node that is left to know what was committed", func() bool {
 			s := c.nodes["c"].Status()
 			return len(s.Pipelines) == 1 && s.Pipelines[0].Position == "p1"
 		})
+
 		for _, id := range []string{"a", "b"} {
 			c.kill(id)
 			c.wipe(id)
 		}
 		_, a, _ := c.launch("a")
 		_, b, _ := c.launch("b")
+
 		// The first node that sees that the other one lost its directory ends with a Fault.
 		ended := make(chan error, 2)
 		go func() { ended <- <-a }()
@@ -154,8 +166,10 @@ func TestMajorityLost_SurvivingNodeKeepsReportingTheLoss(t *testing.T) {
 		c := startCluster(t)
 		lost := func() bool {
 			err := c.nodes["c"].Ready()
-			return kafkasync.ClassOf(err) == kafkasync.Stop && strings.Contains(err.Error(), "2 of the 3 voting nodes are lost")
+			return kafkasync.ClassOf(err) == kafkasync.Stop &&
+				strings.Contains(err.Error(), "2 of the 3 voting nodes are lost")
 		}
+
 		for _, id := range []string{"a", "b"} {
 			c.kill(id)
 			c.wipe(id)
@@ -164,11 +178,13 @@ func TestMajorityLost_SurvivingNodeKeepsReportingTheLoss(t *testing.T) {
 		c.start("a")
 		c.start("b")
 		eventually(t, "the node that is left to see the empty folders", lost)
+
 		c.stop("a")
 		c.stop("b")
 		for range 5 { // it polls once per election timeout
-			if wait.For(t.Context(), 300*time.Millisecond); !lost() {
-				t.Fatalf("got %v, want that the folders are lost", c.nodes["c"].Ready())
+			wait.For(t.Context(), 300*time.Millisecond)
+			if !lost() {
+				t.Fatalf("got %v, want the lost data directories reported", c.nodes["c"].Ready())
 			}
 		}
 	})
@@ -178,6 +194,7 @@ func TestWipedNode_DoesNotVoteUnderOldMemberID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := c.leader()
+
 		lost, other := "", ""
 		for id := range c.nodes {
 			switch {
@@ -188,6 +205,7 @@ func TestWipedNode_DoesNotVoteUnderOldMemberID(t *testing.T) {
 				other = id
 			}
 		}
+
 		// Without a leader, the wiped node cannot be admitted again. The other node counts it as a
 		// voter and cannot win an election.
 		c.kill(leader)
@@ -195,6 +213,7 @@ func TestWipedNode_DoesNotVoteUnderOldMemberID(t *testing.T) {
 		c.wipe(lost)
 		_, ended, _ := c.launch(lost)
 		granted := c.compete("shop")
+
 		eventually(t, "the wiped node to find the cluster", func() bool {
 			err := c.nodes[lost].Ready()
 			return err != nil && strings.Contains(err.Error(), "which currently has no leader")
@@ -203,6 +222,7 @@ func TestWipedNode_DoesNotVoteUnderOldMemberID(t *testing.T) {
 			err := c.nodes[other].Ready()
 			return err != nil && strings.Contains(err.Error(), "no leader is known")
 		})
+
 		c.start(leader)
 		c.enter(leader, "shop", granted)
 		receive(t, granted)
@@ -220,7 +240,7 @@ func TestJoin_RejectsNodeOfOtherCluster(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		lone := c.config("b")
 		lone.Peers = nil
-		n, stop := run(t, lone)
+		n, stop := runNode(t, lone)
 		eventually(t, "the lone node to lead", func() bool { return n.Status().Role == "leader" })
 		stop()
 
@@ -229,7 +249,10 @@ func TestJoin_RejectsNodeOfOtherCluster(t *testing.T) {
 		_, third, _ := c.launch("c")
 		for id, ended := range map[string]<-chan error{"a": a, "c": third} {
 			err := receive(t, ended)
-			for _, want := range []string{`node "b" already belongs to a cluster that does not include node "` + id + `"`, "member add " + id + " " + c.address(id) + " --yes", `rename the data directory of node "b"`} {
+			for _, want := range []string{
+				`node "b" already belongs to a cluster that does not include node "` + id + `"`,
+				"member add " + id + " " + c.address(id) + " --yes", `rename the data directory of node "b"`,
+			} {
 				if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 					t.Errorf("got %v, want %q in it", err, want)
 				}
@@ -241,12 +264,15 @@ func TestJoin_RejectsNodeOfOtherCluster(t *testing.T) {
 func TestJoin_RejectsDuplicateNodeID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
+
 		second := c.config("b")
 		second.Dir = t.TempDir()
 		second.Address = c.net.join("b")
 		second.Peers = []raftstate.Peer{c.peers[0], {ID: "b", Address: second.Address}, c.peers[2]}
-		err := runOnce(t, second)
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `another node with the id "b" is already running`) {
+
+		err := runUntilError(t, second)
+		if kafkasync.ClassOf(err) != kafkasync.Stop ||
+			!strings.Contains(err.Error(), `another node with the id "b" is already running`) {
 			t.Errorf("got %v, want the first to be named", err)
 		}
 		c.awaitVoters("a", "b", "c")
@@ -258,17 +284,21 @@ func TestDiscovery_DetectsClonedNode(t *testing.T) {
 		c := startCluster(t)
 		clone := c.config("b")
 		clone.Dir = filepath.Join(t.TempDir(), "b")
+
 		c.stop("b")
 		if err := os.CopyFS(clone.Dir, os.DirFS(filepath.Join(c.dir, "b"))); err != nil {
 			t.Fatal(err)
 		}
 		c.start("b")
 		c.awaitVoters("a", "b", "c")
+
 		original := clone.Address
 		clone.Address = c.net.join("b")
 		clone.Peers = []raftstate.Peer{c.peers[0], {ID: "b", Address: clone.Address}, c.peers[2]}
-		err := runOnce(t, clone)
-		if want := `node "b" is already running at ` + original + ", with a copy"; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+
+		err := runUntilError(t, clone)
+		want := `node "b" is already running at ` + original + ", with a copy"
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		c.awaitVoters("a", "b", "c")
@@ -282,14 +312,17 @@ func TestBootstrap_SurvivesCrashAtEveryStep(t *testing.T) {
 		t.Run(fmt.Sprintf("after %d writes", step), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := newCluster(t, "a", "b", "c")
+
 				c.adjust = func(cfg *raftstate.Config) { cfg.Disk = (&brokenDisk{left: step}).write }
 				_, ended, _ := c.launch("a")
 				c.adjust = nil
 				c.start("b")
 				c.start("c")
-				if err := receive(t, ended); !strings.Contains(err.Error(), "cannot be written: no space left on device") {
+				err := receive(t, ended)
+				if !strings.Contains(err.Error(), "cannot be written: no space left on device") {
 					t.Errorf("got %v, want the disk to be named", err)
 				}
+
 				delete(c.nodes, "a")
 				c.start("a")
 				c.awaitVoters("a", "b", "c")
@@ -305,6 +338,7 @@ func TestStorage_DataDirIDSurvivesRestartOfClusterMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		before := c.nodes["a"].Incarnations()
+
 		for _, id := range []string{"a", "b", "c"} {
 			c.kill(id)
 		}

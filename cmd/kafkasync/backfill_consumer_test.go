@@ -24,6 +24,7 @@ func (h writerFunc) Write(text []byte) (int, error) {
 
 func TestRebuildCommand_WatchesUntilConsumerCatchesUp(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
 	if err != nil {
 		t.Fatalf("starting a Kafka: %v", err)
@@ -31,26 +32,38 @@ func TestRebuildCommand_WatchesUntilConsumerCatchesUp(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	broker := cluster.ListenAddrs()[0]
 	publish(t, broker, messages()[:4])
+
 	sent := []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "order", State: "done", Rows: 4}}
-	address := node(t, func(w http.ResponseWriter, r *http.Request) {
+	address := serveNode(t, func(w http.ResponseWriter, r *http.Request) {
 		var answer any = api.Result{Done: true, Backfills: sent}
 		if r.Method == http.MethodGet {
-			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "shop", Tables: []string{"public.products"}}}, Backfills: sent}
+			answer = api.Status{
+				Cluster:   api.Cluster{Leader: "a"},
+				Pipelines: []api.Pipeline{{Name: "shop", Tables: []string{"public.products"}}},
+				Backfills: sent,
+			}
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Errorf("answering: %v", err)
 		}
 	})
-	path := file(t, "kafkasync.yaml", "http: {listen: '"+address+"', token: s3cret}\nkafka: {brokers: ['"+broker+"']}\n"+
-		"pipelines:\n  - {name: shop, source: {postgres: {url: 'postgres://cdc@127.0.0.1/shop'}}, tables: [{match: public.products}]}\n")
+	path := writeTempFile(t, "kafkasync.yaml", "http: {listen: '"+address+"', token: s3cret}\n"+
+		"kafka: {brokers: ['"+broker+"']}\n"+
+		"pipelines:\n"+
+		"  - {name: shop, source: {postgres: {url: 'postgres://cdc@127.0.0.1/shop'}}, "+
+		"tables: [{match: public.products}]}\n")
+
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var out, errs bytes.Buffer
-	exit := main.Run(ctx, []string{"consumer", "rebuild", "indexer", "--topic", "products", "--watch", "-c", path}, writerFunc(func(text string) {
+	args := []string{"consumer", "rebuild", "indexer", "--topic", "products", "--watch", "-c", path}
+	exit := main.Run(ctx, args, writerFunc(func(text string) {
 		out.WriteString(text)
 		switch {
 		case strings.Contains(text, "4 messages left"): // the consumer reads them, and newer changes come
-			if got := command(ctx, "consumer", "reset", "indexer", "--brokers", broker, "--topic", "products", "--to", "latest", "--yes"); got.exit != 0 {
+			got := runCommand(ctx, "consumer", "reset", "indexer", "--brokers", broker,
+				"--topic", "products", "--to", "latest", "--yes")
+			if got.exit != 0 {
 				t.Errorf("moving the consumer: got %+v", got)
 				interrupt()
 			}
@@ -59,7 +72,10 @@ func TestRebuildCommand_WatchesUntilConsumerCatchesUp(t *testing.T) {
 			interrupt()
 		}
 	}), &errs)
-	if got := out.String(); exit != 0 || !strings.Contains(got, "indexer has 4 messages left to read.\n") || !strings.HasSuffix(got, "indexer has read all resent rows.\n") {
-		t.Errorf("got exit status %d and %s%s, want what the consumer has left, and then that it has read it", exit, got, &errs)
+
+	got := out.String()
+	if exit != 0 || !strings.Contains(got, "indexer has 4 messages left to read.\n") ||
+		!strings.HasSuffix(got, "indexer has read all resent rows.\n") {
+		t.Errorf("got exit status %d and %s%s, want the consumer's lag, then its completion", exit, got, &errs)
 	}
 }

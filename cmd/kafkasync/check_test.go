@@ -23,10 +23,12 @@ func findings() []main.Finding {
 		}},
 		{Pipeline: "shop", Finding: kafkasync.Finding{
 			ID: "P02", Severity: kafkasync.SeverityError, What: "wal_level is replica",
-			Why: "the log does not say which rows changed", Fix: "ALTER SYSTEM SET wal_level = 'logical';\n-- then restart Postgres",
+			Why: "the log does not say which rows changed",
+			Fix: "ALTER SYSTEM SET wal_level = 'logical';\n-- then restart Postgres",
 		}},
 		{Pipeline: "shop", Finding: kafkasync.Finding{
-			ID: "K02", Severity: kafkasync.SeverityError, What: "the topic of public.größe would be \"größe\"", Fix: "topic: sizes",
+			ID: "K02", Severity: kafkasync.SeverityError,
+			What: "the topic of public.größe would be \"größe\"", Fix: "topic: sizes",
 		}},
 	}
 }
@@ -37,7 +39,7 @@ func TestCheck_ListsErrorsLastInTextAndFirstInJSON(t *testing.T) {
 		if err := main.ReportFindings(&out, findings(), asJSON); !errors.Is(err, main.ErrReported) {
 			t.Errorf("%s: got %v, want a failure for the errors", name, err)
 		}
-		golden(t, name, out.String())
+		checkGolden(t, name, out.String())
 	}
 }
 
@@ -54,7 +56,11 @@ func TestCheck_WarningsDoNotFail(t *testing.T) {
 func TestCheck_LabelsResultAsHintIfItPassesButSuggestsAChange(t *testing.T) {
 	for want, asJSON := range map[string]bool{"T04  hint  looked up\n": false, `"severity": "ok"`: true} {
 		var out bytes.Buffer
-		all := []main.Finding{{Finding: kafkasync.Finding{ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column"}}}
+		all := []main.Finding{{
+			Finding: kafkasync.Finding{
+				ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column",
+			},
+		}}
 		if err := main.ReportFindings(&out, all, asJSON); err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("got %q and %v, want %q in it", out.String(), err, want)
 		}
@@ -65,24 +71,31 @@ func TestCheck_ExplainsProblemOnceIfManyTablesShareIt(t *testing.T) {
 	var many []main.Finding
 	for _, table := range []string{"a", "b", "c"} {
 		many = append(many, main.Finding{Pipeline: "shop", Finding: kafkasync.Finding{
-			ID: "P11", Severity: kafkasync.SeverityError, What: table + " has no key", Why: "updates fail", Fix: "ALTER TABLE " + table,
+			ID: "P11", Severity: kafkasync.SeverityError, What: table + " has no key",
+			Why: "updates fail", Fix: "ALTER TABLE " + table,
 		}})
 	}
 	many = append(many, main.Finding{Pipeline: "shop", Finding: kafkasync.Finding{
-		ID: "P12", Severity: kafkasync.SeverityError, What: "d has another key", Why: "updates fail", Fix: "ALTER TABLE d",
+		ID: "P12", Severity: kafkasync.SeverityError, What: "d has another key",
+		Why: "updates fail", Fix: "ALTER TABLE d",
 	}}, main.Finding{Pipeline: "shop", Finding: kafkasync.Finding{
 		ID: "P12", Severity: kafkasync.SeverityError, What: "d has it twice", Why: "updates fail", Fix: "ALTER TABLE d",
 	}})
+
 	var out bytes.Buffer
 	if err := main.ReportFindings(&out, many, false); !errors.Is(err, main.ErrReported) {
 		t.Errorf("got %v, want a failure for the errors", err)
 	}
+
 	text := out.String()
 	if whys, fixes := strings.Count(text, "why: "), strings.Count(text, "to fix: "); whys != 2 || fixes != 4 {
-		t.Errorf("got %d reasons and %d fixes in\n%s\nwant a reason for each of two checks, and each fix once", whys, fixes, text)
+		t.Errorf("got %d reasons and %d fixes in\n%s\nwant a reason for each of two checks, and each fix once",
+			whys, fixes, text)
 	}
+
 	out.Reset()
-	if err := main.ReportFindings(&out, many, true); !errors.Is(err, main.ErrReported) || strings.Count(out.String(), "updates fail") != 5 {
+	err := main.ReportFindings(&out, many, true)
+	if !errors.Is(err, main.ErrReported) || strings.Count(out.String(), "updates fail") != 5 {
 		t.Errorf("got %v and %s, want everything in the JSON", err, out.String())
 	}
 }
@@ -105,26 +118,31 @@ func TestCheck_FailsIfOutputCannotBeWritten(t *testing.T) {
 }
 
 func TestCheck_ContinuesWhenDatabaseIsDown(t *testing.T) {
-	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.FreeAddress(t)+"'}", "data_dir: '"+t.TempDir()+"'")
-	got := checked(t, path)
-	for id, want := range map[string]string{"P04": "error shop", "K01": "ok ", "K02": "ok ", "C02": "ok ", "C05": "ok "} {
+	path := configFileWithBroker(t, startKafka(t),
+		"http: {listen: '"+devtest.FreeAddress(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	got := runFailingCheck(t, path)
+	for id, want := range map[string]string{
+		"P04": "error shop", "K01": "ok ", "K02": "ok ", "C02": "ok ", "C05": "ok ",
+	} {
 		if got[id] != want {
 			t.Errorf("%s: got %q, want %q in %v", id, got[id], want, got)
 		}
 	}
 }
 
-// checked returns the severity and the pipeline of each finding of a check that fails.
-func checked(t *testing.T, path string, flags ...string) map[string]string {
+// runFailingCheck returns the severity and the pipeline of each finding of a check that fails.
+func runFailingCheck(t *testing.T, path string, flags ...string) map[string]string {
 	t.Helper()
-	got := command(t.Context(), append([]string{"check", "--json", "-c", path}, flags...)...)
+	got := runCommand(t.Context(), append([]string{"check", "--json", "-c", path}, flags...)...)
 	if got.exit != 1 || got.stderr != "" {
 		t.Errorf("got exit %d and %q, want 1 and nothing but the findings", got.exit, got.stderr)
 	}
+
 	var found []struct{ ID, Severity, Pipeline string }
 	if err := json.Unmarshal([]byte(got.stdout), &found); err != nil {
 		t.Fatalf("reading %q: %v", got.stdout, err)
 	}
+
 	said := map[string]string{}
 	for _, f := range found {
 		said[f.ID] = f.Severity + " " + f.Pipeline
@@ -135,7 +153,7 @@ func checked(t *testing.T, path string, flags ...string) map[string]string {
 func TestCheck_FailsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	got := command(ctx, "check", "-c", configFile(t))
+	got := runCommand(ctx, "check", "-c", configFile(t))
 	if got.exit != 1 || got.stdout != "" || !strings.Contains(got.stderr, "interrupted") {
 		t.Errorf("got %+v, want exit 1, no findings and the reason", got)
 	}

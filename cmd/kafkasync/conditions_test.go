@@ -33,14 +33,16 @@ func TestConditions_EveryPairIsPrinted(t *testing.T) {
 
 	for _, onNext := range kinds {
 		t.Run(string(onNext), func(t *testing.T) {
-			status := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}}
+			status := api.Status{
+				Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}},
+			}
 			for i, onLive := range kinds {
 				status.Stores = append(status.Stores, reindexingStore(fmt.Sprintf("s%02d", i), onLive, onNext))
 			}
-			address := node(t, statusHandler(t, status))
+			address := serveNode(t, statusHandler(t, status))
 
 			for _, line := range []string{"status", "store list"} {
-				got := command(t.Context(), append(strings.Fields(line), "--address", address)...)
+				got := runCommand(t.Context(), append(strings.Fields(line), "--address", address)...)
 				if got.exit != 0 || strings.Contains(got.stdout, "All is well") {
 					t.Fatalf("%s: got %+v, want the problems", line, got)
 				}
@@ -59,7 +61,8 @@ func TestConditions_EveryPairIsPrinted(t *testing.T) {
 // in their order, and with their own fixes.
 func checkPrinted(out string, s *api.Store) (problem string) {
 	order := slices.Clone(s.Conditions)
-	if last := order[len(order)-1]; last.Kind == condition.Damage && strings.Index(out, last.What) < strings.Index(out, order[0].What) {
+	last := order[len(order)-1]
+	if last.Kind == condition.Damage && strings.Index(out, last.What) < strings.Index(out, order[0].What) {
 		slices.Reverse(order) // damage is urgent, and may overtake the other
 	}
 

@@ -21,7 +21,8 @@ import (
 func messages() []kafkasync.Message {
 	committed := time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC)
 	base := kafkasync.Message{
-		Topic: "products", Partition: 3, Offset: 1234, Key: []byte("42"), Value: []byte(`{"id":42}`), Op: kafkasync.Updated,
+		Topic: "products", Partition: 3, Offset: 1234, Key: []byte("42"),
+		Value: []byte(`{"id":42}`), Op: kafkasync.Updated,
 		Pipeline: "shop", Table: "public.products", Seq: 1763721000250000, Committed: committed, Pos: "0/16B3748",
 	}
 	with := func(change func(*kafkasync.Message)) kafkasync.Message {
@@ -29,16 +30,17 @@ func messages() []kafkasync.Message {
 		change(&m)
 		return m
 	}
+
 	return []kafkasync.Message{
 		with(func(m *kafkasync.Message) { m.Delay = 5 * time.Minute }),
-		with(func(m *kafkasync.Message) { m.Delayed = 5 * time.Minute; m.Pos = "" }),
+		with(func(m *kafkasync.Message) { m.Delayed, m.Pos = 5*time.Minute, "" }),
 		with(func(m *kafkasync.Message) {
 			m.Op, m.Key, m.Value = kafkasync.Created, []byte(`["a<b",7]`), []byte(`{"tenant":"a<b","line":7}`)
 		}),
 		with(func(m *kafkasync.Message) { m.Op = kafkasync.Deleted }),
 		with(func(m *kafkasync.Message) { m.Op, m.Value = kafkasync.Deleted, nil }),
 		with(func(m *kafkasync.Message) { m.Op, m.Key, m.Value = kafkasync.Truncated, nil, []byte(`{"id":null}`) }),
-		with(func(m *kafkasync.Message) { m.Op = kafkasync.Refreshed; m.Key = []byte("größe") }),
+		with(func(m *kafkasync.Message) { m.Op, m.Key = kafkasync.Refreshed, []byte("größe") }),
 		with(func(m *kafkasync.Message) {
 			m.Op, m.Pos, m.For, m.Sweep = kafkasync.Refreshed, "", "indexer", 1763721000240000
 		}),
@@ -59,10 +61,11 @@ func TestConsume_OutputMatchesGoldenFiles(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 		}
+
 		if got, want := strings.Count(out.String(), "\n"), len(messages()); got != want {
-			t.Errorf("%s: got %d lines for %d messages", name, got, want)
+			t.Errorf("%s: got %d lines, want %d", name, got, want)
 		}
-		golden(t, name, out.String())
+		checkGolden(t, name, out.String())
 	}
 }
 
@@ -72,6 +75,7 @@ func TestConsume_EveryJSONLineIsObject(t *testing.T) {
 		if err := main.WriteMessageJSON(&out, m); err != nil {
 			t.Fatalf("writing %+v: %v", m, err)
 		}
+
 		var got struct {
 			Topic  string
 			Offset int64
@@ -81,7 +85,9 @@ func TestConsume_EveryJSONLineIsObject(t *testing.T) {
 		if err := json.Unmarshal(out.Bytes(), &got); err != nil {
 			t.Fatalf("reading %q: %v", out.String(), err)
 		}
-		if got.Topic != m.Topic || got.Offset != m.Offset || got.Seq != m.Seq || (got.Value == nil) != (m.Value == nil) {
+
+		if got.Topic != m.Topic || got.Offset != m.Offset || got.Seq != m.Seq ||
+			(got.Value == nil) != (m.Value == nil) {
 			t.Errorf("got %+v, want %+v", got, m)
 		}
 	}
@@ -91,23 +97,26 @@ func TestConsume_SucceedsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	// With a group, the broker is not contacted before the first poll.
-	got := command(ctx, "consume", "products", "--brokers", devtest.FreeAddress(t), "--group", "g")
+	got := runCommand(ctx, "consume", "products", "--brokers", devtest.FreeAddress(t), "--group", "g")
 	if got.exit != 0 || got.stdout+got.stderr != "" {
 		t.Errorf("got %+v, want success and nothing printed", got)
 	}
 }
 
 func TestConsume_PrintsPublishedMessages(t *testing.T) {
-	broker := embedded(t)
+	broker := startKafka(t)
+
 	want := messages()[1:4]
 	sink, err := kafka.Open(t.Context(), kafka.Config{Brokers: []string{broker}}, kafka.Options{})
 	if err != nil {
 		t.Fatalf("opening the sink: %v", err)
 	}
 	defer sink.Close()
+
 	if err := sink.Publish(t.Context(), slices.Clone(want)); err != nil {
 		t.Fatalf("publishing: %v", err)
 	}
+
 	var lines bytes.Buffer
 	for i, m := range want {
 		m.Partition, m.Offset = 0, int64(i)
@@ -115,17 +124,22 @@ func TestConsume_PrintsPublishedMessages(t *testing.T) {
 			t.Fatalf("writing %+v: %v", m, err)
 		}
 	}
-	got := command(t.Context(), "consume", "products", "--brokers", broker, "--from-beginning", "--limit", "3")
+
+	got := runCommand(t.Context(), "consume", "products", "--brokers", broker, "--from-beginning", "--limit", "3")
 	if got.exit != 0 || got.stdout != lines.String() || got.stderr != "" {
 		t.Errorf("got %+v, want %s", got, lines.String())
 	}
-	got = command(t.Context(), "consume", "products", "-c", configFileWithBroker(t, broker), "--from-beginning", "--limit", "1", "--json")
+
+	got = runCommand(t.Context(), "consume", "products", "-c", configFileWithBroker(t, broker),
+		"--from-beginning", "--limit", "1", "--json")
 	if got.exit != 0 || strings.Count(got.stdout, "\n") != 1 || !strings.Contains(got.stdout, `"offset":0,"key":"42"`) {
 		t.Errorf("with the brokers of a file: got %+v, want one line of JSON", got)
 	}
-	got = command(t.Context(), "consume", "nosuch", "--brokers", broker)
-	if got.exit != 1 || !strings.Contains(got.stderr, "has no topic nosuch") || !strings.Contains(got.stderr, "to fix: ") {
-		t.Errorf("a topic that does not exist: got %+v, want a failure with what helps", got)
+
+	got = runCommand(t.Context(), "consume", "nosuch", "--brokers", broker)
+	if got.exit != 1 || !strings.Contains(got.stderr, "has no topic nosuch") ||
+		!strings.Contains(got.stderr, "to fix: ") {
+		t.Errorf("unknown topic: got %+v, want a failure with a fix", got)
 	}
 }
 
@@ -144,7 +158,7 @@ func TestConsume_MissingTopicNamesThoseThatExist(t *testing.T) {
 		"actor":         "use one of the topics eu.actor, us.actor;",
 		"nosuch":        "use one of the topics eu.actor, kafkasync.store.public.film, orders, us.actor;",
 	} {
-		got := command(t.Context(), "consume", typed, "--brokers", cluster.ListenAddrs()[0])
+		got := runCommand(t.Context(), "consume", typed, "--brokers", cluster.ListenAddrs()[0])
 		if got.exit != 1 || !strings.Contains(strings.Join(strings.Fields(got.stderr), " "), want) {
 			t.Errorf("%s: got %+v, want a failure with %q", typed, got, want)
 		}

@@ -21,6 +21,7 @@ import (
 
 func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "other"))
 	if err != nil {
 		t.Fatalf("starting a Kafka: %v", err)
@@ -28,9 +29,12 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	devfake.MakePartitionsLeaderless(t, cluster, "other", 0) // which the consumer does not read
 	broker := cluster.ListenAddrs()[0]
-	if got := command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker); got.exit != 1 || !strings.Contains(got.stderr, "the consumer group indexer has no committed offsets") {
-		t.Errorf("a consumer that nobody knows: got %+v, want a failure that says so", got)
+
+	got := runCommand(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
+	if got.exit != 1 || !strings.Contains(got.stderr, "the consumer group indexer has no committed offsets") {
+		t.Errorf("unknown consumer: got %+v, want a failure that says so", got)
 	}
+
 	publish(t, broker, messages()[:4])
 	run, cancel := context.WithCancel(t.Context())
 	c, err := consumer.New(consumer.Config{Brokers: []string{broker}, Topics: []string{"products"}, Name: "indexer"})
@@ -41,6 +45,7 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 	go func() {
 		ended <- c.Run(run, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 	}()
+
 	for done := false; !done; {
 		p := c.Status().Partitions
 		done = len(p) == 1 && p[0].Done == 4
@@ -50,41 +55,60 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 			t.Fatalf("the consumer has ended: %v", err)
 		}
 	}
-	if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes"); got.exit != 1 || !strings.Contains(got.stderr, "stop all of the consumer's processes") {
-		t.Errorf("of one that runs: got %+v, want a failure with what helps", got)
+
+	got = runCommand(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes")
+	if got.exit != 1 || !strings.Contains(got.stderr, "stop all of the consumer's processes") {
+		t.Errorf("reset of a running consumer: got %+v, want a failure with a fix", got)
 	}
+
 	cancel()
 	<-ended
 	publish(t, broker, messages()[4:6])
 
-	got := command(t.Context(), "consumer", "lag", "indexer", "-c", configFileWithBroker(t, broker))
-	if want := "TOPIC     PARTITION  DONE  END  BEHIND\nproducts  0          4     6    2\n\nTotal lag: 2 messages in 1 partition.\n"; got.exit != 0 || got.stdout != want {
+	got = runCommand(t.Context(), "consumer", "lag", "indexer", "-c", configFileWithBroker(t, broker))
+	want := "TOPIC     PARTITION  DONE  END  BEHIND\nproducts  0          4     6    2\n\n" +
+		"Total lag: 2 messages in 1 partition.\n"
+	if got.exit != 0 || got.stdout != want {
 		t.Errorf("got %+v, want\n%s", got, want)
 	}
-	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest")
-	if got.exit != 1 || !strings.Contains(got.stdout, "Total lag: 2 messages") || !strings.Contains(got.stderr, "Nothing was changed") {
-		t.Errorf("without --yes: got %+v, want what there is, and exit status 1", got)
+
+	got = runCommand(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest")
+	if got.exit != 1 || !strings.Contains(got.stdout, "Total lag: 2 messages") ||
+		!strings.Contains(got.stderr, "Nothing was changed") {
+		t.Errorf("without --yes: got %+v, want the current lag and exit status 1", got)
 	}
-	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes", "--json")
+
+	got = runCommand(t.Context(), "consumer", "reset", "indexer",
+		"--brokers", broker, "--to", "earliest", "--yes", "--json")
 	var lines []map[string]any
-	if err := json.Unmarshal([]byte(got.stdout), &lines); got.exit != 0 || err != nil || len(lines) != 1 || lines[0]["behind"] != 6.0 || lines[0]["done"] != 0.0 {
+	err = json.Unmarshal([]byte(got.stdout), &lines)
+	if got.exit != 0 || err != nil || len(lines) != 1 || lines[0]["behind"] != 6.0 || lines[0]["done"] != 0.0 {
 		t.Errorf("got %+v, want one partition with 6 behind", got)
 	}
-	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "2100-01-01T00:00:00Z", "--topic", "products", "--yes")
+
+	got = runCommand(t.Context(), "consumer", "reset", "indexer", "--brokers", broker,
+		"--to", "2100-01-01T00:00:00Z", "--topic", "products", "--yes")
 	if got.exit != 0 || !strings.Contains(got.stdout, "Total lag: 0 messages") {
-		t.Errorf("to a time that is to come: got %+v, want nothing behind", got)
+		t.Errorf("reset to a future time: got %+v, want no lag", got)
 	}
+
 	devfake.MakePartitionsLeaderless(t, cluster, "products", 0)
-	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
-	if want := "products  0          6     no leader  not known\n\nTotal lag: at least 0 messages; the lag is unknown in 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
+	got = runCommand(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
+	want = "products  0          6     no leader  not known\n\n" +
+		"Total lag: at least 0 messages; the lag is unknown in 1 partition without a leader.\n"
+	if got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("without a leader: got %+v, want exit status 1 and\n%s", got, want)
 	}
-	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker, "--json")
-	if err := json.Unmarshal([]byte(got.stdout), &lines); got.exit != 1 || err != nil || lines[0]["behind"] != 0.0 || lines[0]["end"] != -1.0 {
-		t.Errorf("without a leader: got %+v, want exit status 1, and nothing that lowers a sum", got)
+
+	got = runCommand(t.Context(), "consumer", "lag", "indexer", "--brokers", broker, "--json")
+	err = json.Unmarshal([]byte(got.stdout), &lines)
+	if got.exit != 1 || err != nil || lines[0]["behind"] != 0.0 || lines[0]["end"] != -1.0 {
+		t.Errorf("without a leader: got %+v, want exit status 1, behind 0 and end -1", got)
 	}
+
 	for _, to := range []string{"yesterday", "", "1960-01-01T00:00:00Z"} {
-		if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", to); got.exit != 2 || !strings.Contains(got.stderr, "--to must be earliest, latest, or a time") {
+		got := runCommand(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", to)
+		if got.exit != 2 || !strings.Contains(got.stderr, "--to must be earliest, latest, or a time") {
 			t.Errorf("--to %q: got %+v, want wrong usage", to, got)
 		}
 	}
@@ -92,12 +116,14 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 
 func TestKafka_RejectedCredentialsAreNotReportedAsOutage(t *testing.T) {
 	t.Parallel()
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "shop", "another"))
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(),
+		kfake.Superuser("PLAIN", "shop", "another"))
 	if err != nil {
 		t.Fatalf("starting a Kafka: %v", err)
 	}
 	t.Cleanup(cluster.Close)
-	path := file(t, "kafkasync.yaml", `
+
+	path := writeTempFile(t, "kafkasync.yaml", `
 kafka:
   brokers: ['`+cluster.ListenAddrs()[0]+`']
   config: {security.protocol: sasl_plaintext, sasl.mechanism: PLAIN, sasl.username: shop, sasl.password: hunter2}
@@ -108,11 +134,13 @@ pipelines:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	said := make(chan string, 2)
 	ask := func(question func(context.Context) string) {
 		// On a busy machine, an attempt may time out before the broker rejects it.
 		var got string
-		for end := time.Now().Add(time.Minute); !strings.Contains(got, "rejects the credentials") && time.Now().Before(end); {
+		end := time.Now().Add(time.Minute)
+		for !strings.Contains(got, "rejects the credentials") && time.Now().Before(end) {
 			// Long enough for the rejection. Without a timeout, the call takes 10 seconds.
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			got = question(ctx)
@@ -120,16 +148,21 @@ pipelines:
 		}
 		said <- got
 	}
+
 	go ask(func(ctx context.Context) string {
-		return "consumer lag: " + command(ctx, "consumer", "lag", "indexer", "-c", path).stderr
+		return "consumer lag: " + runCommand(ctx, "consumer", "lag", "indexer", "-c", path).stderr
 	})
 	go ask(func(ctx context.Context) string {
 		unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
-		return "consume: " + main.ExplainReadError(ctx, tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}, unanswered).Error()
+		options := tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}
+		return "consume: " + main.ExplainReadError(ctx, options, unanswered).Error()
 	})
+
 	for range 2 {
-		if got := <-said; !strings.Contains(got, "rejects the credentials") || !strings.Contains(got, "correct the sasl.* properties") {
-			t.Errorf("got %q, want that the login is refused, and what to correct", got)
+		got := <-said
+		if !strings.Contains(got, "rejects the credentials") ||
+			!strings.Contains(got, "correct the sasl.* properties") {
+			t.Errorf("got %q, want the rejected login and its fix", got)
 		}
 	}
 }

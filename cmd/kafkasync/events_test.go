@@ -20,9 +20,16 @@ func respondWith(t *testing.T, answer any) http.HandlerFunc {
 
 func TestEvents_PrintsTextAsText(t *testing.T) {
 	at := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
-	address := node(t, respondWith(t, []api.Event{
+	address := serveNode(t, respondWith(t, []api.Event{
 		{Time: at, Kind: api.EventLeader, Text: "Node a became the leader"},
-		{Time: at, Kind: api.EventProblem, Store: "cache", OtherStores: []string{"search"}, Text: "Store cache is waiting", Detail: "a\nb\x1b[2J"},
+		{
+			Time:        at,
+			Kind:        api.EventProblem,
+			Store:       "cache",
+			OtherStores: []string{"search"},
+			Text:        "Store cache is waiting",
+			Detail:      "a\nb\x1b[2J",
+		},
 	}))
 
 	const want = `TIME                     KIND     EVENT
@@ -30,12 +37,12 @@ func TestEvents_PrintsTextAsText(t *testing.T) {
 2026-03-04 05:06:07 UTC  problem  Store cache is waiting
                                     details: a\nb\u001b[2J
 `
-	if got := command(t.Context(), "events", "--address", address); got.stdout != want {
+	if got := runCommand(t.Context(), "events", "--address", address); got.stdout != want {
 		t.Errorf("got %+v, want %q", got, want)
 	}
 
 	for store, want := range map[string]int{"search": 1, "other": 0} {
-		got := command(t.Context(), "events", "--address", address, "--store", store, "--json")
+		got := runCommand(t.Context(), "events", "--address", address, "--store", store, "--json")
 
 		var events []api.Event
 		if err := json.Unmarshal([]byte(got.stdout), &events); err != nil || events == nil || len(events) != want {
@@ -45,7 +52,7 @@ func TestEvents_PrintsTextAsText(t *testing.T) {
 }
 
 func TestEvents_AdvisesUpgradeOfEarlierRelease(t *testing.T) {
-	got := command(t.Context(), "events", "--address", node(t, http.NotFound))
+	got := runCommand(t.Context(), "events", "--address", serveNode(t, http.NotFound))
 	if !strings.Contains(got.stderr, "runs a release that records no events") {
 		t.Errorf("got %+v, want the release named as the cause", got)
 	}
@@ -55,14 +62,17 @@ func TestStatus_SaysSinceWhenOneCauseHasLasted(t *testing.T) {
 	at := time.Date(2020, 3, 4, 5, 6, 7, 0, time.UTC)
 	down := api.LastError{Error: "the target is down"}
 
-	address := node(t, respondWith(t, api.Status{
-		Cluster:  api.Cluster{Leader: "a"},
-		Stores:   []api.Store{{Name: "cache", LastError: down}, {Name: "search", LastError: down}},
-		Problems: []api.Problem{{ID: "store/cache/error", Since: at.Add(time.Hour)}, {ID: "store/search/error", Since: at}},
+	address := serveNode(t, respondWith(t, api.Status{
+		Cluster: api.Cluster{Leader: "a"},
+		Stores:  []api.Store{{Name: "cache", LastError: down}, {Name: "search", LastError: down}},
+		Problems: []api.Problem{
+			{ID: "store/cache/error", Since: at.Add(time.Hour)},
+			{ID: "store/search/error", Since: at},
+		},
 	}))
 
 	for _, words := range [][]string{{"status"}, {"store", "list"}} {
-		got := command(t.Context(), append(words, "--address", address)...)
+		got := runCommand(t.Context(), append(words, "--address", address)...)
 		if want := "\n  since: 2020-03-04 05:06:07 UTC ("; !strings.Contains(got.stdout, want) {
 			t.Errorf("%s: got %+v, want %q", words, got, want)
 		}

@@ -14,6 +14,7 @@ func TestPrompt_EndsOnInterrupt(t *testing.T) {
 	defer nothing.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	if _, err := main.Ask(ctx, terminal, io.Discard); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
 	}

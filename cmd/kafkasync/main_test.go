@@ -24,22 +24,24 @@ type result struct {
 	stdout, stderr string
 }
 
-// command runs a command line in this process.
-func command(ctx context.Context, args ...string) result {
+// runCommand runs a command line in this process.
+func runCommand(ctx context.Context, args ...string) result {
 	var stdout, stderr bytes.Buffer
 	exit := main.Run(ctx, args, &stdout, &stderr)
 	return result{exit, stdout.String(), stderr.String()}
 }
 
-// golden compares output with a golden file in testdata, which -update rewrites.
-func golden(t *testing.T, name, got string) {
+// checkGolden compares output with a golden file in testdata, which -update rewrites.
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
+
 	file := filepath.Join("testdata", name)
 	if *update {
 		if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
 			t.Fatalf("writing the golden file: %v", err)
 		}
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatalf("reading the golden file: %v", err)
@@ -49,8 +51,8 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// file writes a file into a temporary directory and returns its path.
-func file(t *testing.T, name, content string) string {
+// writeTempFile writes a file into a temporary directory and returns its path.
+func writeTempFile(t *testing.T, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -78,7 +80,7 @@ func configFile(t *testing.T, lines ...string) string {
 // configFileWithBroker is configFile with Kafka at the given address.
 func configFileWithBroker(t *testing.T, broker string, lines ...string) string {
 	t.Helper()
-	return file(t, "kafkasync.yaml", strings.Join(append([]string{
+	return writeTempFile(t, "kafkasync.yaml", strings.Join(append([]string{
 		"kafka:",
 		"  brokers: ['" + broker + "']",
 		"pipelines:",
@@ -90,8 +92,8 @@ func configFileWithBroker(t *testing.T, broker string, lines ...string) string {
 	}, lines...), "\n")+"\n")
 }
 
-// embedded starts an in-process Kafka with the single-partition topic products.
-func embedded(t *testing.T) string {
+// startKafka starts an in-process Kafka with the single-partition topic products.
+func startKafka(t *testing.T) string {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
 	if err != nil {

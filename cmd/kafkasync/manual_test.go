@@ -18,17 +18,19 @@ import (
 // The distribution packages ship these pages.
 func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
-	if got := command(t.Context(), "manual", dir); got != (result{}) {
-		t.Fatalf("got %+v, want success without a word", got)
+	if got := runCommand(t.Context(), "manual", dir); got != (result{}) {
+		t.Fatalf("got %+v, want success and no output", got)
 	}
+
 	pages := map[string]string{}
-	for _, cmd := range shown(main.NewRoot(io.Discard, io.Discard)) {
+	for _, cmd := range visibleCommands(main.NewRoot(io.Discard, io.Discard)) {
 		name := strings.ReplaceAll(cmd.CommandPath(), " ", "-") + ".1"
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			t.Errorf("%s has no page: %v", cmd.CommandPath(), err)
 			continue
 		}
+
 		pages[name] = string(text)
 		page := strings.NewReplacer(`\-`, "-", `\&`, "").Replace(string(text))
 		cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
@@ -36,6 +38,7 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 				t.Errorf("%s lacks --%s", name, f.Name)
 			}
 		})
+
 		for _, text := range []string{cmd.Long, cmd.Example} {
 			for word := range strings.FieldsSeq(text) {
 				if !strings.Contains(page, strings.ReplaceAll(word, `\`, `\\`)) {
@@ -44,6 +47,7 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 			}
 		}
 	}
+
 	written, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -53,13 +57,15 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 			t.Errorf("%s is the page of no command", file.Name())
 		}
 	}
+
 	if len(pages) < 20 {
 		t.Errorf("got %d pages, want one for each command", len(pages))
 	}
 }
 
 // generatedMark separates the written part of the commands page from the generated one.
-const generatedMark = "<!-- The rest is generated: go test ./cmd/kafkasync -run TestDocs_CommandsPageIsCurrent -update -->\n"
+const generatedMark = "<!-- The rest is generated: " +
+	"go test ./cmd/kafkasync -run TestDocs_CommandsPageIsCurrent -update -->\n"
 
 func TestDocs_CommandsPageIsCurrent(t *testing.T) {
 	const path = "../../docs/reference/commands.md"
@@ -84,11 +90,12 @@ func describeCommands() string {
 	var table, sections strings.Builder
 	root := main.NewRoot(io.Discard, io.Discard)
 	common := commonFlags(root)
-	fmt.Fprintf(&table, "\n## Common flags\n\nThe commands that talk to a node share these flags. A command's section names those that it takes.\n\n```text\n%s```\n",
+	fmt.Fprintf(&table, "\n## Common flags\n\nThe commands that talk to a node share these flags. "+
+		"A command's section names those that it takes.\n\n```text\n%s```\n",
 		common.FlagUsagesWrapped(pageWidth))
 	table.WriteString("\n## All commands\n\n| command | purpose |\n|---|---|\n")
 
-	for _, cmd := range shown(root) {
+	for _, cmd := range visibleCommands(root) {
 		if cmd.HasSubCommands() || cmd.Parent().Name() == "completion" {
 			continue
 		}
@@ -137,12 +144,12 @@ func helpText(cmd *cobra.Command, common *pflag.FlagSet) string {
 	return strings.Join(parts, "\n\n")
 }
 
-// shown returns the command and all subcommands that the help lists.
-func shown(cmd *cobra.Command) []*cobra.Command {
+// visibleCommands returns the command and all subcommands that the help lists.
+func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{cmd}
 	for _, below := range cmd.Commands() {
 		if below.IsAvailableCommand() && below.Name() != "help" {
-			all = slices.Concat(all, shown(below))
+			all = slices.Concat(all, visibleCommands(below))
 		}
 	}
 	return all

@@ -81,7 +81,7 @@ func TestRun_NodeAndStoreProcessSurviveClosedLogAndCountLines(t *testing.T) {
 
 	ofNode := regexp.MustCompile(`(?m)^kafkasync_log_dropped_lines_total [1-9]`)
 	ofStore := regexp.MustCompile(`(?m)^kafkasync_store_log_dropped_lines\{store="s"\} [1-9]`)
-	until(t, exit, func() (result, bool) {
+	waitUntil(t, exit, func() (result, bool) {
 		metrics := fetchMetrics(t.Context(), address)
 		return result{stdout: metrics}, ofNode.MatchString(metrics) && ofStore.MatchString(metrics)
 	})
@@ -118,7 +118,7 @@ func (l gatedLog) Write(line []byte) (int, error) {
 func TestRun_LastErrorReachesSlowLogButBlockedLogCannotPreventExit(t *testing.T) {
 	missing := t.TempDir() + "/missing.yaml"
 	// This run also starts the goroutine of package signal, which must be outside a bubble.
-	want := command(t.Context(), "run", "-c", missing).stderr
+	want := runCommand(t.Context(), "run", "-c", missing).stderr
 
 	for _, name := range []string{"run", "stores"} {
 		for blockedFor, wantLines := range map[time.Duration]int{2 * time.Second: 1, time.Hour: 0} {
@@ -128,7 +128,8 @@ func TestRun_LastErrorReachesSlowLogButBlockedLogCannotPreventExit(t *testing.T)
 
 				exit := main.Run(t.Context(), []string{name, "-c", missing}, io.Discard, log)
 				if got := len(log.lines); exit != 1 || got != wantLines {
-					t.Errorf("%s, blocked for %s: got the status %d after %d lines, want 1 after %d", name, blockedFor, exit, got, wantLines)
+					t.Errorf("%s, blocked for %s: got the status %d after %d lines, want 1 after %d",
+						name, blockedFor, exit, got, wantLines)
 				}
 				if got := <-log.lines; got != want {
 					t.Errorf("%s: got %q, want %q", name, got, want)

@@ -40,7 +40,10 @@ func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
 		{[]string{"recover", "shop", "--new-slot", "--adopt-slot"}, "exactly one of the flags --new-slot"},
 		{[]string{"recover", "shop", "--skip-to", "x"}, "add --accept-gap to confirm"},
 		{[]string{"position"}, "missing subcommand: the subcommands of kafkasync position are show, set"},
-		{[]string{"position", "move"}, `unknown command "move" for "kafkasync position": the subcommands are show, set`},
+		{
+			[]string{"position", "move"},
+			`unknown command "move" for "kafkasync position": the subcommands are show, set`,
+		},
 		{[]string{"position", "show", "a", "b"}, "show needs PIPELINE, but was given a b"},
 		{[]string{"position", "set", "shop"}, "set needs PIPELINE and POSITION, but was given shop"},
 		{[]string{"table"}, "missing subcommand: the subcommands of kafkasync table are forget"},
@@ -53,13 +56,22 @@ func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
 		{[]string{"init"}, "use --database URL"},
 		{[]string{"init", "--database", "oracle://x"}, "starts with postgres://, mysql:// or mariadb://"},
 		{[]string{"init", "--database", "postgres://db/shop"}, "the URL names no user"},
-		{[]string{"init", "--database", "postgres://cdc@db/shop", "--password-env", "NO_SUCH"}, "NO_SUCH (from --password-env) is not set"},
-		{[]string{"init", "--database", "postgres://cdc@db/shop", "--kafka-config", "sasl.password=x"}, "sasl.password=${KAFKA_PASSWORD}"},
+		{
+			[]string{"init", "--database", "postgres://cdc@db/shop", "--password-env", "NO_SUCH"},
+			"NO_SUCH (from --password-env) is not set",
+		},
+		{
+			[]string{"init", "--database", "postgres://cdc@db/shop", "--kafka-config", "sasl.password=x"},
+			"sasl.password=${KAFKA_PASSWORD}",
+		},
 		{[]string{"manual"}, "manual needs DIRECTORY, but was given no arguments"},
 		{[]string{"demo", "extra"}, `"extra"`},
 		{[]string{"demo", "--rows", "many"}, `"--rows" flag`},
 		{[]string{"demo", "--source", "oracle"}, "use one of postgres, mysql, mariadb"},
-		{[]string{"init", "--store", "redstream=redis://r", "--table", "t", "--query", "t.sql"}, "--query does not apply to the target redstream"},
+		{
+			[]string{"init", "--store", "redstream=redis://r", "--table", "t", "--query", "t.sql"},
+			"--query does not apply to the target redstream",
+		},
 		{[]string{"demo", "--store", "solr"}, "use one of redis, opensearch"},
 		{[]string{"demo", "--rows", "999"}, "--rows cannot be 999"},
 		{[]string{"version", "extra"}, `"extra"`},
@@ -67,9 +79,10 @@ func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
 		{[]string{"completion"}, "missing shell"},
 		{[]string{"completion", "nosuch"}, `unknown command "nosuch"`},
 	}
+
 	for _, tt := range tests {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) {
-			got := command(t.Context(), tt.args...)
+			got := runCommand(t.Context(), tt.args...)
 			if got.exit != 2 {
 				t.Errorf("exit: got %d, want 2", got.exit)
 			}
@@ -85,7 +98,7 @@ func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
 
 func TestRun_RejectsUnknownNodeIDFromEnvironment(t *testing.T) {
 	t.Setenv("KAFKASYNC_NODE", "b")
-	got := command(t.Context(), "run", "-c", configFile(t, "cluster: {nodes: [{id: a}]}"))
+	got := runCommand(t.Context(), "run", "-c", configFile(t, "cluster: {nodes: [{id: a}]}"))
 	if got.exit != 2 || !strings.Contains(got.stderr, `choosing node "b"`) {
 		t.Errorf("got exit %d and %q, want 2 and the node", got.exit, got.stderr)
 	}
@@ -94,20 +107,22 @@ func TestRun_RejectsUnknownNodeIDFromEnvironment(t *testing.T) {
 func TestHelp_MatchesGoldenFiles(t *testing.T) {
 	t.Setenv("KAFKASYNC_NODE", "shown-nowhere")
 	for _, args := range []string{
-		"", "init", "run", "check", "status", "consume", "recover", "position", "position show", "position set", "table forget", "pipeline drop", "demo", "version",
-		"member", "member list", "member add", "member remove", "member transfer", "consumer lag", "consumer reset", "dlq list", "dlq redrive",
+		"", "init", "run", "check", "status", "consume", "recover", "position",
+		"position show", "position set", "table forget", "pipeline drop", "demo", "version",
+		"member", "member list", "member add", "member remove", "member transfer",
+		"consumer lag", "consumer reset", "dlq list", "dlq redrive",
 	} {
 		name := "help.txt"
 		if args != "" {
 			name = "help_" + strings.ReplaceAll(args, " ", "_") + ".txt"
 		}
 		t.Run(name, func(t *testing.T) {
-			got := command(t.Context(), append(strings.Fields(args), "--help")...)
+			got := runCommand(t.Context(), append(strings.Fields(args), "--help")...)
 			if got.exit != 0 || got.stderr != "" {
 				t.Errorf("got exit %d and %q, want 0 and no error", got.exit, got.stderr)
 			}
-			golden(t, name, got.stdout)
-			if same := command(t.Context(), append([]string{"help"}, strings.Fields(args)...)...); same != got {
+			checkGolden(t, name, got.stdout)
+			if same := runCommand(t.Context(), append([]string{"help"}, strings.Fields(args)...)...); same != got {
 				t.Errorf("kafkasync help %s: got %+v, want what --help prints", args, same)
 			}
 		})
@@ -127,7 +142,7 @@ func TestHelp_EveryCommandHasSummaryAndExample(t *testing.T) {
 
 func TestCompletion_GeneratesShellScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "fish", "powershell", "zsh"} {
-		got := command(t.Context(), "completion", shell)
+		got := runCommand(t.Context(), "completion", shell)
 		if got.exit != 0 || !strings.Contains(got.stdout, "kafkasync") {
 			t.Errorf("%s: got exit %d and %d bytes, want a script", shell, got.exit, len(got.stdout))
 		}
@@ -136,8 +151,9 @@ func TestCompletion_GeneratesShellScripts(t *testing.T) {
 
 func TestPrintError_ShowsRiskAndSuggestedRemedy(t *testing.T) {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the replication slot kafkasync_shop does not exist", Risk: "changes since 0/16B3748",
-		Fix: "kafkasync recover shop --new-slot\nkafkasync recover shop --accept-gap", Err: errors.New("ERROR 42704"),
+		Class: kafkasync.Stop, What: "the replication slot kafkasync_shop does not exist",
+		Risk: "changes since 0/16B3748",
+		Fix:  "kafkasync recover shop --new-slot\nkafkasync recover shop --accept-gap", Err: errors.New("ERROR 42704"),
 	}
 	tests := []struct {
 		name string
@@ -148,9 +164,16 @@ func TestPrintError_ShowsRiskAndSuggestedRemedy(t *testing.T) {
 		{"fault", fault, "kafkasync: the replication slot kafkasync_shop does not exist: ERROR 42704\n" +
 			"  at risk: changes since 0/16B3748\n" +
 			"  to fix: kafkasync recover shop --new-slot\n          kafkasync recover shop --accept-gap\n"},
-		{"wrapped fault", fmt.Errorf("opening: %w", &kafkasync.Fault{What: "no", Fix: "do"}), "kafkasync: opening: no\n  to fix: do\n"},
-		{"fault in the middle", fmt.Errorf("opening (%w) again", &kafkasync.Fault{What: "no", Fix: "do"}), "kafkasync: opening (no; to fix: do) again\n"},
+		{
+			"wrapped fault", fmt.Errorf("opening: %w", &kafkasync.Fault{What: "no", Fix: "do"}),
+			"kafkasync: opening: no\n  to fix: do\n",
+		},
+		{
+			"fault in the middle", fmt.Errorf("opening (%w) again", &kafkasync.Fault{What: "no", Fix: "do"}),
+			"kafkasync: opening (no; to fix: do) again\n",
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer

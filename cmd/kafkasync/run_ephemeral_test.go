@@ -18,7 +18,10 @@ func TestEphemeralSlotName_DependsOnDatabaseButNotOnAddress(t *testing.T) {
 	slot := func(url string) string {
 		return ephemeralSlotName(&config.Pipeline{Postgres: postgres.Config{URL: url, Slot: "kafkasync_shop"}})
 	}
-	first, again, second := slot("postgres://a@localhost/test_1"), slot("postgres://b@127.0.0.1/test_1"), slot("postgres://a@localhost/test_2")
+	first := slot("postgres://a@localhost/test_1")
+	again := slot("postgres://b@127.0.0.1/test_1")
+	second := slot("postgres://a@localhost/test_2")
+
 	if first != again || first == second {
 		t.Errorf("got the slots %s, %s and %s, want one for each database", first, again, second)
 	}

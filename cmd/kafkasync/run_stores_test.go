@@ -14,6 +14,7 @@ func TestSupervisor_RestartsChildProcessKilledBySIGHUPDuringStartup(t *testing.T
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nsleep 0.5\nexit 7\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	c := &storesSupervisor{stderr: io.Discard, reloads: make(chan struct{}, 1)}
 	c.reload()
 	if err := c.runChildRetryingOnSIGHUP(t.Context(), program); err == nil || err.Error() != "exit status 7" {

@@ -16,19 +16,31 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 
 	var tables []api.StoreTable
 	for _, table := range []string{"public.actor", "public.category", "public.language"} {
-		fault := &kafkasync.Fault{What: "publication p lacks " + table + ", and " + cause, Fix: "ALTER PUBLICATION p ADD TABLE " + table + ";"}
+		fault := &kafkasync.Fault{
+			What: "publication p lacks " + table + ", and " + cause,
+			Fix:  "ALTER PUBLICATION p ADD TABLE " + table + ";",
+		}
 		shop.Uncovered = append(shop.Uncovered, api.NewUncapturedTable(table, fault))
-		tables = append(tables, api.StoreTable{Name: table, Mode: api.TableReconciled, Reason: api.ReasonNotCaptured + ": " + fault.What})
+		tables = append(tables, api.StoreTable{
+			Name: table, Mode: api.TableReconciled, Reason: api.ReasonNotCaptured + ": " + fault.What,
+		})
 	}
 
-	status := api.Status{Pipelines: []api.Pipeline{shop}, Stores: []api.Store{{Name: "unaffected", Pipeline: "shop", Table: "public.film"}}}
+	status := api.Status{
+		Pipelines: []api.Pipeline{shop},
+		Stores:    []api.Store{{Name: "unaffected", Pipeline: "shop", Table: "public.film"}},
+	}
 	for _, name := range []string{"films", "titles"} {
 		passes := &api.Reconciliation{Regular: tables[0].Name + ": " + tables[0].Reason}
-		status.Stores = append(status.Stores, api.Store{Name: name, Pipeline: "shop", Table: "public.film", Tables: tables, Reconciliation: passes})
+		status.Stores = append(status.Stores, api.Store{
+			Name: name, Pipeline: "shop", Table: "public.film", Tables: tables, Reconciliation: passes,
+		})
 	}
 
 	for _, table := range tables {
-		status.Gaps = append(status.Gaps, api.Gap{Pipeline: "shop", Table: table.Name, Cause: "it has left the publication", Closing: true})
+		status.Gaps = append(status.Gaps, api.Gap{
+			Pipeline: "shop", Table: table.Name, Cause: "it has left the publication", Closing: true,
+		})
 	}
 
 	var out strings.Builder
@@ -37,7 +49,8 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 	}
 
 	for _, want := range []string{
-		cause, "it has left the publication", "tables: public.actor, public.category, public.language\n", "also affects: store films and store titles\n", "ADD TABLE public.language;",
+		cause, "it has left the publication", "tables: public.actor, public.category, public.language\n",
+		"also affects: store films and store titles\n", "ADD TABLE public.language;",
 	} {
 		if got := strings.Count(out.String(), want); got != 1 {
 			t.Errorf("got %q %d times, want it once in\n%s", want, got, out.String())

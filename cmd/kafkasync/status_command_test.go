@@ -13,17 +13,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
-// echo is an operator that rejects each command, with its logged command line as the reason.
-type echo struct{}
+// echoOperator is an operator that rejects each command, with its logged command line as the reason.
+type echoOperator struct{}
 
-func (echo) ExecuteCommand(_ context.Context, o api.Command) (api.Result, error) {
+func (echoOperator) ExecuteCommand(_ context.Context, o api.Command) (api.Result, error) {
 	refusal := &api.Refusal{Code: 409}
 	refusal.Fault.What = o.CommandLine()
 	return api.Result{}, refusal
 }
 
 func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.T) {
-	server, err := web.New(web.Config{Listen: "127.0.0.1:0", Token: "s3cret"}, nil, echo{}, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	server, err := web.New(web.Config{Listen: "127.0.0.1:0", Token: "s3cret"}, nil,
+		echoOperator{}, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,22 +32,29 @@ func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	served := make(chan error)
 	go func() { served <- server.Serve(t.Context(), ln) }()
 	t.Cleanup(func() { <-served })
 	path := configFile(t, "http: {listen: '"+ln.Addr().String()+"', token: s3cret}")
+
 	for _, typed := range []string{
-		"recover shop --new-slot", "recover shop --adopt-slot", "recover shop --skip-to 1:1:0/16B3748 --accept-gap", "position set shop 1:1:0/16B3748 --yes",
-		"table forget shop public.t --yes", "pipeline drop shop", "pipeline pause shop", "pipeline resume shop", "member add d 10.0.0.4:7400 --yes",
-		"member remove c --yes", "member transfer --yes", "member transfer b", "acknowledge", "backfill cancel 7", "gap close shop public.t --yes",
-		`backfill start shop --table 'public.*' --where 'name = '\''a b'\''' --for indexer --rate 5`, "store verify search --repair",
+		"recover shop --new-slot", "recover shop --adopt-slot",
+		"recover shop --skip-to 1:1:0/16B3748 --accept-gap", "position set shop 1:1:0/16B3748 --yes",
+		"table forget shop public.t --yes", "pipeline drop shop", "pipeline pause shop",
+		"pipeline resume shop", "member add d 10.0.0.4:7400 --yes",
+		"member remove c --yes", "member transfer --yes", "member transfer b",
+		"acknowledge", "backfill cancel 7", "gap close shop public.t --yes",
+		`backfill start shop --table 'public.*' --where 'name = '\''a b'\''' --for indexer --rate 5`,
+		"store verify search --repair",
 		"store rebuild search", "reload", "store drop search --yes",
 	} {
 		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+typed).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := command(t.Context(), append(strings.Split(strings.TrimSpace(string(words)), "\n"), "-c", path)...)
+
+		got := runCommand(t.Context(), append(strings.Split(strings.TrimSpace(string(words)), "\n"), "-c", path)...)
 		if want := "kafkasync: kafkasync " + typed + "\n"; got.stderr != want {
 			t.Errorf("got %+v, want %q", got, want)
 		}

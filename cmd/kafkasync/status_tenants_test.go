@@ -14,12 +14,14 @@ func TestStatus_SummarizesTenantsUnlessAsked(t *testing.T) {
 	for i := range 200 {
 		p.Tables = append(p.Tables, fmt.Sprintf("tenant_%d.products", i))
 	}
-	address := node(t, statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{p}}))
+	address := serveNode(t,
+		statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{p}}))
 
 	for flags, want := range map[string]string{
-		"": "tables: tenant_*.products (200 tables)\n", "--tables all": "tenant_199.products\n", "--json": `"tenant_199.products"`,
+		"":             "tables: tenant_*.products (200 tables)\n",
+		"--tables all": "tenant_199.products\n", "--json": `"tenant_199.products"`,
 	} {
-		got := command(t.Context(), append([]string{"status", "--address", address}, strings.Fields(flags)...)...)
+		got := runCommand(t.Context(), append([]string{"status", "--address", address}, strings.Fields(flags)...)...)
 		if got.exit != 0 || !strings.Contains(got.stdout, want) {
 			t.Errorf("%q: got %+v, want %q", flags, got, want)
 		}

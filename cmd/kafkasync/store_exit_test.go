@@ -40,7 +40,7 @@ func TestStoreCommands_KeepReleasedExitCodes(t *testing.T) {
 		t.Run(tt.args+": "+tt.name, func(t *testing.T) {
 			t.Parallel()
 
-			address := node(t, func(w http.ResponseWriter, r *http.Request) {
+			address := serveNode(t, func(w http.ResponseWriter, r *http.Request) {
 				answer := `{"cluster": {"leader": "a"}, "stores": [{"name": "s", ` + tt.store + `}]}`
 				switch {
 				case r.Method == http.MethodGet:
@@ -57,7 +57,7 @@ func TestStoreCommands_KeepReleasedExitCodes(t *testing.T) {
 			})
 
 			file := configFile(t, "http: {listen: '"+address+"', token: s3cret}")
-			if got := command(t.Context(), append(strings.Fields(tt.args), "-c", file)...); got.exit != tt.want {
+			if got := runCommand(t.Context(), append(strings.Fields(tt.args), "-c", file)...); got.exit != tt.want {
 				t.Errorf("got %+v, want the exit code %d", got, tt.want)
 			}
 		})

@@ -24,6 +24,7 @@ func (m *model) backfills(pipeline string) (backfills []Backfill, last uint64) {
 			if c.ID == 0 {
 				last++
 			}
+
 			if c.Pipeline != pipeline {
 				continue
 			}
@@ -51,11 +52,12 @@ func (m *model) acceptsBackfill(c SaveBackfill) bool {
 		return false
 	}
 	backfills, _ := m.backfills(c.Pipeline)
-	return c.ID == 0 || slices.ContainsFunc(backfills, func(f Backfill) bool { return f.ID == c.ID && f.Revision == c.Revision })
+	return c.ID == 0 ||
+		slices.ContainsFunc(backfills, func(f Backfill) bool { return f.ID == c.ID && f.Revision == c.Revision })
 }
 
-// without returns the gaps by table, except those that were closed.
-func without(all map[string][]source.Gap, closed []source.Gap) map[string][]source.Gap {
+// withoutGaps returns the gaps by table, except those that were closed.
+func withoutGaps(all map[string][]source.Gap, closed []source.Gap) map[string][]source.Gap {
 	left := map[string][]source.Gap{}
 	for table, gaps := range all {
 		for _, g := range gaps {
@@ -86,13 +88,16 @@ func TestSaveBackfill_RejectsUpdateBasedOnStaleRevision(t *testing.T) {
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "one"})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "two"})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, paused"})
-	if _, err := s.Apply(SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"}); !errors.Is(err, ErrBackfillChanged) {
+
+	_, err := s.Apply(SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"})
+	if !errors.Is(err, ErrBackfillChanged) {
 		t.Errorf("got %v for a change of revision 1, want ErrBackfillChanged", err)
 	}
 	want := []Backfill{{1, 2, "one, paused"}, {2, 1, "two"}}
 	if got := s.pipelines["shop"].backfills; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 2, Revision: 1})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "three"})
 	if got := s.pipelines["shop"].backfills[1].ID; got != 3 {
@@ -102,9 +107,13 @@ func TestSaveBackfill_RejectsUpdateBasedOnStaleRevision(t *testing.T) {
 
 func TestSaveBackfill_ClearsOnlyTheMissedChangesThatItRepaired(t *testing.T) {
 	s := New()
-	first, second := source.Gap{Table: "t", To: "0/3", Cause: "late"}, source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
+	first := source.Gap{Table: "t", To: "0/3", Cause: "late"}
+	second := source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
+
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
-	mustApply(t, &s, SetCapturedTables{Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}}, Gaps: []source.Gap{first, second}})
+	mustApply(t, &s, SetCapturedTables{
+		Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}}, Gaps: []source.Gap{first, second},
+	})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Closed: []source.Gap{first}})
 	if got := s.pipelines["shop"].gaps; !slices.Equal(got, []source.Gap{second}) {
 		t.Errorf("got %v, want only the gap that nobody has backfilled: %v", got, second)
@@ -115,20 +124,23 @@ func TestSaveBackfill_ClearsOnlyTheMissedChangesThatItRepaired(t *testing.T) {
 func TestEncodeSnapshot_WritesVersion3UntilFirstBackfill(t *testing.T) {
 	s := New()
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
+
 	if got := EncodeSnapshot(s)[0]; got != 3 {
 		t.Errorf("got version %d without a backfill, want 3", got)
 	}
+
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "x"})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
 	want := "04" + "00000000" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000001" + "0000000161" + "0000000000000000" + "00000000" + "0000000000000064" + "00" +
+		"0000000473686f70" + "0000000000000001" + "0000000161" + "0000000000000000" + "00000000" + "0000000000000064" +
+		"00" +
 		"0000000000000000" + "0000000000000000" + "00" + "00000000" +
 		"0000000000000001" + "0000000000000001" + "0000000000000002" + "000000027879" +
 		"0000000000000000" + "0000000000000000" + "0000000000000000" + "0000000000000001"
 	if got := hex.EncodeToString(EncodeSnapshot(s)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	if got := restored(t, want); !reflect.DeepEqual(got, s) {
+	if got := decodeHexSnapshot(t, want); !reflect.DeepEqual(got, s) {
 		t.Errorf("got %+v, want %+v", got, s)
 	}
 }

@@ -17,8 +17,13 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
+
 	s := New()
-	for _, c := range []Command{GrantLease{Pipeline: "shop", Holder: "a"}, GrantLease{Pipeline: "other", Holder: "a"}, PauseTimesBucket().BuildPutCommand("shop", since)} {
+	for _, c := range []Command{
+		GrantLease{Pipeline: "shop", Holder: "a"},
+		GrantLease{Pipeline: "other", Holder: "a"},
+		PauseTimesBucket().BuildPutCommand("shop", since),
+	} {
 		decoded, err := Decode(Encode(c))
 		if err != nil {
 			t.Fatal(err)
@@ -27,6 +32,7 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	snapshot := EncodeSnapshot(s)
 	restored, err := DecodeSnapshot(snapshot)
 	if err != nil || snapshot[0] != 3 {
@@ -37,12 +43,15 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 			t.Errorf("pipeline %s: got paused since %v, want only shop, since %v", p.Name, p.Paused, since)
 		}
 	}
+
 	for _, n := range restored.DelayRules()["paused/shop"] {
 		if glob.Match(n.Topics, "products") {
-			t.Errorf("%+v names a topic", n)
+			t.Errorf("got the rule %+v, which matches a topic, want it to match none", n)
 		}
 	}
-	if _, err := restored.Apply(PauseTimesBucket().BuildPutCommand("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
+
+	_, err = restored.Apply(PauseTimesBucket().BuildPutCommand("shop", time.Time{}))
+	if err != nil || len(restored.DelayRules()) != 0 {
 		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.DelayRules())
 	}
 }
@@ -53,24 +62,31 @@ func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
+
 	s := New()
-	for _, c := range []Command{TopicOffsetsBucket().BuildPutCommand("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().BuildPutCommand("shop", texts)} {
+	for _, c := range []Command{
+		TopicOffsetsBucket().BuildPutCommand("shop", []string{"products 5f2XQw 11,0"}),
+		TopicOffsetsBucket().BuildPutCommand("shop", texts),
+	} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	restored, err := DecodeSnapshot(EncodeSnapshot(s))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := TopicOffsetsBucket().Get(&restored, "shop"); !slices.Equal(got, texts) || TopicOffsetsBucket().Get(&restored, "other") != nil {
+	got := TopicOffsetsBucket().Get(&restored, "shop")
+	if !slices.Equal(got, texts) || TopicOffsetsBucket().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
 	for _, n := range restored.DelayRules()["topics/shop"] {
 		if glob.Match(n.Topics, "products") || glob.Match(n.Topics, "variants") {
-			t.Errorf("%+v names a topic", n)
+			t.Errorf("got the rule %+v, which matches a topic, want it to match none", n)
 		}
 	}
+
 	for _, c := range CommandsToDeletePipeline("shop") {
 		if _, err := restored.Apply(c); err != nil {
 			t.Fatal(err)
@@ -91,6 +107,7 @@ func TestSlotOverflows_SurviveRaftSnapshot(t *testing.T) {
 	if err != nil || !slices.Equal(SlotOverflowsBucket().Get(&restored, "shop"), times) {
 		t.Errorf("got %v, %v, want %v", SlotOverflowsBucket().Get(&restored, "shop"), err, times)
 	}
+
 	for _, forget := range CommandsToDeletePipeline("shop") {
 		if _, err := restored.Apply(forget); err != nil {
 			t.Fatal(err)
@@ -103,11 +120,17 @@ func TestSlotOverflows_SurviveRaftSnapshot(t *testing.T) {
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
 	put := StoreRecordsBucket().BuildPutCommand("search", `{"rows":3}`)
-	if want := []DelayRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
-		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
+	want := []DelayRule{{Topics: ` {"rows":3}`}}
+	if put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
+		t.Errorf("got %+v, want the delay rules %+v of stores/search", put, want)
 	}
+
 	s := New()
-	for _, c := range []Command{put, StoreRecordsBucket().BuildPutCommand("cache", "{}"), TopicOffsetsBucket().BuildPutCommand("search", []string{"t 1"}), StoreRecordsBucket().BuildPutCommand("cache", "")} {
+	for _, c := range []Command{
+		put, StoreRecordsBucket().BuildPutCommand("cache", "{}"),
+		TopicOffsetsBucket().BuildPutCommand("search", []string{"t 1"}),
+		StoreRecordsBucket().BuildPutCommand("cache", ""),
+	} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}

@@ -19,49 +19,84 @@ func TestEncode_BytesAreStable(t *testing.T) {
 		want    string
 	}{
 		{SetClusterID{ClusterID: "c1"}, "0101" + "000000026331"},
-		{GrantLease{Pipeline: "shop", Holder: "a", Micros: 1_700_000_000_000_000}, "0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000"},
+		{
+			GrantLease{Pipeline: "shop", Holder: "a", Micros: 1_700_000_000_000_000},
+			"0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000",
+		},
 		{
 			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"},
-			"0302" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" + "00000004302f3135",
+			"0302" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" +
+				"00000004302f3135",
 		},
-		{ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: -1}, "0401" + "0000000473686f70" + "0000000000000003" + "ffffffffffffffff"},
+		{
+			ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: -1},
+			"0401" + "0000000473686f70" + "0000000000000003" + "ffffffffffffffff",
+		},
 		{MarkDatabaseSetupStarted{Pipeline: "", Epoch: 1}, "0501" + "00000000" + "0000000000000001"},
 		{
 			SetCapturedTables{
-				Pipeline: "shop", Epoch: 3, Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}, {Table: "u"}},
-				Gaps: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
+				Pipeline: "shop", Epoch: 3,
+				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}, {Table: "u"}},
+				Gaps:    []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
 			}, "0601" + "0000000473686f70" + "0000000000000003" +
-				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" + "0000000175" + "000000000000000000000000" +
+				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" + "0000000175" +
+				"000000000000000000000000" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
 		},
-		{SetCapturedTables{Pipeline: "shop", Epoch: 3}, "0601" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000"},
-		{SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"}, "0701" + "0000000473686f70" + "0000000000000003" + "00000004302f3136" + "0000000178"},
+		{
+			SetCapturedTables{Pipeline: "shop", Epoch: 3},
+			"0601" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000",
+		},
+		{
+			SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
+			"0701" + "0000000473686f70" + "0000000000000003" + "00000004302f3136" + "0000000178",
+		},
 		{DropPipeline{Pipeline: "shop", Epoch: 3}, "0801" + "0000000473686f70" + "0000000000000003"},
 		{
-			RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}}},
+			RegisterDelayedTopic{
+				Pipeline: "shop",
+				Epoch:    3,
+				Pair:     kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}},
+			},
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000045d964b800" + "0000000178" +
 				"0000000000000002" + "0000000000000007" + "0000000000000000",
 		},
 		{
 			RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: time.Millisecond}},
-			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000000000f4240" + "00000000" + "0000000000000000",
+			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000000000f4240" + "00000000" +
+				"0000000000000000",
 		},
 		{
-			SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
-			"0a01" + "0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" + "00000045d964b800",
+			SetDelayRules{
+				Member:     "a",
+				DelayRules: []DelayRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
+			},
+			"0a01" + "0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" +
+				"00000045d964b800",
 		},
 		{SetDelayRules{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
-		{UnregisterDelayedTopic{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
 		{
-			SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
+			UnregisterDelayedTopic{Topic: "t", Delay: 5 * time.Minute, Revision: 4},
+			"0b01" + "0000000174" + "00000045d964b800" + "0000000000000004",
+		},
+		{
+			SaveBackfill{
+				Pipeline: "shop",
+				ID:       2,
+				Revision: 3,
+				Data:     "{}",
+				Closed:   []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
+			},
 			"0c01" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
 		},
 	}
+
 	for _, tt := range tests {
 		if got := hex.EncodeToString(Encode(tt.command)); got != tt.want {
 			t.Errorf("%#v: got %s, want %s", tt.command, got, tt.want)
 		}
+
 		data, err := hex.DecodeString(tt.want)
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +109,8 @@ func TestEncode_BytesAreStable(t *testing.T) {
 }
 
 func TestDecode_ReadsVersion1Commit(t *testing.T) {
-	data, err := hex.DecodeString("0301" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136")
+	data, err := hex.DecodeString("0301" + "0000000473686f70" + "0000000000000003" + "0000000000000007" +
+		"00000004302f3136")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,6 +118,7 @@ func TestDecode_ReadsVersion1Commit(t *testing.T) {
 	if got, err := Decode(data); err != nil || got != Command(want) {
 		t.Errorf("got %#v, %v, want %#v", got, err, want)
 	}
+
 	for i := range data {
 		if got, err := Decode(data[:i]); err == nil {
 			t.Errorf("the first %d bytes: got %#v, want an error", i, got)
@@ -103,17 +140,23 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"something left over":  append(bytes.Clone(whole), 0),
 		"a length beyond it":   {byte(kindSetClusterID), 1, 0, 0, 0, 9, 'x'},
 		"a length beyond 2 GB": {byte(kindSetClusterID), 1, 0xff, 0xff, 0xff, 0xff, 'x'},
-		"a count beyond it":    append(Encode(MarkDatabaseSetupStarted{Pipeline: "shop"}), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
+		"a count beyond it": append(Encode(MarkDatabaseSetupStarted{Pipeline: "shop"}),
+			0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
 	}
 	tests["a count beyond it"][0] = byte(kindSetCapturedTables)
-	ends, delayRules := Encode(RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(SetDelayRules{Member: "a"})
+
+	ends := Encode(RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)})
+	delayRules := Encode(SetDelayRules{Member: "a"})
 	tests["one end too few"] = ends[:len(ends)-8]
 	tests["a newer use"] = append([]byte{byte(kindRegisterTopic), 2}, ends[2:]...)
 	tests["namings beyond it"] = append(delayRules[:len(delayRules)-1], 1)
-	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2}, Encode(UnregisterDelayedTopic{Topic: "t"})[2:]...)
+	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2},
+		Encode(UnregisterDelayedTopic{Topic: "t"})[2:]...)
+
 	for i := range whole {
 		tests["the first bytes of one, "+hex.EncodeToString(whole[:i])] = whole[:i]
 	}
+
 	for name, data := range tests {
 		if got, err := Decode(data); err == nil {
 			t.Errorf("%s: got %#v, want an error", name, got)
@@ -138,10 +181,17 @@ func FuzzDecodeCommand(f *testing.F) {
 		SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "t*", Delay: time.Second}}},
 		SetDelayRules{Member: "a"},
 		UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 4},
-		SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
+		SaveBackfill{
+			Pipeline: "shop",
+			ID:       2,
+			Revision: 3,
+			Data:     "x",
+			Closed:   []source.Gap{{Table: "t", To: "0/3", Cause: "x"}},
+		},
 	} {
 		f.Add(Encode(c))
 	}
+
 	f.Add([]byte{3, 1, 0, 0, 0, 200})
 	f.Add(append([]byte{3, 1}, make([]byte, 4+8+8+4)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -149,6 +199,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		s := New()
 		_, _ = s.Apply(c) // must not panic either
 		written := Encode(c)
@@ -168,21 +219,37 @@ func FuzzEncodeCommand(f *testing.F) {
 		for _, c := range []Command{
 			SetClusterID{ClusterID: text},
 			GrantLease{Pipeline: pipeline, Holder: text, Micros: number},
-			Commit{Pipeline: pipeline, Epoch: epoch, N: n, Position: source.Position(text), Intact: source.Position(pipeline)},
+			Commit{
+				Pipeline: pipeline,
+				Epoch:    epoch,
+				N:        n,
+				Position: source.Position(text),
+				Intact:   source.Position(pipeline),
+			},
 			ReserveSequenceNumbers{Pipeline: pipeline, Epoch: epoch, Ceiling: number},
 			MarkDatabaseSetupStarted{Pipeline: pipeline, Epoch: epoch},
 			SetCapturedTables{
-				Pipeline: pipeline, Epoch: epoch, Covered: []source.Coverage{{Table: text, Since: source.Position(pipeline)}, {ID: text}},
-				Gaps: []source.Gap{{Table: pipeline, To: source.Position(text)}, {Cause: text}},
+				Pipeline: pipeline, Epoch: epoch,
+				Covered: []source.Coverage{{Table: text, Since: source.Position(pipeline)}, {ID: text}},
+				Gaps:    []source.Gap{{Table: pipeline, To: source.Position(text)}, {Cause: text}},
 			},
 			SkipChanges{Pipeline: pipeline, Epoch: epoch, Position: source.Position(text), Cause: pipeline},
 			DropPipeline{Pipeline: pipeline, Epoch: epoch},
 			RegisterDelayedTopic{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
 				Topic: text, Delay: time.Duration(number), ID: pipeline, Ends: []int64{number, -number},
 			}},
-			SetDelayRules{Member: text, DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
+			SetDelayRules{
+				Member:     text,
+				DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}},
+			},
 			UnregisterDelayedTopic{Topic: text, Delay: time.Duration(number), Revision: n},
-			SaveBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
+			SaveBackfill{
+				Pipeline: pipeline,
+				ID:       epoch,
+				Revision: n,
+				Data:     text,
+				Closed:   []source.Gap{{Table: pipeline, To: source.Position(text)}},
+			},
 		} {
 			got, err := Decode(Encode(c))
 			if err != nil || !reflect.DeepEqual(got, c) {

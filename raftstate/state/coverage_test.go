@@ -39,13 +39,14 @@ func TestAddGaps_AppendsNewGapsAndDropsRedundantOnes(t *testing.T) {
 			[]source.Gap{gap("u", "1", "2"), gap("t", "", "5")},
 		},
 	}
+
 	for _, tt := range tests {
 		before := slices.Clone(tt.have)
 		if got := addGaps(tt.have, tt.add); !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 		if !reflect.DeepEqual(tt.have, before) {
-			t.Errorf("%s: the gaps given were changed to %v, and readers share them", tt.name, tt.have)
+			t.Errorf("%s: got the shared input changed to %v, want it unchanged", tt.name, tt.have)
 		}
 	}
 }
@@ -55,6 +56,7 @@ func TestAddGaps_MergesOldestGapsAboveLimit(t *testing.T) {
 	for i := range maxGaps + 3 {
 		gaps = addGaps(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
 	}
+
 	byTable := slices.DeleteFunc(slices.Clone(gaps), func(g source.Gap) bool { return g.Table != "t" })
 	if len(byTable) != maxGaps || len(gaps) != maxGaps+1 {
 		t.Fatalf("got %d gaps, %d of the table, want %d of it and the other table's", len(gaps), len(byTable), maxGaps)
@@ -62,7 +64,8 @@ func TestAddGaps_MergesOldestGapsAboveLimit(t *testing.T) {
 	if first := gap("t", "0", "7"); byTable[0] != first {
 		t.Errorf("got %v as the oldest, want %v, which holds four", byTable[0], first)
 	}
-	if last := gap("t", fmt.Sprint(2*maxGaps+4), fmt.Sprint(2*maxGaps+5)); byTable[maxGaps-1] != last || byTable[1].From != "8" {
+	last := gap("t", fmt.Sprint(2*maxGaps+4), fmt.Sprint(2*maxGaps+5))
+	if byTable[maxGaps-1] != last || byTable[1].From != "8" {
 		t.Errorf("got %v and %v, want the newer ones as they were", byTable[1], byTable[maxGaps-1])
 	}
 }
@@ -94,19 +97,21 @@ func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 func TestAddGaps_MatchesAlgorithmOfEarlierReleases(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		var is, was []source.Gap
+		var got, want []source.Gap
 		for range 10 {
 			more := make([]source.Gap, r.IntN(20))
 			for i := range more {
 				at := r.IntN(30) // 0 is the table's beginning
-				more[i] = gap(string(rune('a'+r.IntN(3))), strings.TrimPrefix(strconv.Itoa(at), "0"), strconv.Itoa(at+1))
+				more[i] = gap(string(rune('a'+r.IntN(3))),
+					strings.TrimPrefix(strconv.Itoa(at), "0"), strconv.Itoa(at+1))
 			}
-			is = addGaps(is, more...)
+
+			got = addGaps(got, more...)
 			for _, g := range more {
-				was = insertGap(was, g)
+				want = insertGap(want, g)
 			}
-			if !slices.Equal(is, was) {
-				t.Fatalf("after adding %v: got %v, want %v", more, is, was)
+			if !slices.Equal(got, want) {
+				t.Fatalf("after adding %v: got %v, want %v", more, got, want)
 			}
 		}
 	}
@@ -120,7 +125,11 @@ func heldState(t *testing.T) State {
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	mustApply(t, &s, MarkDatabaseSetupStarted{"shop", 1})
 	mustApply(t, &s, Commit{"shop", 1, 1, "p1", ""})
-	mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a", ID: "1"}, {Table: "b", ID: "2"}, {Table: "c", Until: "p0"}}, nil})
+	mustApply(t, &s, SetCapturedTables{
+		"shop", 1,
+		[]source.Coverage{{Table: "a", ID: "1"}, {Table: "b", ID: "2"}, {Table: "c", Until: "p0"}},
+		nil,
+	})
 	return s
 }
 
@@ -131,6 +140,7 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 			{Table: "b", From: source.Position(from), To: source.Position(to), Cause: cause},
 		}
 	}
+
 	tests := []struct {
 		name     string
 		commands []Command
@@ -140,7 +150,11 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 	}{
 		{"to a position", []Command{SkipChanges{"shop", 1, "p5", "x"}}, "p5", whole("p1", "p5", "x"), nil},
 		{"to where it is", []Command{SkipChanges{"shop", 1, "p1", "x"}}, "p1", nil, nil},
-		{"to a server that is prepared again", []Command{SkipChanges{"shop", 1, "", "x"}}, "", nil, &skippedWALRange{"p1", "x"}},
+		{
+			"to a server that is prepared again",
+			[]Command{SkipChanges{"shop", 1, "", "x"}},
+			"", nil, &skippedWALRange{"p1", "x"},
+		},
 		{
 			"and closed by the first commit",
 			[]Command{SkipChanges{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", ""}, Commit{"shop", 1, 3, "p8", ""}},
@@ -163,7 +177,11 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 		},
 		{
 			"before it was known what is covered",
-			[]Command{SetCapturedTables{"shop", 1, nil, nil}, SkipChanges{"shop", 1, "p6", "x"}, Commit{"shop", 1, 2, "p7", ""}},
+			[]Command{
+				SetCapturedTables{"shop", 1, nil, nil},
+				SkipChanges{"shop", 1, "p6", "x"},
+				Commit{"shop", 1, 2, "p7", ""},
+			},
 			"p7", nil, &skippedWALRange{"p1", "x"},
 		},
 		{
@@ -177,13 +195,15 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 			"p7", whole("p1", "p7", "x"), nil,
 		},
 	}
+
 	for _, tt := range tests {
 		s := heldState(t)
 		var r PipelineState
 		for _, c := range tt.commands {
 			r = mustApply(t, &s, c)
 		}
-		if r.Position != tt.position || !reflect.DeepEqual(r.gaps, tt.gaps) || !reflect.DeepEqual(r.skipped, tt.lost) || !r.Declared {
+		if r.Position != tt.position || !reflect.DeepEqual(r.gaps, tt.gaps) ||
+			!reflect.DeepEqual(r.skipped, tt.lost) || !r.Declared {
 			t.Errorf("%s: got %+v, want %q with %v, lost %v, declared", tt.name, r, tt.position, tt.gaps, tt.lost)
 		}
 	}
@@ -205,13 +225,17 @@ func TestCapturedTables_RemovingTableDeletesItsGaps(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
-	r := mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "b", ID: "2"}}, []source.Gap{gap("new", "", "p6")}})
+	r := mustApply(t, &s, SetCapturedTables{
+		"shop", 1,
+		[]source.Coverage{{Table: "b", ID: "2"}},
+		[]source.Gap{gap("new", "", "p6")},
+	})
 	want := []source.Gap{{Table: "b", From: "p1", To: "p5", Cause: "x"}, gap("new", "", "p6")}
 	if !reflect.DeepEqual(r.gaps, want) {
 		t.Errorf("got %v, want %v", r.gaps, want)
 	}
 	if len(shared) != 2 || shared[0].Table != "a" {
-		t.Errorf("the gaps that readers hold became %v", shared)
+		t.Errorf("got the gaps that readers hold changed to %v, want them unchanged", shared)
 	}
 }
 
@@ -219,13 +243,17 @@ func TestCapturedTables_RenamedTableKeepsRecordOfMissedChanges(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
-	r := mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "z", ID: "1"}, {Table: "b", ID: "2"}}, nil})
+	r := mustApply(t, &s, SetCapturedTables{
+		"shop", 1,
+		[]source.Coverage{{Table: "z", ID: "1"}, {Table: "b", ID: "2"}},
+		nil,
+	})
 	want := []source.Gap{{Table: "z", From: "p1", To: "p5", Cause: "x"}, {Table: "b", From: "p1", To: "p5", Cause: "x"}}
 	if !reflect.DeepEqual(r.gaps, want) {
 		t.Errorf("got %v, want %v", r.gaps, want)
 	}
 	if shared[0].Table != "a" {
-		t.Errorf("the gaps that readers hold became %v", shared)
+		t.Errorf("got the gaps that readers hold changed to %v, want them unchanged", shared)
 	}
 }
 
@@ -238,7 +266,7 @@ func TestDropPipeline_KeepsLeaseEpochAndReservedSequenceNumbers(t *testing.T) {
 		t.Errorf("got %+v, want %+v", r, want)
 	}
 	if _, err := s.Apply(Commit{"shop", 1, 1, "p9", ""}); err == nil {
-		t.Error("a commit with an old number was accepted after the drop")
+		t.Error("got a commit with an old number accepted after the drop, want an error")
 	}
 }
 
@@ -263,9 +291,13 @@ func TestPipelines_DoNotReportDroppedTablesOrTheirMissedChanges(t *testing.T) {
 	s := New()
 	p := source.Position("9")
 	dropped := source.Coverage{Table: "u", ID: "2"}.WithTableDropped(time.Unix(1_800_000_000, 0), p)
-	s.pipelines["shop"] = PipelineState{Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped}, gaps: []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")}}
+	s.pipelines["shop"] = PipelineState{
+		Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped},
+		gaps:    []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")},
+	}
 	got := new(Lister).Pipelines(&s)[0]
-	if len(got.Covered) != 1 || got.Covered[0].Table != "t" || !reflect.DeepEqual(got.Gaps, []source.Gap{gap("t", "1", "2")}) {
+	if len(got.Covered) != 1 || got.Covered[0].Table != "t" ||
+		!reflect.DeepEqual(got.Gaps, []source.Gap{gap("t", "1", "2")}) {
 		t.Errorf("got %+v, want only the table that exists", got)
 	}
 }

@@ -43,7 +43,9 @@ func TestSaveBackfill_CopiesLittleHoweverManyTablesThereAre(t *testing.T) {
 
 	got := allocatedBy(func() {
 		for i := range tables {
-			mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: uint64(i + 1), Revision: 1, Data: "done", Closed: capture.Gaps[i : i+1]})
+			mustApply(t, &s, SaveBackfill{
+				Pipeline: "shop", ID: uint64(i + 1), Revision: 1, Data: "done", Closed: capture.Gaps[i : i+1],
+			})
 		}
 	})
 
@@ -83,7 +85,9 @@ func TestPendingEdits_MakeNoDifference(t *testing.T) {
 		gaps, backfills := slices.Clone(shown.Gaps), slices.Clone(shown.Backfills)
 
 		at := rng.IntN(tables)
-		save := SaveBackfill{Pipeline: "shop", Data: []string{"x", "y", ""}[rng.IntN(3)], Closed: capture.Gaps[at : at+rng.IntN(2)]}
+		save := SaveBackfill{
+			Pipeline: "shop", Data: []string{"x", "y", ""}[rng.IntN(3)], Closed: capture.Gaps[at : at+rng.IntN(2)],
+		}
 		if rng.IntN(3) > 0 {
 			save.ID, save.Revision = rng.Uint64N(lazy.lastBackfill)+1, rng.Uint64N(2)+1
 		}
@@ -109,7 +113,7 @@ func TestPendingEdits_MakeNoDifference(t *testing.T) {
 			t.Fatalf("command %d, %+v: got %+v, want %+v", i, c, got, want)
 		}
 		if !slices.Equal(shown.Gaps, gaps) || !slices.Equal(shown.Backfills, backfills) {
-			t.Fatalf("command %d, %+v: got a change in the lists that a reader holds", i, c)
+			t.Fatalf("command %d, %+v: got a change in the lists that a reader holds, want none", i, c)
 		}
 	}
 }

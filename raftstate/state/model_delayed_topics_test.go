@@ -60,7 +60,8 @@ func (m *model) acceptsPair(c Command) bool {
 	switch c := c.(type) {
 	case RegisterDelayedTopic:
 		p := c.Pair
-		return p.Topic != "" && p.Delay > 0 && p.Delay == p.Delay.Truncate(time.Millisecond) && slices.Min(append([]int64{0}, p.Ends...)) == 0
+		return p.Topic != "" && p.Delay > 0 && p.Delay == p.Delay.Truncate(time.Millisecond) &&
+			slices.Min(append([]int64{0}, p.Ends...)) == 0
 	case UnregisterDelayedTopic:
 		pairs, _, revision := m.pairs()
 		_, found := pairs[pairKey{c.Topic, c.Delay}]
@@ -100,7 +101,7 @@ func randomPair(rng *rand.Rand) kafkasync.Pair {
 	return p
 }
 
-func randomName(rng *rand.Rand) SetDelayRules {
+func randomDelayRules(rng *rand.Rand) SetDelayRules {
 	c := SetDelayRules{Member: []string{"a", "b"}[rng.IntN(2)]}
 	for i := range rng.IntN(3) {
 		c.DelayRules = append(c.DelayRules, DelayRule{Topics: []string{"s", "t*"}[i], Delay: time.Second})
@@ -108,8 +109,8 @@ func randomName(rng *rand.Rand) SetDelayRules {
 	return c
 }
 
-// randomRelease returns a release that is mostly at the current revision of s.
-func randomRelease(rng *rand.Rand, s *State) UnregisterDelayedTopic {
+// randomUnregister returns a release that is mostly at the current revision of s.
+func randomUnregister(rng *rand.Rand, s *State) UnregisterDelayedTopic {
 	p := randomPair(rng)
 	return UnregisterDelayedTopic{p.Topic, p.Delay, s.revision - uint64(rng.IntN(8)/7)}
 }

@@ -31,18 +31,19 @@ func (m *model) accepts(c Command) bool {
 			return false
 		}
 	}
+
 	if c, ok := c.(SaveBackfill); ok {
 		return m.acceptsBackfill(c)
 	}
 	if !m.acceptsPair(c) {
 		return false
 	}
-	pipeline, epoch, under := lease(c)
+	pipeline, epoch, under := leaseOf(c)
 	return !under || epoch > 0 && epoch == m.epoch(pipeline)
 }
 
-// lease is the pipeline and epoch of a command that needs a lease.
-func lease(c Command) (pipeline string, epoch uint64, under bool) {
+// leaseOf is the pipeline and epoch of a command that needs a lease.
+func leaseOf(c Command) (pipeline string, epoch uint64, under bool) {
 	switch c := c.(type) {
 	case Commit:
 		return c.Pipeline, c.Epoch, true
@@ -65,10 +66,10 @@ func lease(c Command) (pipeline string, epoch uint64, under bool) {
 	}
 }
 
-// of returns the accepted commands under leases of a pipeline, since it was last dropped.
-func (m *model) of(pipeline string) (since []Command) {
+// commandsOf returns the accepted commands under leases of a pipeline, since it was last dropped.
+func (m *model) commandsOf(pipeline string) (since []Command) {
 	for _, c := range m.accepted {
-		if name, _, _ := lease(c); name != pipeline {
+		if name, _, _ := leaseOf(c); name != pipeline {
 			continue
 		}
 		if _, ok := c.(DropPipeline); ok {
@@ -87,7 +88,9 @@ func (m *model) record(pipeline string) PipelineState {
 		switch c := c.(type) {
 		case GrantLease:
 			if c.Pipeline == pipeline {
-				r.holder, r.N, r.Ceiling = c.Holder, 0, max(r.Ceiling, c.Micros, 1)
+				r.holder = c.Holder
+				r.N = 0
+				r.Ceiling = max(r.Ceiling, c.Micros, 1)
 			}
 		case Commit:
 			if c.Pipeline == pipeline {
@@ -99,7 +102,8 @@ func (m *model) record(pipeline string) PipelineState {
 			}
 		}
 	}
-	for _, c := range m.of(pipeline) {
+
+	for _, c := range m.commandsOf(pipeline) {
 		switch c := c.(type) {
 		case Commit:
 			r.Position, r.Intact = c.Position, c.Intact
@@ -108,9 +112,11 @@ func (m *model) record(pipeline string) PipelineState {
 		case SetCapturedTables:
 			r.Covered = c.Covered
 		case SkipChanges:
-			r.Position, r.Declared, r.Intact = c.Position, true, ""
+			r.Position, r.Intact = c.Position, ""
+			r.Declared = true
 		}
 	}
+
 	_, r.skipped = m.losses(pipeline)
 	r.backfills, _ = m.backfills(pipeline)
 	return r
@@ -128,7 +134,7 @@ type closedLoss struct {
 func (m *model) losses(pipeline string) (closed []closedLoss, open *skippedWALRange) {
 	var position source.Position
 	covered := 0
-	for i, c := range m.of(pipeline) {
+	for i, c := range m.commandsOf(pipeline) {
 		switch c := c.(type) {
 		case SetCapturedTables:
 			covered = len(c.Covered)
@@ -143,6 +149,7 @@ func (m *model) losses(pipeline string) (closed []closedLoss, open *skippedWALRa
 		default:
 			continue
 		}
+
 		if open != nil && position != "" && covered > 0 {
 			closed = append(closed, closedLoss{*open, position, i})
 			open = nil
@@ -156,7 +163,8 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 	all := map[string][]source.Gap{}
 	var covered []source.Coverage
 	closed, _ := m.losses(pipeline)
-	for i, c := range m.of(pipeline) {
+
+	for i, c := range m.commandsOf(pipeline) {
 		if c, ok := c.(SetCapturedTables); ok {
 			all = moveRenamedGaps(all, covered, c.Covered)
 			covered = c.Covered
@@ -164,16 +172,20 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 				all[g.Table] = withGap(all[g.Table], g)
 			}
 		}
+
 		if c, ok := c.(SaveBackfill); ok {
-			all = without(all, c.Closed)
+			all = withoutGaps(all, c.Closed)
 		}
+
 		for _, l := range closed {
 			if l.at != i || l.from == l.to {
 				continue
 			}
 			for _, byTable := range covered {
 				if byTable.Until == "" {
-					all[byTable.Table] = withGap(all[byTable.Table], source.Gap{Table: byTable.Table, From: l.from, To: l.to, Cause: l.cause})
+					all[byTable.Table] = withGap(all[byTable.Table], source.Gap{
+						Table: byTable.Table, From: l.from, To: l.to, Cause: l.cause,
+					})
 				}
 			}
 		}

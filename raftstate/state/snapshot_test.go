@@ -24,49 +24,61 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
 	}, delayedTopics: []kafkasync.Pair{
-		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}}, {Topic: "t", Delay: 5 * time.Minute}, {Topic: "u", Delay: time.Second},
+		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}},
+		{Topic: "t", Delay: 5 * time.Minute},
+		{Topic: "u", Delay: time.Second},
 	}, rulesByMember: map[string][]DelayRule{
-		"b": {{Topics: "*", Delay: time.Second}}, "a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
+		"b": {{Topics: "*", Delay: time.Second}},
+		"a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6}
+
 	want := "03" + "000000026331" + "0000000000000002" +
-		"0000000363726d" + "0000000000000001" + "000000026263" + "0000000000000000" + "00000000" + "0000000000000005" + "00" +
+		"0000000363726d" + "0000000000000001" + "000000026263" + "0000000000000000" + "00000000" + "0000000000000005" +
+		"00" +
 		"0000000000000000" + "0000000000000000" + "00" + "00000000" +
-		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01" +
+		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
+		"00060a24181e4000" + "01" +
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
 		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
 		"01" + "00000003302f34" + "0000000179" + "00000004302f3135" +
 		"0000000000000006" + "0000000000000003" +
-		"0000000174" + "000000003b9aca00" + "0000000178" + "0000000000000002" + "0000000000000007" + "0000000000000000" +
+		"0000000174" + "000000003b9aca00" + "0000000178" + "0000000000000002" + "0000000000000007" +
+		"0000000000000000" +
 		"0000000174" + "00000045d964b800" + "00000000" + "0000000000000000" +
 		"0000000175" + "000000003b9aca00" + "00000000" + "0000000000000000" +
 		"0000000000000002" +
-		"0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" + "00000045d964b800" +
+		"0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" +
+		"00000045d964b800" +
 		"0000000162" + "0000000000000001" + "000000012a" + "000000003b9aca00"
+
 	if got := hex.EncodeToString(EncodeSnapshot(s)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	if got := restored(t, want); !reflect.DeepEqual(got, s) {
+	if got := decodeHexSnapshot(t, want); !reflect.DeepEqual(got, s) {
 		t.Errorf("got %+v, want %+v", got, s)
 	}
 }
 
 func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 	old := "01" + "000000026331" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
+		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
+		"00060a24181e4000" + "01"
 	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
 	}, rulesByMember: map[string][]DelayRule{}}
-	if got := restored(t, old); !reflect.DeepEqual(got, want) {
+	if got := decodeHexSnapshot(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 	old := "02" + "000000026331" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01" +
+		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
+		"00060a24181e4000" + "01" +
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
 		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
 		"01" + "00000003302f34" + "0000000179" + "00000004302f3135"
+
 	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
@@ -76,12 +88,12 @@ func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 			Intact:  "0/15",
 		},
 	}, rulesByMember: map[string][]DelayRule{}}
-	if got := restored(t, old); !reflect.DeepEqual(got, want) {
+	if got := decodeHexSnapshot(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-func restored(t *testing.T, text string) State {
+func decodeHexSnapshot(t *testing.T, text string) State {
 	t.Helper()
 	data, err := hex.DecodeString(text)
 	if err != nil {
@@ -99,6 +111,7 @@ func TestSnapshot_RestoresSameStateAsReplayingCommands(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		replayed, restored := New(), New()
 		cut := rng.IntN(40)
+
 		for i := range 40 {
 			data := Encode(randomCommand(rng, &replayed))
 			_, want := applyBytes(t, &replayed, data)
@@ -113,6 +126,7 @@ func TestSnapshot_RestoresSameStateAsReplayingCommands(t *testing.T) {
 				}
 			}
 		}
+
 		if !reflect.DeepEqual(restored, replayed) {
 			t.Fatalf("seed %d: got %+v, want %+v", seed, restored, replayed)
 		}
@@ -120,16 +134,19 @@ func TestSnapshot_RestoresSameStateAsReplayingCommands(t *testing.T) {
 }
 
 func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
-	s := granted(t)
+	s := grantedState(t)
 	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	whole := EncodeSnapshot(s)
+
 	twice := New()
 	twice.delayedTopics = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
 	turned := New()
 	turned.delayedTopics = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
 	member := EncodeSnapshot(New())
-	member = append(member[:len(member)-1], 2, 0, 0, 0, 1, 'b', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 0, 0, 0, 0)
+	member = append(member[:len(member)-1], 2, 0, 0, 0, 1, 'b', 0, 0, 0,
+		0, 0, 0, 0, 0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 0, 0, 0, 0)
+
 	for name, data := range map[string][]byte{
 		"empty":               {},
 		"a newer version":     {snapshotVersion + 1},
@@ -148,24 +165,37 @@ func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 
 func FuzzDecodeSnapshot(f *testing.F) {
 	f.Add(EncodeSnapshot(New()))
-	f.Add(EncodeSnapshot(State{clusterID: "c1", pipelines: map[string]PipelineState{
-		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 9, Declared: true}, "crm": {},
-		"web": {
-			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, skipped: &skippedWALRange{from: "0/4", cause: "y"}, Intact: "0/15",
+	f.Add(EncodeSnapshot(State{
+		clusterID: "c1",
+		pipelines: map[string]PipelineState{
+			"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 9, Declared: true},
+			"crm":  {},
+			"web": {
+				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
+				gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}},
+				skipped: &skippedWALRange{from: "0/4", cause: "y"},
+				Intact:  "0/15",
+			},
 		},
-	}, delayedTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]DelayRule{
-		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
-	}, revision: 4}))
+		delayedTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}},
+		rulesByMember: map[string][]DelayRule{
+			"a": {{Topics: "t*", Delay: time.Second}},
+			"b": {{Topics: "u", Delay: time.Minute}},
+		},
+		revision: 4,
+	}))
+
 	// Version 1.
 	f.Add(append([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 37)...))
 	// Version 2.
 	f.Add(append([]byte{2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 58)...))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := DecodeSnapshot(data)
 		if err != nil {
 			return
 		}
+
 		written := EncodeSnapshot(s)
 		if data[0] == snapshotVersion && !bytes.Equal(written, data) {
 			t.Errorf("%x is %+v, which encodes to %x", data, s, written)

@@ -37,6 +37,7 @@ func TestGrantLease_NeverLowersSequenceNumbers(t *testing.T) {
 		{"the clock stands behind what was used", 200, 150, 200},
 		{"the clock stands before 1970", 0, -5, 100},
 	}
+
 	for _, tt := range tests {
 		s := New()
 		mustApply(t, &s, GrantLease{Pipeline: "shop", Holder: "a", Micros: 100})
@@ -46,6 +47,9 @@ func TestGrantLease_NeverLowersSequenceNumbers(t *testing.T) {
 			t.Errorf("%s: got floor %d, want %d", tt.name, r.Ceiling, tt.want)
 		}
 	}
+}
+
+func TestGrantLease_FirstSequenceNumberIsPositive(t *testing.T) {
 	s := New()
 	if r := mustApply(t, &s, GrantLease{Pipeline: "shop", Micros: -5}); r.Ceiling != 1 {
 		t.Errorf("got a first floor of %d, want a positive one", r.Ceiling)
@@ -67,7 +71,11 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		{"a ceiling of an older epoch", ReserveSequenceNumbers{"shop", 1, 900}, ErrFenced},
 		{"a ceiling above 2^53", ReserveSequenceNumbers{"shop", 2, seqLimit + 1}, errRejected},
 		{"a declaration of an older epoch", MarkDatabaseSetupStarted{"shop", 1}, ErrFenced},
-		{"a coverage of an older epoch", SetCapturedTables{"shop", 1, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t"}}}, ErrFenced},
+		{
+			"a coverage of an older epoch",
+			SetCapturedTables{"shop", 1, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t"}}},
+			ErrFenced,
+		},
 		{"a skip of an older epoch", SkipChanges{"shop", 1, "p9", "x"}, ErrFenced},
 		{"a skip of an unknown pipeline", SkipChanges{"crm", 0, "", "x"}, ErrFenced},
 		{"a drop of an older epoch", DropPipeline{"shop", 1}, ErrFenced},
@@ -76,13 +84,33 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		{"a pair without a topic", RegisterDelayedTopic{"shop", 2, testPair("", time.Second)}, errRejected},
 		{"a pair without a delay", RegisterDelayedTopic{"shop", 2, testPair("u", 0)}, errRejected},
 		{"a pair whose delay is below 0", RegisterDelayedTopic{"shop", 2, testPair("u", -time.Second)}, errRejected},
-		{"a pair whose delay is no whole milliseconds", RegisterDelayedTopic{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
-		{"a pair with an end below 0", RegisterDelayedTopic{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
-		{"a pair of too many partitions", RegisterDelayedTopic{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
+		{
+			"a pair whose delay is no whole milliseconds",
+			RegisterDelayedTopic{"shop", 2, testPair("u", time.Second+time.Microsecond)},
+			errRejected,
+		},
+		{
+			"a pair with an end below 0",
+			RegisterDelayedTopic{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}},
+			errRejected,
+		},
+		{
+			"a pair of too many partitions",
+			RegisterDelayedTopic{
+				"shop", 2,
+				kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)},
+			},
+			errRejected,
+		},
 		{"a release that looked at an older state", UnregisterDelayedTopic{"t", time.Second, 1}, ErrChanged},
-		{"a release that looked at a state that is still to come", UnregisterDelayedTopic{"t", time.Second, 3}, ErrChanged},
+		{
+			"a release that looked at a state that is still to come",
+			UnregisterDelayedTopic{"t", time.Second, 3},
+			ErrChanged,
+		},
 		{"a grant by a clock that runs wild", GrantLease{"shop", "b", seqLimit}, errRejected},
 	}
+
 	for _, tt := range tests {
 		s := New()
 		mustApply(t, &s, SetClusterID{"c1"})
@@ -92,11 +120,12 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		mustApply(t, &s, RegisterDelayedTopic{"shop", 2, testPair("t", time.Second)})
 		mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 		before := EncodeSnapshot(s)
+
 		if _, err := s.Apply(tt.command); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got error %v, want %v", tt.name, err, tt.want)
 		}
 		if after := EncodeSnapshot(s); !bytes.Equal(after, before) {
-			t.Errorf("%s: changed the state from %x to %x", tt.name, before, after)
+			t.Errorf("%s: got the state %x changed to %x, want it unchanged", tt.name, before, after)
 		}
 	}
 }
@@ -124,16 +153,20 @@ func TestState_MatchesReferenceModelUnderRandomCommands(t *testing.T) {
 				t.Fatalf("seed %d, command %d, %#v: got error %v, want accepted: %t", seed, i, c, err, want)
 			}
 		}
-		pairs, named, revision := model.pairs()
-		if !reflect.DeepEqual(byKey(got.delayedTopics), pairs) || !slices.IsSortedFunc(got.delayedTopics, compareByTopicThenDelay) {
+
+		pairs, rules, revision := model.pairs()
+		if !reflect.DeepEqual(byKey(got.delayedTopics), pairs) ||
+			!slices.IsSortedFunc(got.delayedTopics, compareByTopicThenDelay) {
 			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.delayedTopics, pairs)
 		}
-		if !reflect.DeepEqual(got.rulesByMember, named) || got.revision != revision {
-			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.rulesByMember, got.revision, named, revision)
+		if !reflect.DeepEqual(got.rulesByMember, rules) || got.revision != revision {
+			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d",
+				seed, got.rulesByMember, got.revision, rules, revision)
 		}
 		if _, last := model.backfills("shop"); got.lastBackfill != last {
 			t.Fatalf("seed %d: got %d backfills, want %d", seed, got.lastBackfill, last)
 		}
+
 		for _, name := range []string{"shop", "crm"} {
 			r, want := got.pipelines[name], model.record(name)
 			r.mergeEdits()
@@ -156,6 +189,7 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 		epoch = uint64(rng.IntN(5))
 	}
 	position := source.Position(fmt.Sprint("p", rng.IntN(1000)))
+
 	switch rng.IntN(34) {
 	case 0:
 		return SetClusterID{fmt.Sprint("c", rng.IntN(3))}
@@ -166,7 +200,7 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	case 4:
 		return MarkDatabaseSetupStarted{pipeline, epoch}
 	case 5, 6, 7:
-		return randomCover(rng, pipeline, epoch)
+		return randomCapture(rng, pipeline, epoch)
 	case 8, 9, 10:
 		return SkipChanges{pipeline, epoch, position, fmt.Sprint("because ", rng.IntN(100))}
 	case 11:
@@ -179,9 +213,9 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	case 13, 14, 15, 16, 17:
 		return RegisterDelayedTopic{pipeline, epoch, randomPair(rng)}
 	case 18, 19:
-		return randomName(rng)
+		return randomDelayRules(rng)
 	case 20, 21, 22:
-		return randomRelease(rng, s)
+		return randomUnregister(rng, s)
 	case 23, 24, 25, 26:
 		return randomBackfill(rng, s, pipeline)
 	default:
@@ -189,7 +223,7 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	}
 }
 
-func randomCover(rng *rand.Rand, pipeline string, epoch uint64) SetCapturedTables {
+func randomCapture(rng *rand.Rand, pipeline string, epoch uint64) SetCapturedTables {
 	c := SetCapturedTables{Pipeline: pipeline, Epoch: epoch}
 	ids := rng.Perm(4) // sometimes a table's ID gets another name
 	for i, table := range []string{"t", "u", "v"} {
@@ -200,13 +234,16 @@ func randomCover(rng *rand.Rand, pipeline string, epoch uint64) SetCapturedTable
 		if rng.IntN(4) == 0 {
 			byTable.Until = "p0"
 		}
+
 		c.Covered = append(c.Covered, byTable)
 		if rng.IntN(3) == 0 {
 			from := source.Position(fmt.Sprint("p", rng.IntN(4)))
 			if rng.IntN(8) == 0 {
 				from = ""
 			}
-			c.Gaps = append(c.Gaps, source.Gap{Table: table, From: from, To: source.Position(fmt.Sprint("p", rng.IntN(4)))})
+			c.Gaps = append(c.Gaps, source.Gap{
+				Table: table, From: from, To: source.Position(fmt.Sprint("p", rng.IntN(4))),
+			})
 		}
 	}
 	return c

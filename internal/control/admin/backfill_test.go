@@ -25,7 +25,9 @@ type rendezvousRaft struct {
 	both  chan struct{}
 }
 
-func (m *rendezvousRaft) SaveBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
+func (m *rendezvousRaft) SaveBackfill(
+	ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap,
+) (raftstate.Backfill, error) {
 	if m.first.Swap(true) {
 		close(m.both)
 	}
@@ -43,18 +45,23 @@ func TestStartBackfill_StartsAllTablesConcurrentlyEvenIfClientDisconnects(t *tes
 	n := admintest.NewStreamingNode(t)
 	m := &n.Pipelines[0]
 	m.Backfills.Raft = &rendezvousRaft{Raft: n.Raft, both: make(chan struct{})}
-	left, leave := context.WithCancel(t.Context())
-	leave()
+
+	disconnected, disconnect := context.WithCancel(t.Context())
+	disconnect()
+
 	tables := []string{sourcetest.Items, sourcetest.Lines}
-	started, err := m.Backfills.StartBackfills(left, tables, api.StartBackfill{Rate: 5})
-	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(n.State("shop").Backfills) != 2 {
+	started, err := m.Backfills.StartBackfills(disconnected, tables, api.StartBackfill{Rate: 5})
+	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] ||
+		len(n.State("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
-	m.Backfills.Raft, m.Backfills.Rate = n.Raft, 1000
-	for rate, told := range map[int]bool{1000: false, 1001: true} {
+
+	m.Backfills.Raft = n.Raft
+	m.Backfills.Rate = 1000
+	for rate, capped := range map[int]bool{1000: false, 1001: true} {
 		got := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
-		if strings.Contains(got.Text, "capped at 1000 rows per second") != told {
-			t.Errorf("at %d rows a second: got %q", rate, got.Text)
+		if strings.Contains(got.Text, "capped at 1000 rows per second") != capped {
+			t.Errorf("at %d rows a second: got %q, want a note on the cap only above 1000", rate, got.Text)
 		}
 	}
 }
@@ -65,12 +72,15 @@ func TestCancelBackfill_ClearsTheErrorOfTheCanceledBackfill(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	id := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	store := n.Pipelines[0].Backfills
-	waits := store.View().Backfills[0]
-	waits.Error = "the user may not read items"
-	if _, err := store.Save(t.Context(), waits, nil); err != nil {
+	blocked := store.View().Backfills[0]
+	blocked.Error = "the user may not read items"
+
+	if _, err := store.Save(t.Context(), blocked, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.MustExecute(t, api.ChangeBackfillState{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
+
+	got := n.MustExecute(t, api.ChangeBackfillState{ID: id, Do: "cancel"}).Backfills[0]
+	if got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
 	}
 }
@@ -80,20 +90,25 @@ func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	store := n.Pipelines[0].Backfills
 	failed := backfill.Backfill{
-		Table: sourcetest.Items, Why: backfill.Requested, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
+		Table: sourcetest.Items, Why: backfill.Requested,
+		State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
 		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},
 	}
+
 	failed, err := store.Save(t.Context(), failed, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := n.ExecuteCommand(t.Context(), api.ChangeBackfillState{ID: failed.ID, Do: "resume"}); err == nil {
 		t.Error("got it resumed, want a refusal")
 	}
+
 	shown := api.Status{Backfills: n.MustExecute(t, api.ChangeBackfillState{ID: failed.ID, Do: "cancel"}).Backfills}
 	if got := health.Evaluate(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}
+
 	if got := store.View().Backfills[0]; got.State != backfill.Canceled || len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want it canceled, without gaps", got)
 	}

@@ -12,7 +12,8 @@ import (
 func TestDropPipeline_ReturnsSQLToDropLeftoverSlot(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	got := database.DropSlotAndPublicationSQL("shop", at)
-	if len(got) != 2 || !strings.Contains(got[0], "WHERE database = current_database()") || strings.Contains(got[0], "drop") {
+	if len(got) != 2 || !strings.Contains(got[0], "WHERE database = current_database()") ||
+		strings.Contains(got[0], "drop") {
 		t.Fatalf("got %q, want first a query for the slots of one database", got)
 	}
 
@@ -29,6 +30,6 @@ func TestDropPipeline_ReturnsSQLToDropLeftoverSlot(t *testing.T) {
 	}
 
 	if got := database.DropSlotAndPublicationSQL("shop", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"); got != nil {
-		t.Errorf("got %q of a MySQL, want nothing", got)
+		t.Errorf("got %q for MySQL, want nothing", got)
 	}
 }

@@ -29,7 +29,10 @@ func gapsOf(from, to, cause string) []api.Gap {
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {
-		gaps = append(gaps, api.Gap{Pipeline: "shop", Table: table, From: from, To: to, Cause: cause, Fix: fix, Closing: strings.HasPrefix(fix, "wait")})
+		gaps = append(gaps, api.Gap{
+			Pipeline: "shop", Table: table, From: from, To: to,
+			Cause: cause, Fix: fix, Closing: strings.HasPrefix(fix, "wait"),
+		})
 	}
 	return gaps
 }
@@ -50,35 +53,43 @@ func TestRecover_ResumesPipelineOnNewSlotAndRecordsMissedChanges(t *testing.T) {
 
 	n.Source.ForeignSlot = errors.New("the slot is not of this pipeline")
 	for _, o := range []api.Command{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
-		if _, err := n.ExecuteCommand(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
-			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
+		_, err := n.ExecuteCommand(t.Context(), o)
+		if err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
+			t.Errorf("%T with a foreign slot: got %v, want a refusal", o, err)
 		}
 		n.AwaitState(t, pipeline.Stopped)
 	}
+
 	n.Source.ForeignSlot = nil
 	result := n.MustExecute(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !reflect.DeepEqual(result.Left, n.Source.OldSlots) {
 		t.Errorf("got %q left, want %q", result.Left, n.Source.OldSlots)
 	}
-	if want := gapsOf("memory:1", "", "the slot does not exist"); !result.Done || !reflect.DeepEqual(result.Gaps, want) {
+	want := gapsOf("memory:1", "", "the slot does not exist")
+	if !result.Done || !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got done %t with gaps %+v, want %+v", result.Done, result.Gaps, want)
 	}
-	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline is streaming, backfills resend") {
+	if !strings.Contains(result.Text, "memory:1") ||
+		!strings.Contains(result.Text, "Once the pipeline is streaming, backfills resend") {
 		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
 	}
+
 	n.AwaitState(t, pipeline.Streaming)
 	n.CommitRow(t, 3, true)
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "3"}) {
 		t.Errorf("got %v published, want 1 and 3", got)
 	}
+
 	report := n.NewStatusCollector()
-	if got, want := report.Status(t.Context()).Gaps, append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
-		t.Errorf("got the gaps %+v, want %+v", got, want)
+	wantGaps := append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...)
+	if got := report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, wantGaps) {
+		t.Errorf("got the gaps %+v, want %+v", got, wantGaps)
 	}
 	if got := report.PipelineMetrics()["shop"]; got != (api.PipelineMetrics{GapsOpen: 2, RetainedBytes: 4096}) {
-		t.Errorf("got %+v, want 2 gaps and what the log says that it keeps", got)
+		t.Errorf("got %+v, want 2 gaps and the retained bytes", got)
 	}
-	if got := report.Status(t.Context()).Pipelines[0]; !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
+	got := report.Status(t.Context()).Pipelines[0]
+	if !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
 		t.Errorf("got %+v, want the covered tables and the position", got)
 	}
 }
@@ -90,17 +101,21 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
+
 	n.CommitRow(t, 1, false)
 	n.Start(t)
 	n.AwaitState(t, pipeline.Stopped)
+
 	result := n.MustExecute(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
-		t.Errorf("got %+v", result)
+		t.Errorf("got %+v, want it done with the existing slot", result)
 	}
+
 	n.Eventually(t, "the slot's log to be read", func() bool { return n.State("shop").Position == "memory:1" })
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published, want what the slot held", got)
 	}
+
 	report := n.NewStatusCollector()
 	want := gapsOf("", "memory:0", "the slot exists already")
 	if got := report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, want) {
@@ -130,17 +145,25 @@ func TestRecoverAndDropPipeline_KeepSlotThatPipelineDidNotCreate(t *testing.T) {
 	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
+
 	n.Start(t)
 	n.AwaitState(t, pipeline.Stopped)
-	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
-		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
+
+	got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if got.Code != http.StatusConflict ||
+		!strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
+		t.Errorf("got %+v, want a refusal because of the foreign slot", got)
 	}
+
 	n.AwaitState(t, pipeline.Stopped)
-	if result := n.MustExecute(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
+	result := n.MustExecute(t, api.Drop{Pipeline: "shop"})
+	if !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
-	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
-		t.Errorf("got %v, want the slot to be there still", err)
+
+	_, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState())
+	if kafkasync.ClassOf(err) != kafkasync.Stop {
+		t.Errorf("got %v, want the slot kept", err)
 	}
 }
 
@@ -161,14 +184,18 @@ func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 		})
 	}
 
-	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
-		t.Errorf("got %v, want it to say that nothing is skipped", got)
+	got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true})
+	if !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
+		t.Errorf("got %v, want a refusal because nothing would be skipped", got)
 	}
+
 	awaitNextStop()
 	_, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
-	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
+	if err == nil ||
+		!strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
+
 	awaitNextStop()
 	result := n.MustExecute(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
@@ -200,13 +227,19 @@ func rejectsUnneededOrInvalidRecovery(t *testing.T) {
 			"once this error is resolved: Kafka is away",
 		},
 		{"no way is named", pipeline.Stopped, errors.New("gone"), api.Recover{}, "exactly one"},
-		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
+		{
+			"two ways are named", pipeline.Stopped, errors.New("gone"),
+			api.Recover{NewSlot: true, SkipTo: "x"},
+			"exactly one",
+		},
 		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), api.Recover{SkipTo: "x"}, "accept_gap"},
 	}
+
 	n := admintest.NewNode(t) // which does not run: a command that is not refused would hang
 	n.Start(t)
 	n.Stop()
 	n.Peers = alwaysLeader{n.Raft}
+
 	for _, tt := range tests {
 		n.Pipelines[0].Status.SetState(tt.state, tt.err)
 		tt.command.Pipeline = "shop"
@@ -232,26 +265,33 @@ func TestSetPosition_RecordsMissedChangesOnlyWhenMovingForward(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	n.CommitRow(t, 1, true)
 	epoch := n.State("shop").Epoch
+
 	plan := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
 	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || n.State("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, n.State("shop").Epoch)
 	}
+
 	for _, at := range []string{"", "memory:1"} {
 		if got := n.ExpectRefusal(t, api.SetPosition{Pipeline: "shop", Position: at}); n.State("shop").Epoch != epoch {
-			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, n.State("shop").Epoch)
+			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted",
+				at, got, n.State("shop").Epoch)
 		}
 	}
+
 	from := string(n.InjectFatalError(t, "slow"))
 	n.CommitRow(t, 3, false)
 	on := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
-	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
+	want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward")
+	if !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
+
 	n.AwaitState(t, pipeline.Stopped)
 	n.CommitRow(t, 4, false)
 	n.Source.SeekSkipsNothing = true
 	back := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
-	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || n.State("shop").Position != "memory:4" {
+	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") ||
+		n.State("shop").Position != "memory:4" {
 		t.Errorf("got %+v at %s, want no gap", back, n.State("shop").Position)
 	}
 }
@@ -260,14 +300,18 @@ func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	command := api.ForgetTable{Pipeline: "shop", Table: sourcetest.Items}
-	if got := n.ExpectRefusal(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
-		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
+
+	refusal := n.ExpectRefusal(t, command)
+	if refusal.Code != http.StatusConflict || !strings.Contains(refusal.Fault.Fix, "{match: items, skip: true}") {
+		t.Errorf("got %d %v, want 409 and what to write into the file", refusal.Code, refusal)
 	}
+
 	n.Captured.Store(false)
 	command.DryRun = true
 	if got := n.MustExecute(t, command); got.Done || len(n.State("shop").Covered) != 2 {
 		t.Errorf("got %+v, %v covered, want a plan", got, n.State("shop").Covered)
 	}
+
 	command.DryRun = false
 	got := n.MustExecute(t, command)
 	if want := []string{"ALTER PUBLICATION p DROP TABLE items"}; !got.Done || !reflect.DeepEqual(got.Left, want) {
@@ -276,13 +320,17 @@ func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 	if covered := n.State("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
 		t.Errorf("got %v covered, want the other table", covered)
 	}
-	if got := n.ExpectRefusal(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
-		t.Errorf("got %d %v, want 404 and what is covered", got.Code, got)
+
+	refused := n.ExpectRefusal(t, command)
+	if refused.Code != http.StatusNotFound || !strings.Contains(refused.Fault.Fix, sourcetest.Lines) {
+		t.Errorf("got %d %v, want 404 and what is covered", refused.Code, refused)
 	}
+
 	command.Table = "order_linse"
 	if got := n.ExpectRefusal(t, command); got.Fault.Fix != "did you mean order_lines?" {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
+
 	command.Table = "public.v1.orders" // the name after a shell has removed its quotes
 	if got := n.ExpectRefusal(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
@@ -292,64 +340,91 @@ func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 func TestDrop_StopsPipelineUntilNodeRestarts(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
-	n.Source.Left, n.Source.OldSlots = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
+	n.Source.Left = []string{"DROP PUBLICATION p;"}
+	n.Source.OldSlots = []string{"DROP the earlier slot;"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	n.CommitRow(t, 1, true)
-	if got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.ConfirmedPosition() == "" || !strings.Contains(got.Text, "memory:1") {
+
+	got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true})
+	if got.Done || n.Source.ConfirmedPosition() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
-	got := n.MustExecute(t, api.Drop{Pipeline: "shop"})
-	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.ConfirmedPosition() != "" {
+
+	got = n.MustExecute(t, api.Drop{Pipeline: "shop"})
+	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) ||
+		n.Source.ConfirmedPosition() != "" {
 		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.ConfirmedPosition())
 	}
 	if p := n.State("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
 		t.Errorf("got %+v, want it forgotten", p)
 	}
+
 	s := n.Pipelines[0].Status.Snapshot(time.Now())
-	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
+	if s.State != pipeline.Stopped ||
+		!strings.Contains(fmt.Sprint(s.Err),
+			"was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
-	if _, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
-		t.Errorf("got %v from another order, want to hear that it was dropped", err)
+
+	_, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true})
+	if err == nil || !strings.Contains(err.Error(), "was dropped") {
+		t.Errorf("got %v from another command, want an error that the pipeline was dropped", err)
 	}
+
 	n.Stop()
 	n.CommitRow(t, 2, false)
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	n.CommitRow(t, 3, true)
+
 	report := n.NewStatusCollector()
-	if got, gaps := n.PublishedKeys(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
-		t.Errorf("got %v published and gaps %v, want it started over at the present", got, gaps)
+	keys := n.PublishedKeys()
+	gaps := report.Status(t.Context()).Gaps
+	if !reflect.DeepEqual(keys, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
+		t.Errorf("got %v published and gaps %v, want it started over at the present", keys, gaps)
 	}
 }
 
 func TestAdminCommand_SuggestsNameForUnknownPipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
+
+	for name, want := range map[string]string{
+		"shpo":  "did you mean shop?",
+		"other": "the pipelines in this node's config file are: shop",
+	} {
 		for _, o := range []api.Command{
-			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.ForgetTable{Pipeline: name}, api.Drop{Pipeline: name},
+			api.Recover{Pipeline: name, NewSlot: true},
+			api.SetPosition{Pipeline: name, Position: "x"},
+			api.ForgetTable{Pipeline: name},
+			api.Drop{Pipeline: name},
 		} {
 			if got := n.ExpectRefusal(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
 				t.Errorf("%#v: got %d %v, want 404 and %q", o, got.Code, got, want)
 			}
 		}
 	}
+
 	n.Pipelines[0].Name = "renamed" // renamed in the config file since
-	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
-		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
+	got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if !strings.Contains(got.Fault.What, "no longer in this node's config file") {
+		t.Errorf("got %v, want a refusal because the pipeline has left the config file", got)
 	}
 }
 
 func TestCloseGap_DeletesGapsUnlessDryRun(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	if got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
+
+	got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true})
+	if got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
-	got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
-	if left := n.State("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
+
+	got = n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	left := n.State("shop").Gaps
+	if !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
 		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
 	}
 }
@@ -359,6 +434,7 @@ func TestAdminCommand_RequiresLeader(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	id := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	n.Stop()
+
 	for _, o := range []api.Command{
 		api.Drop{Pipeline: "shop"},
 		// even though the pipeline's fault is unknown
@@ -381,16 +457,22 @@ func TestRecoverCommand_RestartsMySQLPipelineAtEndOfBinlog(t *testing.T) {
 	n.AwaitState(t, pipeline.Streaming)
 	n.CommitRow(t, 1, true)
 	n.LoseSlot(t)
-	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
-		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
+
+	got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+	if got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+		t.Errorf("got %d %v, want 400 and the fix --new-slot", got.Code, got)
 	}
+
 	result := n.MustExecute(t, api.Recover{Pipeline: "shop", NewSlot: true})
-	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") || len(result.Gaps) == 0 {
+	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") ||
+		len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
+
 	n.AwaitState(t, pipeline.Streaming)
-	if got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
-		t.Errorf("got %q, want no word of a slot", got.Text)
+	plan := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true})
+	if strings.Contains(plan.Text, "slot") || !strings.Contains(plan.Text, "nothing to remove") {
+		t.Errorf("got %q, want no mention of a slot", plan.Text)
 	}
 }
 
@@ -399,19 +481,25 @@ func TestDrop_KeepsSlotThatRenamedPipelineUses(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	n.CommitRow(t, 1, true)
 	n.Stop()
+
 	// the fake source does not let another pipeline adopt its slot
 	if err := n.Source.DropSlot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n.Name, n.Source.HasRemovedSlots, n.Source.Left = "store", true, []string{"what only a removal of the slot leaves"}
+	n.Name = "store"
+	n.Source.HasRemovedSlots = true
+	n.Source.Left = []string{"what only a removal of the slot leaves"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
+
 	for _, dry := range []bool{true, false} {
 		got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: dry})
-		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
+		if got.Done == dry || got.Left != nil ||
+			!strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}
 	}
+
 	if p := n.State("shop"); p.Position != "" {
 		t.Errorf("got %+v, want it forgotten", p)
 	}

@@ -15,30 +15,38 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.CommitRow(t, 1, true)
-	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
+
+	got := n.MustExecute(t, api.Pause{Pipeline: "shop"})
+	if !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
 		t.Errorf("got %+v, want the command that ends the pause", got)
 	}
 	n.AwaitState(t, pipeline.Paused)
 	n.CommitRow(t, 2, false)
+
 	n.Stop()
 	n.Start(t)
 	n.AwaitState(t, pipeline.Paused)
 	n.CommitRow(t, 3, false)
 	n.Eventually(t, "the log to be looked at", func() bool {
-		return strings.Contains(n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error, "at risk: log behind memory:1; to fix: kafkasync pipeline resume shop")
+		return strings.Contains(n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error,
+			"at risk: log behind memory:1; to fix: kafkasync pipeline resume shop")
 	})
+
 	report := n.NewStatusCollector()
-	if got := report.Status(t.Context()).Pipelines[0]; got.State != "waiting" || got.PausedSince == nil || got.Shown() != "paused" || got.Position != "memory:1" {
-		t.Errorf("got %+v, want it paused at its position, in a state that every release knows", got)
+	shop := report.Status(t.Context()).Pipelines[0]
+	if shop.State != "waiting" || shop.PausedSince == nil || shop.Shown() != "paused" || shop.Position != "memory:1" {
+		t.Errorf("got %+v, want it paused at its position, in a state that every release knows", shop)
 	}
 	if !report.PipelineMetrics()["shop"].Paused {
-		t.Error("want the metric to say that it is paused")
+		t.Error("got the metric Paused false, want true")
 	}
-	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
-		t.Errorf("got %+v, want no changes given up for a pause", got)
+
+	refusal := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true})
+	if !strings.Contains(refusal.Fault.What, "is paused") {
+		t.Errorf("got %+v, want a refusal because the pipeline is paused", refusal)
 	}
 	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
-		t.Errorf("got %+v, want the first pause to go on", got)
+		t.Errorf("got %+v, want the first pause kept", got)
 	}
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published during the pause, want only what came before", got)
@@ -49,23 +57,28 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := n.NewStatusCollector().Status(t.Context()); got.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")) {
-		t.Errorf("got %+v, want no pause and no gap", got)
+	status := n.NewStatusCollector().Status(t.Context())
+	if status.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(status.Gaps, snapshotGaps("memory:0")) {
+		t.Errorf("got %+v, want no pause and no gap", status)
 	}
 }
 
 func TestPausedPipeline_BecomesStoppedWhenItsWALIsLost(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
+
 	n.Source.GuardFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
 	n.MustExecute(t, api.Pause{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Stopped)
-	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
+
+	got := n.NewStatusCollector().Status(t.Context()).Pipelines[0]
+	if got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
 		t.Errorf("got %+v, want the loss shown, not the pause", got)
 	}
+
 	n.MustExecute(t, api.Drop{Pipeline: "shop"})
 	if since := n.Raft.PausedSince("shop"); !since.IsZero() {
-		t.Errorf("paused since %v, want a dropped pipeline to start over without the pause", since)
+		t.Errorf("got a pause since %v, want none after a drop", since)
 	}
 }
 
@@ -75,17 +88,22 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	n.CommitRow(t, 1, true)
 	n.InjectFatalError(t, "a message is too large")
-	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nafterwards, restart the nodes if you changed the config file\notherwise, if the pipeline stays stopped: kafkasync pipeline resume shop") {
-		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
+
+	const fix = "to fix: skip it\nafterwards, restart the nodes if you changed the config file\n" +
+		"otherwise, if the pipeline stays stopped: kafkasync pipeline resume shop"
+	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, fix) {
+		t.Errorf("got %q, want a fix that says how to resume", got)
 	}
+
 	n.NextFault.Store(nil)
 	if got := n.MustExecute(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
-		t.Errorf("got %+v, want it to go on", got)
+		t.Errorf("got %+v, want it resumed", got)
 	}
 	n.CommitRow(t, 2, true)
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
+
 	if got := n.MustExecute(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
 		t.Errorf("got %+v, want a pipeline that streams left alone", got)
 	}
@@ -94,20 +112,23 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 func TestPrimaryKeyCheck_KeepsRunningWhilePipelineIsPausedOrStopped(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
-	inspections := func(when string) {
+	awaitKeyCheck := func(when string) {
 		t.Helper()
 		before := n.Source.KeepWritableCalls.Load()
 		n.Eventually(t, "a look at the tables "+when, func() bool { return n.Source.KeepWritableCalls.Load() > before })
 	}
+
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	if calls := n.Source.KeepWritableCalls.Load(); calls != 0 {
-		t.Errorf("got %d looks while the pipeline streams, want none: the source does it", calls)
+		t.Errorf("got %d checks while the pipeline streams, want none: the source does them", calls)
 	}
+
 	n.MustExecute(t, api.Pause{Pipeline: "shop"})
-	inspections("during a pause")
+	awaitKeyCheck("during a pause")
+
 	n.MustExecute(t, api.Resume{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Streaming)
 	n.InjectFatalError(t, "a row that cannot be read")
-	inspections("after a stop")
+	awaitKeyCheck("after a stop")
 }

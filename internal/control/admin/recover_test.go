@@ -15,6 +15,7 @@ func TestRecoveryCause_TruncatesLongErrorText(t *testing.T) {
 	status := pipeline.NewStatus("shop")
 	fault := &kafkasync.Fault{What: strings.Repeat("ö", 2*maxCause), Risk: "all", Fix: "none"}
 	status.SetState(pipeline.Stopped, fmt.Errorf("opening the source: %w", fault))
+
 	cause, err := checkCanRecover(status.Snapshot(time.Now()), false)
 	if want := strings.Repeat("ö", maxCause) + "..."; err != nil || cause != want {
 		t.Errorf("got %q, %v, want %q", cause, err, want)

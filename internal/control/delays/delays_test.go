@@ -23,14 +23,14 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-const unnamedFor = time.Minute
+const unusedFor = time.Minute
 
 // memoryRegistry is an in-memory Registry.
 type memoryRegistry struct {
 	mu       sync.Mutex
 	pairs    []kafkasync.Pair
 	changed  chan struct{}
-	unnamed  bool // no pair is matched by a rule
+	unused   bool // no pair is matched by a rule
 	revision uint64
 	refuse   error // returned by UnregisterDelayedTopic
 }
@@ -44,6 +44,7 @@ func (b *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.pairs = pairs
 	b.revision++
 	close(b.changed)
@@ -53,21 +54,26 @@ func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 func (b *memoryRegistry) UnusedDelayedTopics() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.unnamed {
+
+	if !b.unused {
 		return nil, b.revision
 	}
 	return b.pairs, b.revision
 }
 
-func (b *memoryRegistry) UnregisterDelayedTopic(_ context.Context, topic string, delay time.Duration, revision uint64) error {
+func (b *memoryRegistry) UnregisterDelayedTopic(
+	_ context.Context, topic string, delay time.Duration, revision uint64,
+) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.refuse != nil {
 		return b.refuse
 	}
 	if revision != b.revision {
 		return raftstate.ErrChanged
 	}
+
 	for i, p := range b.pairs {
 		if p.Topic == topic && p.Delay == delay {
 			b.pairs = append(b.pairs[:i:i], b.pairs[i+1:]...)
@@ -82,13 +88,13 @@ func (b *memoryRegistry) UnregisterDelayedTopic(_ context.Context, topic string,
 
 // runnerFixture is an in-process Kafka and the delayers of one node.
 type runnerFixture struct {
-	t      *testing.T
-	cfg    kafka.Config
-	kafka  *kfake.Cluster
-	book   *memoryRegistry
-	delays *Runner
-	out    sink.Sink
-	seq    int64
+	t        *testing.T
+	cfg      kafka.Config
+	kafka    *kfake.Cluster
+	registry *memoryRegistry
+	delays   *Runner
+	out      sink.Sink
+	seq      int64
 }
 
 func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
@@ -98,13 +104,20 @@ func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	w := &runnerFixture{t: t, kafka: cluster, book: &memoryRegistry{changed: make(chan struct{})}}
-	w.cfg = kafka.Config{Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")}, Topics: kafka.Topics{Create: true, Partitions: 2}}
-	log, clock := slog.New(slog.DiscardHandler), delayer.NewClock(time.Now)
+
+	w := &runnerFixture{t: t, kafka: cluster, registry: &memoryRegistry{changed: make(chan struct{})}}
+	w.cfg = kafka.Config{
+		Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")},
+		Topics:  kafka.Topics{Create: true, Partitions: 2},
+	}
+	log := slog.New(slog.DiscardHandler)
+	clock := delayer.NewClock(time.Now)
 	open := func(ctx context.Context) (sink.Sink, error) {
 		return kafka.Open(ctx, w.cfg, kafka.Options{Appended: clock.ObserveBrokerTime})
 	}
-	if w.out, err = open(t.Context()); err != nil {
+
+	w.out, err = open(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -112,11 +125,21 @@ func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 			t.Error(err)
 		}
 	})
-	w.delays = &Runner{unregisterAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
+
+	openDelayer := func(delay time.Duration) (*delayer.Delayer, error) {
 		return delayer.New(delayer.Config{
-			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.DelayedTopics, Clock: clock, Logger: log, OpenSink: open,
+			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.registry.DelayedTopics,
+			Clock: clock, Logger: log, OpenSink: open,
 		})
-	}}
+	}
+	w.delays = &Runner{
+		unregisterAfter: unusedFor,
+		registry:        w.registry,
+		log:             log,
+		running:         map[time.Duration]*runningDelayer{},
+		open:            openDelayer,
+	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	ended := make(chan struct{})
 	go func() {
@@ -144,9 +167,11 @@ func (w *runnerFixture) publish(topic string, delay time.Duration) {
 	w.t.Helper()
 	w.seq++
 	m := kafkasync.Message{
-		Topic: topic, Key: []byte("1"), Value: []byte(`{"id":1}`), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.t",
+		Topic: topic, Key: []byte("1"), Value: []byte(`{"id":1}`),
+		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.t",
 		Seq: w.seq, Committed: time.Now(), Delay: delay,
 	}
+
 	if err := w.out.Publish(w.t.Context(), []kafkasync.Message{m}); err != nil {
 		w.t.Fatal(err)
 	}
@@ -182,23 +207,24 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		if !w.delays.hasNoPendingMessages(p) {
-			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshotDelayers(), p)
+			return fmt.Sprintf("got %+v, want no pending messages of %+v", w.delays.snapshotDelayers(), p)
 		}
 		return ""
 	})
 }
 
-func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
+func isDrained(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
 func TestRunner_DrainsDelayMessagesAfterDelayIsRemovedFromConfig(t *testing.T) {
 	w := newRunnerFixture(t)
-	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
+	w.registry.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
 	w.publish("waits", time.Hour)
+
 	w.awaitStatus("done", time.Second, "nothing waits", func(d api.Delay) bool {
 		for _, m := range w.delays.Metrics() {
 			if m.Topic == "done" && m.Resent == 1 {
-				return nothingWaits(d)
+				return isDrained(d)
 			}
 		}
 		return false
@@ -207,45 +233,51 @@ func TestRunner_DrainsDelayMessagesAfterDelayIsRemovedFromConfig(t *testing.T) {
 
 	w.awaitSettled(kafkasync.Pair{Topic: "done", Delay: time.Second})
 
-	since, now := map[topicAndDelay]time.Time{}, time.Now()
-	inspect := func(after time.Duration) []kafkasync.Pair {
+	since := map[topicAndDelay]time.Time{}
+	now := time.Now()
+	unregisterAt := func(after time.Duration) []kafkasync.Pair {
 		w.delays.unregisterUnusedDelays(t.Context(), since, now.Add(after))
-		pairs, _ := w.book.DelayedTopics()
+		pairs, _ := w.registry.DelayedTopics()
 		return pairs
 	}
-	if got := inspect(0); len(got) != 2 {
+	if got := unregisterAt(0); len(got) != 2 {
 		t.Fatalf("got %d pairs while the rules name both, want 2", len(got))
 	}
-	w.book.mu.Lock()
-	w.book.unnamed = true
-	w.book.mu.Unlock()
-	if got := inspect(time.Hour); len(got) != 2 {
-		t.Errorf("got %d pairs when nobody has named them only just, want 2", len(got))
+
+	w.registry.mu.Lock()
+	w.registry.unused = true
+	w.registry.mu.Unlock()
+	if got := unregisterAt(time.Hour); len(got) != 2 {
+		t.Errorf("got %d pairs that have only just become unused, want 2", len(got))
 	}
-	w.book.mu.Lock()
-	w.book.refuse = raftstate.ErrChanged
-	w.book.mu.Unlock()
-	if got := inspect(2 * time.Hour); len(got) != 2 {
+
+	w.registry.mu.Lock()
+	w.registry.refuse = raftstate.ErrChanged
+	w.registry.mu.Unlock()
+	if got := unregisterAt(2 * time.Hour); len(got) != 2 {
 		t.Errorf("got %d pairs after a release that was refused, want 2", len(got))
 	}
-	w.book.mu.Lock()
-	w.book.refuse = nil
-	w.book.mu.Unlock()
-	if got := inspect(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
-		t.Errorf("got %+v, want only the pair of which a message waits", got)
+
+	w.registry.mu.Lock()
+	w.registry.refuse = nil
+	w.registry.mu.Unlock()
+	if got := unregisterAt(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
+		t.Errorf("got %+v, want only the pair with a pending message", got)
 	}
+
 	w.awaitStatus("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })
 	w.awaitOnlyDelayer(time.Hour)
 }
 
 func TestRunner_StopsDelayMessagesForDeletedTopic(t *testing.T) {
 	w := newRunnerFixture(t)
-	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
-	w.book.unnamed = true
+	w.registry.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
+	w.registry.unused = true
 	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
+
 	since := map[topicAndDelay]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
 	w.delays.unregisterUnusedDelays(t.Context(), since, time.Now())
-	if pairs, _ := w.book.DelayedTopics(); len(pairs) != 0 {
+	if pairs, _ := w.registry.DelayedTopics(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
 	}
 }
@@ -255,20 +287,23 @@ func TestRunner_RunsOneDelayerPerRegisteredDelay(t *testing.T) {
 	if got := w.delays.Status(); len(got) != 0 {
 		t.Fatalf("got %+v before anything is known, want nothing", got)
 	}
+
 	entry := w.pair("t", time.Second)
-	w.book.set(entry)
+	w.registry.set(entry)
 	w.publish("t", time.Second)
 	w.awaitStatus("t", time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.Metrics()
 		return len(all) == 1 && all[0].Resent == 1
 	})
-	w.book.set(entry, w.pair("t", 2*time.Second))
+
+	w.registry.set(entry, w.pair("t", 2*time.Second))
 	w.publish("t", 2*time.Second)
 	w.awaitStatus("t", 2*time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.Metrics()
 		return len(all) == 2 && all[1].Resent == 1
 	})
-	w.book.set(w.pair("t", 2*time.Second))
+
+	w.registry.set(w.pair("t", 2*time.Second))
 	w.awaitOnlyDelayer(2 * time.Second)
 }
 
@@ -281,10 +316,14 @@ func TestRunner_AcknowledgingDoesNotResetLossCount(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.book.set(pair)
-	w.awaitStatus("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
 
-	if first, second := w.delays.AcknowledgeLostMessages(), w.delays.AcknowledgeLostMessages(); first != 1 || second != 0 {
+	w.registry.set(pair)
+	w.awaitStatus("t", time.Hour, "a lost message", func(d api.Delay) bool {
+		return d.Lost == 1 && d.Acknowledged == 0
+	})
+
+	first, second := w.delays.AcknowledgeLostMessages(), w.delays.AcknowledgeLostMessages()
+	if first != 1 || second != 0 {
 		t.Errorf("got %d and then %d losses acknowledged, want 1 and 0", first, second)
 	}
 	if got := w.delays.Status(); len(got) != 1 || got[0].Lost != 1 || got[0].Acknowledged != 1 {
@@ -296,9 +335,11 @@ func TestStatus_ShowsFixForRefusedSessionTimeout(t *testing.T) {
 	t.Parallel()
 	w := newRunnerFixture(t, kfake.GroupMinSessionTimeout(30*time.Second))
 
-	w.book.set(w.pair("products", time.Second))
+	w.registry.set(w.pair("products", time.Second))
 
-	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool { return strings.Contains(d.AsFault().Fix, "session.timeout.ms") })
+	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool {
+		return strings.Contains(d.AsFault().Fix, "session.timeout.ms")
+	})
 }
 
 func TestStatus_ShowsErrorOfDelayerThatHasNeverReachedItsGroup(t *testing.T) {
@@ -311,7 +352,9 @@ func TestStatus_ShowsErrorOfDelayerThatHasNeverReachedItsGroup(t *testing.T) {
 		return response, nil, true
 	})
 
-	w.book.set(w.pair("products", time.Second))
+	w.registry.set(w.pair("products", time.Second))
 
-	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool { return strings.Contains(d.AsFault().Fix, "--group test-delayer-") })
+	w.awaitStatus("products", time.Second, "the fix", func(d api.Delay) bool {
+		return strings.Contains(d.AsFault().Fix, "--group test-delayer-")
+	})
 }

@@ -21,10 +21,10 @@ import (
 const secret = "ann@example"
 
 // storedJSON returns the journal in Raft.
-func (w *world) storedJSON() string {
+func (w *fixture) storedJSON() string {
 	w.t.Helper()
 
-	zip, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(raftOf{w}.Events())))
+	zip, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(fakeRaft{w}.Events())))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -35,8 +35,8 @@ func (w *world) storedJSON() string {
 	return string(text)
 }
 
-// succeed makes the node the successor of a leader that has stored this journal.
-func (w *world) succeed(journal string) {
+// inheritJournal makes the node the successor of a leader that has stored this journal.
+func (w *fixture) inheritJournal(journal string) {
 	w.t.Helper()
 
 	var packed bytes.Buffer
@@ -60,20 +60,27 @@ func TestRecorder_StoresNoRowData(t *testing.T) {
 		&kafkasync.Fault{What: "the query fails", Err: servers, Fix: "correct the query"},
 		&condition.DocumentError{ID: secret, Err: io.EOF},
 	} {
-		simulate(t, func(w *world) {
-			ofEarlierRelease := api.Store{Name: "old", LastError: api.LastErrorOf(&kafkasync.Fault{What: "reading document " + secret, Fix: "wait"})}
+		simulate(t, func(w *fixture) {
+			ofEarlierRelease := api.Store{
+				Name:      "old",
+				LastError: api.LastErrorOf(&kafkasync.Fault{What: "reading document " + secret, Fix: "wait"}),
+			}
 
-			w.block(err, "search")
+			w.failStores(err, "search")
 			w.edit(func() {
 				w.status.Stores = append(w.status.Stores, ofEarlierRelease)
-				w.status.Pipelines = []api.Pipeline{{Name: "shop", State: "waiting", LastError: api.LastErrorOf(servers)}}
+				w.status.Pipelines = []api.Pipeline{{
+					Name: "shop", State: "waiting", LastError: api.LastErrorOf(servers),
+				}}
 			})
 			w.RecordCommand(api.ExplainDocument{Store: "search", ID: secret, Repair: true}, api.Result{}, time.Now())
-			w.RecordCommand(api.StartBackfill{Pipeline: "shop", Table: "public.users", Where: "email = " + secret}, api.Result{}, time.Now())
+			w.RecordCommand(api.StartBackfill{
+				Pipeline: "shop", Table: "public.users", Where: "email = " + secret,
+			}, api.Result{}, time.Now())
 			w.RecordForwarded([]api.Event{{Kind: api.EventCommand, Text: "An operator ran a command", Detail: secret}})
-			w.pass(time.Minute)
+			w.advance(time.Minute)
 
-			if got := len(w.ofKind(api.EventProblem)) + len(w.ofKind(api.EventCommand)); got < 5 {
+			if got := len(w.eventsOfKind(api.EventProblem)) + len(w.eventsOfKind(api.EventCommand)); got < 5 {
 				t.Errorf("%v: got %+v, want the problems and the commands", err, w.Events())
 			}
 			if got := fmt.Sprint(w.storedJSON(), w.currentStatus().Problems); strings.Contains(got, secret) {
@@ -99,14 +106,15 @@ func TestRecorder_ContinuesJournalOfEarlierRelease(t *testing.T) {
 		}
 	}`
 
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		replica := condition.Warnings(condition.ReplicaFails, "", kafkasync.Fault{What: "the replica is behind"})
-		w.succeed(journal)
-		w.show(api.Store{Name: "search"}, slices.Concat(condition.Of("", targetDown()), replica)...)
-		w.pass(10 * time.Minute)
+		w.inheritJournal(journal)
+		w.setStore(api.Store{Name: "search"}, slices.Concat(condition.Of("", targetDown()), replica)...)
+		w.advance(10 * time.Minute)
 
-		w.expect(api.EventProblem, "Store search is waiting: the target is down", "Store search: the replica is behind")
-		w.expect(api.EventResolved)
+		w.expectEvents(api.EventProblem, "Store search is waiting: the target is down",
+			"Store search: the replica is behind")
+		w.expectEvents(api.EventResolved)
 		if got := w.storedJSON(); strings.Contains(got, secret) {
 			t.Errorf("got %s, want the row data removed", got)
 		}
@@ -116,27 +124,30 @@ func TestRecorder_ContinuesJournalOfEarlierRelease(t *testing.T) {
 			}
 		}
 
-		w.show(api.Store{Name: "search"})
-		w.pass(time.Minute)
-		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down", "Resolved: Store search: the replica is behind")
+		w.setStore(api.Store{Name: "search"})
+		w.advance(time.Minute)
+		w.expectEvents(api.EventResolved, "Resolved: Store search is waiting: the target is down",
+			"Resolved: Store search: the replica is behind")
 	})
 }
 
 func TestRecorder_KeepsFirstTenantOpenWhenSecondFails(t *testing.T) {
 	failing := func(tenants ...string) condition.Condition {
 		text := condition.Text{What: "the query fails for " + human.DescribeTenants(tenants)}
-		return condition.Condition{Kind: condition.FailingTenants, Effect: condition.Stale, Tenants: tenants, Text: text}
+		return condition.Condition{
+			Kind: condition.FailingTenants, Effect: condition.Stale, Tenants: tenants, Text: text,
+		}
 	}
 
-	simulate(t, func(w *world) {
-		w.show(api.Store{Name: "search"}, failing("t2"))
-		w.pass(time.Minute)
+	simulate(t, func(w *fixture) {
+		w.setStore(api.Store{Name: "search"}, failing("t2"))
+		w.advance(time.Minute)
 		began := w.currentStatus().Problems[0].Since
 
-		w.show(api.Store{Name: "search"}, failing("t1", "t2"))
-		w.pass(time.Hour)
+		w.setStore(api.Store{Name: "search"}, failing("t1", "t2"))
+		w.advance(time.Hour)
 
-		w.expect(api.EventResolved)
+		w.expectEvents(api.EventResolved)
 		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(began) {
 			t.Errorf("got %+v, want one problem since %s", got, began)
 		}
@@ -144,50 +155,56 @@ func TestRecorder_KeepsFirstTenantOpenWhenSecondFails(t *testing.T) {
 }
 
 func TestRecorder_ResolvesEachConditionByItself(t *testing.T) {
-	held := condition.Condition{Kind: condition.HeldQuery, Effect: condition.NeedsApproval, Text: condition.Text{What: "the query is held"}}
+	held := condition.Condition{
+		Kind: condition.HeldQuery, Effect: condition.NeedsApproval, Text: condition.Text{What: "the query is held"},
+	}
 
-	simulate(t, func(w *world) {
-		w.show(api.Store{Name: "search"}, append(condition.Of("", targetDown()), held)...)
-		w.pass(time.Minute)
-		w.show(api.Store{Name: "search"}, held)
-		w.pass(time.Minute)
+	simulate(t, func(w *fixture) {
+		w.setStore(api.Store{Name: "search"}, append(condition.Of("", targetDown()), held)...)
+		w.advance(time.Minute)
+		w.setStore(api.Store{Name: "search"}, held)
+		w.advance(time.Minute)
 
-		w.expect(api.EventProblem, "Store search is waiting: the target is down", "Store search is waiting: the query is held")
-		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down")
+		w.expectEvents(api.EventProblem, "Store search is waiting: the target is down",
+			"Store search is waiting: the query is held")
+		w.expectEvents(api.EventResolved, "Resolved: Store search is waiting: the target is down")
 	})
 }
 
 func TestRecorder_RecordsDamageThatNoStatusHasShown(t *testing.T) {
 	const damaged = "Store search is damaged: documents are missing from its target"
 
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		for range 2 {
-			w.show(api.Store{Name: "search", DamagedAt: time.Now().Add(-3 * time.Second)})
-			w.pass(time.Hour)
+			w.setStore(api.Store{Name: "search", DamagedAt: time.Now().Add(-3 * time.Second)})
+			w.advance(time.Hour)
 		}
 		w.edit(func() { w.state.Term++ })
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 
-		w.expect(api.EventProblem, damaged, damaged)
-		w.expect(api.EventResolved, "Resolved: "+damaged, "Resolved: "+damaged)
+		w.expectEvents(api.EventProblem, damaged, damaged)
+		w.expectEvents(api.EventResolved, "Resolved: "+damaged, "Resolved: "+damaged)
 	})
 }
 
 func TestRecorder_KeepsOrderWithinOneSecond(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		before := len(w.Events())
 		next := func() time.Time {
-			w.pass(10 * time.Millisecond)
+			w.advance(10 * time.Millisecond)
 			return time.Now()
 		}
 
 		// The recorder learns of all three at once, and of the first command last.
 		w.RecordReload(true, "")
 		rebuilt, began := next(), next()
-		w.show(api.Store{Name: "search", Generation: "1", Filling: &api.StoreLoadProgress{Why: "an operator asked", Since: began}})
+		w.setStore(api.Store{
+			Name: "search", Generation: "1",
+			Filling: &api.StoreLoadProgress{Why: "an operator asked", Since: began},
+		})
 		w.RecordCommand(api.ManageStore{Store: "search", Do: "pause"}, api.Result{}, next())
 		w.RecordCommand(api.ManageStore{Store: "search", Do: "rebuild"}, api.Result{}, rebuilt)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 
 		var got []string
 		for _, e := range w.Events()[before+1:] {

@@ -21,8 +21,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// world is the Raft state and the status that the recorder of node a sees.
-type world struct {
+// fixture is the Raft state and the status that the recorder of node a sees.
+type fixture struct {
 	*events.Recorder
 
 	t *testing.T
@@ -37,67 +37,68 @@ type world struct {
 	storesOnError bool
 }
 
-// raftOf is the events.Raft of a world.
-type raftOf struct{ w *world }
+// fakeRaft is the events.Raft of a fixture.
+type fakeRaft struct{ w *fixture }
 
-func (r raftOf) Status() raftstate.Status {
+func (r fakeRaft) Status() raftstate.Status {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	return r.w.state
 }
 
-func (r raftOf) Events() string {
+func (r fakeRaft) Events() string {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	return r.w.stored
 }
 
-func (r raftOf) SaveEvents(_ context.Context, encoded string) error {
+func (r fakeRaft) SaveEvents(_ context.Context, encoded string) error {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 
-	if r.w.writes++; r.w.saveErr == nil || r.w.storesOnError {
+	r.w.writes++
+	if r.w.saveErr == nil || r.w.storesOnError {
 		r.w.stored = encoded
 	}
 	return r.w.saveErr
 }
 
-func (raftOf) ConfirmLeadership(context.Context) error { return nil }
+func (fakeRaft) ConfirmLeadership(context.Context) error { return nil }
 
 // AskLeader responds like a leader of an earlier release.
-func (raftOf) AskLeader(context.Context, []byte) ([]byte, error) {
+func (fakeRaft) AskLeader(context.Context, []byte) ([]byte, error) {
 	return nil, errors.New("this release does not support the request")
 }
 
-func (raftOf) AskNode(context.Context, string, []byte) ([]byte, error) {
+func (fakeRaft) AskNode(context.Context, string, []byte) ([]byte, error) {
 	return nil, raftstate.ErrNoResponse
 }
 
-func simulate(t *testing.T, scenario func(w *world)) {
+func simulate(t *testing.T, scenario func(w *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, state: raftstate.Status{ID: "a", Leader: "a", Term: 1}}
+		w := &fixture{t: t, state: raftstate.Status{ID: "a", Leader: "a", Term: 1}}
 		status := func(context.Context) (api.Status, error) { return w.currentStatus(), nil }
-		w.Recorder = events.New(raftOf{w}, status, slog.New(slog.DiscardHandler))
+		w.Recorder = events.New(fakeRaft{w}, status, slog.New(slog.DiscardHandler))
 
 		go w.Run(t.Context())
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		scenario(w)
 	})
 }
 
-func (w *world) pass(d time.Duration) {
+func (w *fixture) advance(d time.Duration) {
 	wait.For(w.t.Context(), d)
 	synctest.Wait()
 }
 
-func (w *world) edit(change func()) {
+func (w *fixture) edit(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change()
 }
 
-func (w *world) currentStatus() (status api.Status) {
+func (w *fixture) currentStatus() (status api.Status) {
 	w.edit(func() {
 		status = w.status
 		status.Stores = slices.Clone(status.Stores)
@@ -111,8 +112,8 @@ func (w *world) currentStatus() (status api.Status) {
 	return status
 }
 
-// block gives the named stores an error, and removes the other stores.
-func (w *world) block(err error, names ...string) {
+// failStores gives the named stores an error, and removes the other stores.
+func (w *fixture) failStores(err error, names ...string) {
 	var stores []api.Store
 	for _, name := range names {
 		s := api.Store{Name: name}
@@ -122,26 +123,26 @@ func (w *world) block(err error, names ...string) {
 	w.edit(func() { w.status.Stores = stores })
 }
 
-// show replaces the stores with one.
-func (w *world) show(s api.Store, conditions ...condition.Condition) {
+// setStore replaces the stores with one.
+func (w *fixture) setStore(s api.Store, conditions ...condition.Condition) {
 	s.SetConditions(append(condition.Set{}, conditions...))
 	w.edit(func() { w.status.Stores = []api.Store{s} })
 }
 
-func (w *world) countWrites() (n int) {
+func (w *fixture) countWrites() (n int) {
 	w.edit(func() { n = w.writes })
 	return n
 }
 
-func (w *world) ofKind(kind api.EventKind) []api.Event {
+func (w *fixture) eventsOfKind(kind api.EventKind) []api.Event {
 	return slices.DeleteFunc(w.Events(), func(e api.Event) bool { return e.Kind != kind })
 }
 
-func (w *world) expect(kind api.EventKind, want ...string) {
+func (w *fixture) expectEvents(kind api.EventKind, want ...string) {
 	w.t.Helper()
 
 	var got []string
-	for _, e := range w.ofKind(kind) {
+	for _, e := range w.eventsOfKind(kind) {
 		got = append(got, e.Text)
 	}
 	if !slices.Equal(got, want) {
@@ -152,19 +153,23 @@ func (w *world) expect(kind api.EventKind, want ...string) {
 func targetDown() error { return &kafkasync.Fault{What: "the target is down", Fix: "start it"} }
 
 func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
-	simulate(t, func(w *world) {
-		began, before := time.Now(), w.countWrites()
+	simulate(t, func(w *fixture) {
+		began := time.Now()
+		before := w.countWrites()
 
 		for i := range 100 {
 			warning := kafkasync.Fault{What: fmt.Sprintf("the replica is %.1f min behind", float64(i)/3)}
 			w.edit(func() {
-				w.status.Stores = []api.Store{{Name: "search", BehindSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning}}}
+				w.status.Stores = []api.Store{{
+					Name: "search", BehindSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning},
+				}}
 			})
-			w.pass(10 * time.Second)
+			w.advance(10 * time.Second)
 		}
 
 		problems := w.currentStatus().Problems
-		if len(problems) != 2 || problems[0].Since.Sub(began) > 10*time.Second || !problems[1].Since.Equal(problems[0].Since) {
+		if len(problems) != 2 || problems[0].Since.Sub(began) > 10*time.Second ||
+			!problems[1].Since.Equal(problems[0].Since) {
 			t.Errorf("got %+v, want two problems since %s", problems, began)
 		}
 		if got := w.countWrites() - before; got != 1 {
@@ -174,22 +179,22 @@ func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
 }
 
 func TestRecorder_TakesFlappingProblemForOne(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		before := w.countWrites()
 
 		for range 50 {
-			w.block(targetDown(), "search")
+			w.failStores(targetDown(), "search")
 			w.currentStatus()
-			w.pass(7 * time.Second)
-			w.block(nil)
-			w.pass(18 * time.Second)
+			w.advance(7 * time.Second)
+			w.failStores(nil)
+			w.advance(18 * time.Second)
 		}
 		ended := time.Now().Add(-18 * time.Second)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 
-		w.expect(api.EventProblem, "Store search is waiting: the target is down")
-		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down")
-		if got := w.ofKind(api.EventResolved)[0].Time; got.Before(ended) || got.Sub(ended) > 10*time.Second {
+		w.expectEvents(api.EventProblem, "Store search is waiting: the target is down")
+		w.expectEvents(api.EventResolved, "Resolved: Store search is waiting: the target is down")
+		if got := w.eventsOfKind(api.EventResolved)[0].Time; got.Before(ended) || got.Sub(ended) > 10*time.Second {
 			t.Errorf("got the end at %s, want %s", got, ended)
 		}
 		if got := w.countWrites() - before; got != 2 {
@@ -199,90 +204,93 @@ func TestRecorder_TakesFlappingProblemForOne(t *testing.T) {
 }
 
 func TestRecorder_KeepsRareEventsAmongFrequentOnes(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		w.RecordCommand(api.Pause{Pipeline: "shop"}, api.Result{}, time.Now())
-		w.block(targetDown(), "rare")
-		w.pass(time.Minute)
+		w.failStores(targetDown(), "rare")
+		w.advance(time.Minute)
 
 		for round := range 8 { // 480 events with a source each
 			for i := range 60 {
 				w.Record(api.Event{Kind: api.EventBackfill, Text: fmt.Sprint("Backfill ", round, "/", i)})
 			}
-			w.pass(time.Minute)
+			w.advance(time.Minute)
 		}
 		for range 30 {
-			w.block(targetDown(), "flapping")
-			w.pass(time.Minute)
-			w.block(nil)
-			w.pass(time.Minute)
+			w.failStores(targetDown(), "flapping")
+			w.advance(time.Minute)
+			w.failStores(nil)
+			w.advance(time.Minute)
 		}
 
 		flaps := slices.DeleteFunc(w.Events(), func(e api.Event) bool { return e.Store != "flapping" })
 		if got := len(w.Events()); got != 500 || len(flaps) != 20 {
 			t.Errorf("got %d events and %d of the flapping problem, want 500 and 20", got, len(flaps))
 		}
-		if got := w.ofKind(api.EventProblem)[0]; got.Store != "rare" {
+		if got := w.eventsOfKind(api.EventProblem)[0]; got.Store != "rare" {
 			t.Errorf("got %+v as the first problem, want that of the store rare", got)
 		}
-		w.expect(api.EventCommand, "An operator ran: kafkasync pipeline pause shop")
-		w.expect(api.EventLeader, "Node a became the leader")
+		w.expectEvents(api.EventCommand, "An operator ran: kafkasync pipeline pause shop")
+		w.expectEvents(api.EventLeader, "Node a became the leader")
 	})
 }
 
 func TestRecorder_SaysOneThingOnceForAllStores(t *testing.T) {
-	simulate(t, func(w *world) {
-		w.block(targetDown(), "a", "b")
-		w.pass(10 * time.Second)
-		w.block(targetDown(), "a", "b", "c")
-		w.pass(10 * time.Second)
+	simulate(t, func(w *fixture) {
+		w.failStores(targetDown(), "a", "b")
+		w.advance(10 * time.Second)
+		w.failStores(targetDown(), "a", "b", "c")
+		w.advance(10 * time.Second)
 
 		if got := w.currentStatus().Problems; len(got) != 3 || !got[2].Since.After(got[0].Since) {
 			t.Errorf("got %+v, want a problem for each store, with its own start", got)
 		}
 
-		w.block(nil)
-		w.pass(time.Minute)
-		w.expect(api.EventProblem, "Store a is waiting: the target is down (likewise b and c)")
-		w.expect(api.EventResolved, "Resolved: Store a is waiting: the target is down (likewise b and c)")
+		w.failStores(nil)
+		w.advance(time.Minute)
+		w.expectEvents(api.EventProblem, "Store a is waiting: the target is down (likewise b and c)")
+		w.expectEvents(api.EventResolved, "Resolved: Store a is waiting: the target is down (likewise b and c)")
 	})
 }
 
 func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		for _, load := range []*api.StoreLoadProgress{{}, nil} {
 			w.edit(func() {
 				w.status.Stores = []api.Store{{Name: "a", Generation: "1"}, {Name: "b", Generation: "1", Filling: load}}
 			})
-			w.pass(10 * time.Second)
+			w.advance(10 * time.Second)
 		}
 
-		w.expect(api.EventLoad, "Store a is fully loaded", "Store b began its initial load", "Store b is fully loaded")
+		w.expectEvents(api.EventLoad, "Store a is fully loaded",
+			"Store b began its initial load", "Store b is fully loaded")
 	})
 }
 
 func TestRecorder_KeepsLagOpenWhileOutageHidesIt(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", BehindSeconds: 90}} })
-		w.pass(time.Minute)
-		w.block(targetDown(), "search")
-		w.pass(10 * time.Minute)
-		w.expect(api.EventResolved)
+		w.advance(time.Minute)
+		w.failStores(targetDown(), "search")
+		w.advance(10 * time.Minute)
+		w.expectEvents(api.EventResolved)
 
-		w.block(nil)
-		w.pass(time.Minute)
-		if got := w.ofKind(api.EventResolved); len(got) != 2 {
+		w.failStores(nil)
+		w.advance(time.Minute)
+		if got := w.eventsOfKind(api.EventResolved); len(got) != 2 {
 			t.Errorf("got %+v, want the ends of the lag and the outage", got)
 		}
 	})
 }
 
 func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
-	simulate(t, func(w *world) {
-		paused := api.Store{Name: "search", PausedSince: new(time.Now()), LastError: api.LastError{Error: "it is paused"}}
+	simulate(t, func(w *fixture) {
+		paused := api.Store{
+			Name: "search", PausedSince: new(time.Now()), LastError: api.LastError{Error: "it is paused"},
+		}
 		w.edit(func() { w.status.Stores = []api.Store{paused} })
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 
-		w.block(targetDown(), "search")
+		w.failStores(targetDown(), "search")
 		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(time.Now()) {
 			t.Errorf("got %+v, want a problem since %s", got, time.Now())
 		}
@@ -290,76 +298,79 @@ func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
 }
 
 func TestRecorder_KeepsStartWhileNewLeaderCannotSeeProblemYet(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		stalled := []api.Consumer{{Group: "indexer", Behind: 5, IdleSeconds: 120}}
 		w.edit(func() { w.status.Consumers = stalled })
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 		want := w.currentStatus().Problems
 
 		w.edit(func() { w.state.Term, w.status.Consumers = 2, nil })
-		w.pass(140 * time.Second)
+		w.advance(140 * time.Second)
 		w.edit(func() { w.status.Consumers = stalled })
 
 		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(want[0].Since) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
-		w.expect(api.EventResolved)
+		w.expectEvents(api.EventResolved)
 	})
 }
 
 func TestRecorder_StoresEachEventOnceAfterFailedWrites(t *testing.T) {
 	for _, storesOnError := range []bool{false, true} {
-		simulate(t, func(w *world) {
+		simulate(t, func(w *fixture) {
 			w.edit(func() { w.saveErr, w.storesOnError = raftstate.ErrLeadershipLost, storesOnError })
 			w.RecordCommand(api.Acknowledge{}, api.Result{}, time.Now())
-			w.block(targetDown(), "search")
-			w.pass(time.Minute)
+			w.failStores(targetDown(), "search")
+			w.advance(time.Minute)
 
 			w.edit(func() { w.saveErr = nil })
-			w.pass(time.Minute)
+			w.advance(time.Minute)
 
-			w.Recorder = events.New(raftOf{w}, nil, nil) // knows only what is stored
-			w.expect(api.EventCommand, "An operator ran: kafkasync acknowledge")
-			w.expect(api.EventProblem, "Store search is waiting: the target is down")
+			w.Recorder = events.New(fakeRaft{w}, nil, nil) // knows only what is stored
+			w.expectEvents(api.EventCommand, "An operator ran: kafkasync acknowledge")
+			w.expectEvents(api.EventProblem, "Store search is waiting: the target is down")
 		})
 	}
 }
 
 func TestRecorder_HoldsEventsWhileLeaderRunsEarlierRelease(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		w.edit(func() { w.state.Leader, w.state.Term = "b", 2 })
 		w.RecordReload(true, "")
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 
 		w.edit(func() { w.state.Leader, w.state.Term = "a", 3 })
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 
-		stored := events.New(raftOf{w}, nil, nil).Events()
-		if !slices.ContainsFunc(stored, func(e api.Event) bool { return e.Kind == api.EventReload && time.Since(e.Time) > time.Hour }) {
+		stored := events.New(fakeRaft{w}, nil, nil).Events()
+		if !slices.ContainsFunc(stored, func(e api.Event) bool {
+			return e.Kind == api.EventReload && time.Since(e.Time) > time.Hour
+		}) {
 			t.Errorf("got %+v, want the reload of an hour ago", stored)
 		}
 	})
 }
 
 func TestRecorder_ReplacesUnreadableJournal(t *testing.T) {
-	simulate(t, func(w *world) {
+	simulate(t, func(w *fixture) {
 		w.edit(func() { w.stored = "not a journal" })
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 
-		w.expect(api.EventLeader, "Node a became the leader")
+		w.expectEvents(api.EventLeader, "Node a became the leader")
 	})
 }
 
 func TestRecorder_StoresNoCredentials(t *testing.T) {
 	const what = "cannot reach https://admin:s3cret@search/bulk?api_key=s3cret at all: redis://:s3@s3cret@cache is down"
 
-	simulate(t, func(w *world) {
-		w.block(&kafkasync.Fault{What: what, Fix: "start it"}, "search")
+	simulate(t, func(w *fixture) {
+		w.failStores(&kafkasync.Fault{What: what, Fix: "start it"}, "search")
 		w.RecordReload(false, "postgres://cdc:s3cret@db/shop is wrong")
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 
 		text, err := json.Marshal(w.Events())
-		if err != nil || strings.Contains(string(text), "s3cret") || !strings.Contains(string(text), "https://search/bulk") {
+		if err != nil || strings.Contains(string(text), "s3cret") ||
+			!strings.Contains(string(text), "https://search/bulk") {
 			t.Errorf("got %s and %v, want the URLs without credentials", text, err)
 		}
 	})

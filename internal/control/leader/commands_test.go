@@ -27,16 +27,20 @@ func TestDrop_WaitsUntilRemovedStoreHasStopped(t *testing.T) {
 				report := &record.Report{Process: "1"}
 				s.stores.Receive("search", report)
 				s.stores.SetStores(nil)
+
 				go func() {
 					for i := 0; i < tt.reports && wait.For(t.Context(), time.Second); i++ {
 						s.stores.Receive("search", report)
 					}
 				}()
+
 				began := time.Now()
 				err := s.awaitRemovedStoreStopped(t.Context(), "search")
 				live := s.stores.Live("search")
-				if took := time.Since(began).Round(time.Second); err != nil || len(live) != tt.wantLive || took != tt.wantTook {
-					t.Errorf("got %v and %d processes after %v, want %d after %v", err, len(live), took, tt.wantLive, tt.wantTook)
+				took := time.Since(began).Round(time.Second)
+				if err != nil || len(live) != tt.wantLive || took != tt.wantTook {
+					t.Errorf("got %v and %d processes after %v, want %d after %v",
+						err, len(live), took, tt.wantLive, tt.wantTook)
 				}
 			})
 		})

@@ -33,28 +33,41 @@ func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
 
 func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	w := newLeaderFixture(t)
-	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
+	peer := &withPeer{w.records, raftstate.PausesSince}
+	shop := &w.pipelines[0]
 	w.records = peer
-	shop.Dependencies = dependency.New(dependency.Config{Router: new(route.Router), Logger: slog.New(slog.DiscardHandler)})
+	shop.Dependencies = dependency.New(dependency.Config{
+		Router: new(route.Router), Logger: slog.New(slog.DiscardHandler),
+	})
+
 	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true}
 	gen := w.sendReport(r).Record.Next
-	if !w.mustWaitForTableCapture("search", gen, &r, shop) || w.mustWaitForTableCapture("search", gen, &record.Report{}, shop) {
-		t.Error("want that a fill waits for dependencies only if its process derives them")
+	if !w.mustWaitForTableCapture("search", gen, &r, shop) ||
+		w.mustWaitForTableCapture("search", gen, &record.Report{}, shop) {
+		t.Error("got the wrong decision, want a load to wait for dependencies only if its process derives them")
 	}
 
 	r.Event = &record.Event{Generation: gen.Name, Trace: &source.Trace{Fingerprint: "a"}}
-	if gen = w.sendReport(r).Record.Next; gen.Trace != nil || !strings.Contains(gen.Passes.Regular, "node b") || w.mustWaitForTableCapture("search", gen, &r, shop) {
+	gen = w.sendReport(r).Record.Next
+	if gen.Trace != nil || !strings.Contains(gen.Passes.Regular, "node b") ||
+		w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", gen)
 	}
 
 	peer.level = raftstate.Level
-	if gen = w.sendReport(r).Record.Next; gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
+	gen = w.sendReport(r).Record.Next
+	if gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)
 	}
-	if generations := w.GenerationsOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.GenerationsOfPipeline("other")) > 0 {
-		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", generations)
+
+	generations := w.GenerationsOfPipeline("shop")
+	if len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) ||
+		len(w.GenerationsOfPipeline("other")) > 0 {
+		t.Fatalf("got the generations %+v, want that of the store, for its pipeline alone", generations)
 	}
-	if err := w.RequestReconciliation(t.Context(), &w.GenerationsOfPipeline("shop")[0], "why", source.Commit{Xid: 7}, source.TenantScope{}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
+	generation := &w.GenerationsOfPipeline("shop")[0]
+	err := w.RequestReconciliation(t.Context(), generation, "why", source.Commit{Xid: 7}, source.TenantScope{})
+	if err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }
@@ -64,5 +77,6 @@ func TestStatus_WarnsIfChangesToJoinedTablesDoNotReachStore(t *testing.T) {
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true})
+
 	w.expectFault("does not track the joined tables of the store's query yet")
 }

@@ -69,7 +69,9 @@ func TestDrop_RefusesWhileStoresSectionIsInvalid(t *testing.T) {
 		before := w.raft.EncodedStoreState("search")
 
 		_, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "drop"})
-		for _, want := range []string{"may still be in use", "the stores section of the config file has an error", "kafkasync check"} {
+		for _, want := range []string{
+			"may still be in use", "the stores section of the config file has an error", "kafkasync check",
+		} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want a refusal with %q", err, want)
 			}

@@ -47,7 +47,9 @@ func (w *leaderFixture) startLeader(since time.Time) {
 }
 
 func definitionWith(query string) record.Definition {
-	return record.Definition{Hash: query, Pipeline: "shop", Table: "public.t", InPlace: strings.HasPrefix(query, "redis")}
+	return record.Definition{
+		Hash: query, Pipeline: "shop", Table: "public.t", InPlace: strings.HasPrefix(query, "redis"),
+	}
 }
 
 func (w *leaderFixture) sendReport(r record.Report) record.Answer {
@@ -91,9 +93,12 @@ func (w *leaderFixture) expectFault(want string) {
 func TestReindex_WaitsUntilAllProcessesHaveNewQuery(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
-	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestGeneration() != nil {
+
+	got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")})
+	if got.Record.NewestGeneration() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
+
 	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}
 	w.expectFault("different config files")
 	steps = append(steps, w.reportQuery("1", "new"))
@@ -106,10 +111,12 @@ func TestReindex_WaitsUntilAllProcessesHaveNewQuery(t *testing.T) {
 	if got, want := fmt.Sprint(steps), "[old old old new new new]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+
 	for process, want := range map[string]bool{"2": true, "3": false} {
 		query := map[string]string{"2": "new", "3": "old"}[process]
-		if got := w.sendReport(record.Report{Process: process, Definition: definitionWith(query)}).InCharge; got != want {
-			t.Errorf("process %s: got in charge: %t, want that only for the one with the newest fill's file", process, got)
+		got := w.sendReport(record.Report{Process: process, Definition: definitionWith(query)}).InCharge
+		if got != want {
+			t.Errorf("process %s: got in charge %t, want %t", process, got, want)
 		}
 	}
 }
@@ -118,7 +125,7 @@ func TestChooseProcessInCharge_PrefersReadyProcess(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("2", "query")
 	if w.sendReport(record.Report{Process: "1", Definition: definitionWith("query")}).InCharge {
-		t.Error("got the process in charge that is not ready, want the other")
+		t.Error("got the unready process in charge, want the other")
 	}
 	if !w.sendReport(record.Report{Process: "2", Definition: definitionWith("query"), Ready: true}).InCharge {
 		t.Error("got nobody in charge, want the process that is ready")
@@ -128,21 +135,33 @@ func TestChooseProcessInCharge_PrefersReadyProcess(t *testing.T) {
 func TestStatus_IncludesPipelineLag(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
-	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
-		status := api.Status{Pipelines: []api.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
+	for state, want := range map[string]string{
+		"streaming": "filling 40",
+		"stopped":   "waiting 40",
+		"waiting":   "waiting 40",
+	} {
+		status := api.Status{
+			Pipelines: []api.Pipeline{
+				{Name: "other", State: "stopped", LagSeconds: 90},
+				{Name: "shop", State: state, LagSeconds: 40},
+			},
+		}
 		w.Reporter.AddStoresToStatus(&status)
 		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
-			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s", state, got.State, got.BehindSeconds, want)
+			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s",
+				state, got.State, got.BehindSeconds, want)
 		}
 	}
 }
 
 func TestStatus_HidesConsumerGroupsOfOldReindexes(t *testing.T) {
 	w := newLeaderFixture(t)
-	status := api.Status{Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
+	status := api.Status{
+		Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}},
+	}
 	w.Reporter.AddStoresToStatus(&status)
 	if got := status.Consumers; len(got) != 1 || got[0].Group != "k-store-search-by-hand" {
-		t.Errorf("got the consumers %+v, want only the one that is no fill", got)
+		t.Errorf("got the consumers %+v, want only the one that belongs to no reindex", got)
 	}
 }
 
@@ -150,9 +169,11 @@ func TestUnchangedStatusReport_CausesNoRaftWrite(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
 	before := w.raft.Status().Applied
+
 	for range 50 {
 		w.reportQuery("1", "old")
 	}
+
 	if got := w.raft.Status().Applied - before; got > 10 { // Raft has entries of its own
 		t.Errorf("got %d entries in the Raft log for 50 reports, want none", got)
 	}
@@ -163,6 +184,7 @@ func (w *leaderFixture) startGeneration(query string) backfill.Backfill {
 	w.t.Helper()
 	w.reportQuery("1", query)
 	w.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Backfilling, 999 })
+
 	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next
 	all := w.pipelines[0].Backfills.View().Backfills
 	if last := all[len(all)-1]; last.ID == next.Backfill && last.For == "k-store-search-"+next.Name {
@@ -174,12 +196,15 @@ func (w *leaderFixture) startGeneration(query string) backfill.Backfill {
 
 // setBackfillState changes a backfill as its worker or an operator would, and returns the
 // generation's resulting stage.
-func (w *leaderFixture) setBackfillState(b *backfill.Backfill, query string, state backfill.State, rows int64, fault *kafkasync.Fault) record.Stage {
+func (w *leaderFixture) setBackfillState(
+	b *backfill.Backfill, query string, state backfill.State, rows int64, fault *kafkasync.Fault,
+) record.Stage {
 	w.t.Helper()
 	b.State, b.Rows = state, rows
 	b.SetFault(fault)
 	var err error
-	if *b, err = w.pipelines[0].Backfills.Save(w.t.Context(), *b, nil); err != nil {
+	*b, err = w.pipelines[0].Backfills.Save(w.t.Context(), *b, nil)
+	if err != nil {
 		w.t.Fatal(err)
 	}
 	return w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next.Stage
@@ -188,13 +213,18 @@ func (w *leaderFixture) setBackfillState(b *backfill.Backfill, query string, sta
 func TestStatus_ExplainsStalledBackfill(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startGeneration("old")
+
 	w.expectFault("filling[]")
+
 	w.setBackfillState(&b, "old", backfill.Running, 0, &kafkasync.Fault{What: "no right to read", Fix: "GRANT SELECT"})
 	w.expectFault("GRANT SELECT")
+
 	w.setBackfillState(&b, "old", backfill.Paused, 5, nil)
 	w.expectFault("kafkasync backfill resume")
+
 	w.setBackfillState(&b, "old", backfill.Canceled, 5, nil)
 	w.expectFault("kafkasync store rebuild search")
+
 	if got := w.setBackfillState(&b, "old", backfill.Done, 10, nil); got != record.Sent {
 		t.Errorf("got the stage %s, want sent", got)
 	}
@@ -224,27 +254,34 @@ func TestInPlaceReindex_BlocksMassDeleteAfterSourceTableWasEmptied(t *testing.T)
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Backfilling {
-		t.Errorf("got the stage %s, want that the sweep waits", got)
+		t.Errorf("got the stage %s, want the sweep held", got)
 	}
 	w.expectFault("public.t has shrunk from 1,000 to 3 rows")
+
 	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
+
 	b = w.startGeneration("redis")
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
-		t.Errorf("got the stage %s after an order, want sent", got)
+		t.Errorf("got the stage %s after a rebuild, want sent", got)
 	}
 }
 
 func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	w := newLeaderFixture(t)
-	b, adopt := w.startReloadAfterLoss(), api.ManageStore{Store: "search", Do: "adopt"}
+	b := w.startReloadAfterLoss()
+	adopt := api.ManageStore{Store: "search", Do: "adopt"}
+
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while no hold is displayed")
 	}
+
 	w.setBackfillState(&b, "redis", backfill.Done, 3, nil)
 	w.expectFault("kafkasync store adopt search")
-	if result, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil || !strings.Contains(result.Text, "approves the deletes at the end of the reindex") {
+
+	result, err := w.ExecuteStoreCommand(t.Context(), adopt)
+	if err != nil || !strings.Contains(result.Text, "approves the deletes at the end of the reindex") {
 		t.Fatalf("got %+v and %v, want the approved action named", result, err)
 	}
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
@@ -257,14 +294,20 @@ func TestReindex_NeedsNoApprovalIfTargetHasAlreadyShrunk(t *testing.T) {
 	b := w.startReloadAfterLoss()
 	w.setBackfillState(&b, "redis", backfill.Done, 300, nil)
 	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith("redis")}).Record.Next.Name
+
 	for _, c := range []struct {
 		documents int64
 		want      record.Stage
 		rows      int64
 	}{{-1, record.Backfilling, 1000}, {601, record.Backfilling, 1000}, {600, record.Sent, 300}} {
-		got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("redis"), Generations: map[string]record.Progress{next: {Documents: c.documents}}}).Record
+		got := w.sendReport(record.Report{
+			Process:     "1",
+			Definition:  definitionWith("redis"),
+			Generations: map[string]record.Progress{next: {Documents: c.documents}},
+		}).Record
 		if got.Next.Stage != c.want || got.Rows != c.rows {
-			t.Errorf("with %d documents for 300 rows: got the stage %s and %d rows, want %s and %d", c.documents, got.Next.Stage, got.Rows, c.want, c.rows)
+			t.Errorf("with %d documents for 300 rows: got the stage %s and %d rows, want %s and %d",
+				c.documents, got.Next.Stage, got.Rows, c.want, c.rows)
 		}
 	}
 }
@@ -277,12 +320,19 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 		served = r.Next.Name
 		r.ApplyStoreEvent(&record.Event{Generation: served, Served: true}, time.Now())
 	})
+
 	w.expectFault("following[]")
-	if got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
+	got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300})
+	if got.BehindSeconds != 300 {
 		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
 	}
+
 	w.reportQuery("2", "new") // differing config files do not block a repair
-	answer := w.sendReport(record.Report{Process: "1", Definition: definitionWith("old"), Event: &record.Event{Generation: served, Outdated: "it was deleted"}})
+	answer := w.sendReport(record.Report{
+		Process:    "1",
+		Definition: definitionWith("old"),
+		Event:      &record.Event{Generation: served, Outdated: "it was deleted"},
+	})
 	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
 		t.Errorf("got the next fill %+v, want one of the same query", next)
 	}
@@ -300,9 +350,11 @@ func TestChartSamples_IncludeWritesOfAllProcesses(t *testing.T) {
 		r.Definition = definitionWith("query")
 		w.sendReport(r)
 	}
+
 	if got := w.Reporter.ChartSamples(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
 		t.Errorf("got %+v, want 42 documents and a lag of 3 s", got)
 	}
+
 	if got := w.Reporter.ChartSamples(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
 		t.Errorf("got %+v without a process, want the lag unknown", got)
 	}
@@ -311,9 +363,15 @@ func TestChartSamples_IncludeWritesOfAllProcesses(t *testing.T) {
 func TestStoreStatus_ShowsSuggestedRemedyIfPipelineIsStopped(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
+
 	const fix = "kafkasync recover shop --new-slot"
-	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
-	if w.Reporter.AddStoresToStatus(&status); status.Stores[0].AsFault().Fix != fix {
+	status := api.Status{
+		Pipelines: []api.Pipeline{{
+			Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix}),
+		}},
+	}
+	w.Reporter.AddStoresToStatus(&status)
+	if status.Stores[0].AsFault().Fix != fix {
 		t.Errorf("got %q, want %q", status.Stores[0].AsFault().Fix, fix)
 	}
 }

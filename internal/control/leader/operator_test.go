@@ -16,9 +16,12 @@ func TestRefineReason_PrefersKnownCauses(t *testing.T) {
 		record.ReasonPass:     {Reconciliation: &api.Reconciliation{Regular: "the clock"}},
 		record.ReasonRejected: {MoreRefused: true},
 	} {
-		stale, current := record.Explanation{Reason: record.ReasonDrift}, record.Explanation{Reason: record.ReasonCurrent}
+		stale := record.Explanation{Reason: record.ReasonDrift}
+		current := record.Explanation{Reason: record.ReasonCurrent}
+
 		refineReason(&stale, &store)
-		if refineReason(&current, &store); stale.Reason != want || current.Reason != record.ReasonCurrent {
+		refineReason(&current, &store)
+		if stale.Reason != want || current.Reason != record.ReasonCurrent {
 			t.Errorf("got %s and %s, want %s and current", stale.Reason, current.Reason, want)
 		}
 	}
@@ -29,19 +32,24 @@ func TestBackfillLead_IsBoundedAndKeepsStoreBusy(t *testing.T) {
 	for _, perSecond := range []int64{100, 2000, 50_000} {
 		var lead backfillLead
 		var queued int64
+
 		for second := range int64(60) {
 			now := time.Unix(second, 0)
 			for lead.hasRoom(false, now) {
 				lead.move(page, 0, now)
 				queued += page
 			}
+
 			if queued > max(minLeadRows, 4*perSecond)+page || second > 10 && queued < perSecond {
-				t.Fatalf("got %d queued rows after %d s, want one to four seconds of %d rows each", queued, second, perSecond)
+				t.Fatalf("got %d queued rows after %d s, want one to four seconds of %d rows each",
+					queued, second, perSecond)
 			}
+
 			applied := min(queued, perSecond)
 			lead.move(0, applied, now)
 			queued -= applied
 		}
+
 		lead.move(1e6, 0, time.Unix(60, 0))
 		if later := time.Unix(70, 0); lead.hasRoom(false, later) || !lead.hasRoom(true, later) {
 			t.Error("got the wrong room after uncounted rows, want room only once the store is idle")

@@ -13,10 +13,13 @@ func TestInstallationID_SurvivesStoreDropAndRestart(t *testing.T) {
 	w := newLeaderFixture(t)
 	report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true}
 	id := w.sendReport(report).Installation
+
 	w.editRecord(func(r *record.Record) { *r = record.Record{} })
 	w.stop()
 	w.startLeader(time.Now())
-	if got, other := w.sendReport(report).Installation, newLeaderFixture(t).sendReport(report).Installation; got != id || other == id {
+
+	got, other := w.sendReport(report).Installation, newLeaderFixture(t).sendReport(report).Installation
+	if got != id || other == id {
 		t.Errorf("got %q after %q, and %q elsewhere, want one id for each installation", got, id, other)
 	}
 }
@@ -38,6 +41,7 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 		report.Foreign = true
 		report.LastError = &kafkasync.Fault{What: "the index belongs to another store"}
 		report.Definition.Place = "index products"
+
 		if err := allow(w, report); err != nil {
 			t.Fatal(err)
 		}
@@ -45,10 +49,12 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 		if !answer.TakeOver || answer.Record.Next.Adopt {
 			t.Errorf("%s: got %+v, want the takeover allowed, and the delete guard in force", name, answer)
 		}
+
 		report.Event = &record.Event{Generation: answer.Record.Next.Name, Served: true}
 		w.sendReport(report)
 		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.ReasonManualRebuild })
-		if answer = w.sendReport(report); answer.TakeOver || answer.Record.Next == nil {
+		answer = w.sendReport(report)
+		if answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)
 		}
 	}

@@ -17,6 +17,7 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 		r.Generations[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
 		return w.sendReport(r).Record.Served
 	}
+
 	w.reportQuery("1", "http")
 	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next, r.Rows = r.Next, nil, 1000
@@ -25,41 +26,58 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	if gen := report(0); gen.Passes.Current != nil {
 		t.Fatalf("got %+v, want no regular pass within an hour of the fill", gen.Passes)
 	}
+
 	w.editRecord(func(r *record.Record) { r.Served.RequestReconciliation("public.tags has changed", source.Commit{}) })
-	gen, backfills := report(time.Minute), w.pipelines[0].Backfills
+	gen := report(time.Minute)
+	backfills := w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != gen.Passes.Current.Backfill || b.For != record.ConsumerGroupName("k", "search", gen.Name) || !gen.Passes.MustPostponeSweep() {
+	if b.ID != gen.Passes.Current.Backfill || b.For != record.ConsumerGroupName("k", "search", gen.Name) ||
+		!gen.Passes.MustPostponeSweep() {
 		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, gen.Passes.Current)
 	}
+
 	b.State, b.Rows = backfill.Done, 3
 	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
 		t.Fatal(err)
 	}
-	if gen = report(0); gen.Passes.DeletesAwaitingApproval() != 997 || !gen.Passes.MustPostponeSweep() {
-		t.Errorf("got %+v, want that an emptied table holds the sweep", gen.Passes.Last)
+	gen = report(0)
+	if gen.Passes.DeletesAwaitingApproval() != 997 || !gen.Passes.MustPostponeSweep() {
+		t.Errorf("got %+v, want the sweep held for an emptied table", gen.Passes.Last)
 	}
+
 	w.expectFault("kafkasync store adopt search")
 	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
-	if gen = report(0); gen.Passes.MustPostponeSweep() {
+	gen = report(0)
+	if gen.Passes.MustPostponeSweep() {
 		t.Errorf("got %+v after adopt, want the sweep released", gen.Passes.Last)
 	}
 }
 
 func TestFullResend_PausesLongerAfterSlowRun(t *testing.T) {
 	ended := time.Now()
-	gen := &record.Generation{Passes: record.ReconciliationState{Requested: &record.Request{}, Last: &record.ReconciliationRun{Began: ended.Add(-time.Minute), Ended: ended}}}
+	gen := &record.Generation{
+		Passes: record.ReconciliationState{
+			Requested: &record.Request{},
+			Last:      &record.ReconciliationRun{Began: ended.Add(-time.Minute), Ended: ended},
+		},
+	}
 	gen.Passes.Last.Checked = 1000
+
 	if !isTimeToResendAllRows(gen, 0.05, ended.Add(time.Minute)) {
-		t.Error("want no long pause after a pass of few rows that has waited for its receiver")
+		t.Error("got a long pause after a pass of few rows that waited for its receiver, want none")
 	}
+
 	gen.Passes.Last.Checked = 100_000
-	if isTimeToResendAllRows(gen, 0.05, ended.Add(18*time.Minute)) || !isTimeToResendAllRows(gen, 0.05, ended.Add(20*time.Minute)) {
-		t.Error("want a pause of 19 minutes after a pass of one")
+	if isTimeToResendAllRows(gen, 0.05, ended.Add(18*time.Minute)) ||
+		!isTimeToResendAllRows(gen, 0.05, ended.Add(20*time.Minute)) {
+		t.Error("got another pause after a pass of one minute, want 19 minutes")
 	}
-	if gen.Sweep = 1; isTimeToResendAllRows(gen, 0.05, ended.Add(time.Hour)) {
-		t.Error("want no pass before the last one's sweep")
+
+	gen.Sweep = 1
+	if isTimeToResendAllRows(gen, 0.05, ended.Add(time.Hour)) {
+		t.Error("got a pass before the last one's sweep, want none")
 	}
 }
 
@@ -70,10 +88,12 @@ func TestOperatorApproval_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")
 	}
+
 	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less")}
 	shrinks.Shrinks = true
 	w.sendReport(shrinks)
-	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
+	_, err := w.ExecuteStoreCommand(t.Context(), adopt)
+	if err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
 		t.Errorf("got %v, want the new query adopted", err)
 	}
 }
@@ -87,10 +107,14 @@ func TestUnlistedRejections_AreRetriedByPassIfTargetCanBeRead(t *testing.T) {
 			r.Served.MoreRefused = true
 		})
 
-		gen := w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Verifiable: readable}).Record.Served
-		pass, resends := gen.Passes.Requested != nil, len(w.pipelines[0].Backfills.View().Backfills) > 0
+		gen := w.sendReport(record.Report{
+			Process: "1", Definition: definitionWith("query"), Verifiable: readable,
+		}).Record.Served
+		pass := gen.Passes.Requested != nil
+		resends := len(w.pipelines[0].Backfills.View().Backfills) > 0
 		if gen.MoreRefused || pass != readable || resends == readable {
-			t.Errorf("readable %t: got more rejections %t, a pass %t and a resend %t, want only one retry", readable, gen.MoreRefused, pass, resends)
+			t.Errorf("readable %t: got more rejections %t, a pass %t and a resend %t, want only one retry",
+				readable, gen.MoreRefused, pass, resends)
 		}
 	}
 }

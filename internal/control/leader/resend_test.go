@@ -14,9 +14,11 @@ func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
 	}
-	if known.ResetIfBrokerChanged("", time.Now(), nil); known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
+	known.ResetIfBrokerChanged("", time.Now(), nil)
+	if known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
 		t.Fatalf("got %+v, want no change while a real Kafka stays", known)
 	}
+
 	for _, id := range []string{"first", "second", ""} {
 		known.ResetIfBrokerChanged(id, time.Now(), nil)
 		for _, gen := range known.ActiveGenerations() {
@@ -25,8 +27,10 @@ func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 			}
 			gen.Stage = record.Sent
 		}
+
 		known.ApplyStoreEvent(&record.Event{Generation: "1", Swept: 1}, time.Now())
-		if known.ResetIfBrokerChanged(id, time.Now(), nil); known.Served.Resending || known.Served.Stage != record.Sent {
+		known.ResetIfBrokerChanged(id, time.Now(), nil)
+		if known.Served.Resending || known.Served.Stage != record.Sent {
 			t.Fatalf("broker %q: got %+v, want one resend, which ends with its sweep", id, known.Served)
 		}
 	}
@@ -40,8 +44,11 @@ func TestSweep_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 		"less than half of the last fill": {499, false, true},
 		"half of the rows":                {500, true, false},
 	} {
-		known, report := &record.Record{Rows: 1000, Served: &record.Generation{Name: "1", Resending: true}}, &record.Report{}
-		if sweeps, err := (&storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).maySweepStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		known := &record.Record{Rows: 1000, Served: &record.Generation{Name: "1", Resending: true}}
+		coordinator := &storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: &record.Report{}}
+
+		sweeps, err := coordinator.maySweepStaleDocuments(known.Served, tt.rows)
+		if sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}

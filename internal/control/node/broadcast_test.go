@@ -35,7 +35,9 @@ func TestDropPipeline_TellsOtherNodesNotToRunThePipeline(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	n.Peers = mixedPeers{n.Raft, fakePeers{f, "b"}}
-	if got := n.MustExecute(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node c. Remove the pipeline from every config file") {
+
+	got := n.MustExecute(t, api.Drop{Pipeline: "shop"})
+	if !strings.Contains(got.Text, "no response from node c. Remove the pipeline from every config file") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
 	if log := f.log.String(); !strings.Contains(log, `the pipeline will not run on this node" node=b`) {
@@ -45,20 +47,29 @@ func TestDropPipeline_TellsOtherNodesNotToRunThePipeline(t *testing.T) {
 
 func TestPause_RequiresSupportOnAllNodes(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
-	f.older["c"], f.gone["b"] = true, true
+	f.older["c"] = true
+	f.gone["b"] = true
+
 	_, err := f.nodes["a"].operator.ExecuteCommand(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || refusalCode(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "the release on node c does not support pausing") {
+	if err == nil || refusalCode(err) != http.StatusServiceUnavailable ||
+		!strings.Contains(err.Error(), "the release on node c does not support pausing") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
-	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "the release on node a does not") {
-		t.Errorf("got %v, want the leader that would not know the order", err)
+
+	f.older["a"], f.older["c"] = true, false
+	f.gone["b"] = false
+	_, err = f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Pause{Pipeline: "shop"})
+	if err == nil || !strings.Contains(err.Error(), "the release on node a does not") {
+		t.Errorf("got %v, want a refusal that names the outdated leader", err)
 	}
-	f.gone["b"], f.older["a"] = true, false
+
+	f.gone["b"] = true
+	f.older["a"] = false
+
 	n := admintest.NewStreamingNode(t)
 	n.Peers = mixedPeers{n.Raft, fakePeers{f, "c"}}
 	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node b") {
-		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
+		t.Errorf("got %q, want the node that is down named, and no refusal", got.Text)
 	}
 }
 

@@ -25,6 +25,7 @@ func (l *topicsLease) SaveTopicOffsets(_ context.Context, topics []string) error
 // pipeline would wait for a rule.
 func TestEmbeddedRestart_RemembersTablesThatOnlyStoresNeed(t *testing.T) {
 	lease := &topicsLease{topics: []string{"+ public.variants", "products 5f2XQw 12,0"}}
+
 	err := withStaleOffsetsCleared(func(context.Context, pipeline.Lease) error { return nil })(t.Context(), lease)
 	if want := []string{"+ public.variants"}; err != nil || !slices.Equal(lease.topics, want) {
 		t.Errorf("got %q, %v, want %q", lease.topics, err, want)

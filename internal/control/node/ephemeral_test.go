@@ -29,7 +29,9 @@ func (s *busySlot) DropServerObjects(context.Context) ([]string, error) {
 }
 
 func TestEphemeralSlot_IsDroppedIfReleasedBeforeTimeout(t *testing.T) {
-	for held, want := range map[time.Duration]bool{0: true, 3 * time.Second: true, 4500 * time.Millisecond: true, time.Hour: false} {
+	for held, want := range map[time.Duration]bool{
+		0: true, 3 * time.Second: true, 4500 * time.Millisecond: true, time.Hour: false,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			server := &busySlot{releasedAt: began.Add(held)}
@@ -38,7 +40,8 @@ func TestEphemeralSlot_IsDroppedIfReleasedBeforeTimeout(t *testing.T) {
 			slot.drop(t.Context())
 
 			if took := time.Since(began); server.dropped != want || took > dropTimeout {
-				t.Errorf("held for %v: got dropped %t after %v, want %t within %v", held, server.dropped, took, want, dropTimeout)
+				t.Errorf("held for %v: got dropped %t after %v, want %t within %v",
+					held, server.dropped, took, want, dropTimeout)
 			}
 		})
 	}

@@ -49,50 +49,65 @@ type fakeCluster struct {
 	// The servers that a node cannot reach, as "a Kafka" or "a shop".
 	unreached map[string]bool
 
-	mu          sync.Mutex // also guards leader in tests that change it concurrently
-	transferred []string
-	refuses     error // the error of Transfer
-	hangsUp     bool  // a gone node accepts connections and then closes them
-	log         bytes.Buffer
+	mu                sync.Mutex // also guards leader in tests that change it concurrently
+	transferred       []string
+	transferErr       error // the error of Transfer
+	closesConnections bool  // a gone node accepts connections and then closes them
+	log               bytes.Buffer
 }
 
 // newFakeCluster creates nodes whose rules mention these tables of the pipeline shop.
 func newFakeCluster(mentioned map[string][]string) *fakeCluster {
-	f := &fakeCluster{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
+	f := &fakeCluster{
+		leader:    "a",
+		roles:     map[string]string{},
+		nodes:     map[string]*Node{},
+		gone:      map[string]bool{},
+		older:     map[string]bool{},
+		covered:   map[string][]string{},
+		applied:   map[string]uint64{},
+		committed: map[string]uint64{},
+		unreached: map[string]bool{},
+	}
+
 	for id, tables := range mentioned {
-		pipelines := supervisor.Pipelines{f.waiting(id, "shop", tables)}
+		pipelines := supervisor.Pipelines{f.waitingPipeline(id, "shop", tables)}
 		peers := fakePeers{f, id}
 		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
 		delays := &admintest.FakeDelayers{}
 		report := status.New(status.Config{
-			Peers: peers, CheckReady: peers.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: admintest.NoStores{},
-			ReachKafka: func(context.Context) error { return f.answer(id, "Kafka") },
+			Peers: peers, CheckReady: peers.ready, Address: id + ":7480",
+			Pipelines: pipelines, Delays: delays, Stores: admintest.NoStores{},
+			ReachKafka: func(context.Context) error { return f.probeResult(id, "Kafka") },
 		})
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
-			operator: &admin.Operator{Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log},
+			operator: &admin.Operator{
+				Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log,
+			},
 			handover: &leadershipHandover{report: report, transfer: peers.TransferLeadership, log: log},
 		}
 	}
 	return f
 }
 
-// waiting returns a node's pipeline in the waiting state.
-func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipeline {
+// waitingPipeline returns a node's pipeline in the waiting state.
+func (f *fakeCluster) waitingPipeline(id, name string, tables []string) supervisor.Pipeline {
 	status := pipeline.NewStatus(name)
 	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
 	mentions := func(table string) bool { return slices.Contains(tables, table) }
 	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.HookPoint) error { return nil })}
-	log.ReachError = func() error { return f.answer(id, name) }
+	log.ReachError = func() error { return f.probeResult(id, name) }
 	return supervisor.Pipeline{
-		Name: name, Status: status, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
+		Name: name, Status: status, Captures: mentions, Source: log,
+		Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
 		Unmentioned: func(tables []string) []string { return slices.DeleteFunc(slices.Clone(tables), mentions) },
 		Backfills:   &raftstore.Repository{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
 	}
 }
 
-// answer returns the result of a node's probe of a server.
-func (f *fakeCluster) answer(id, server string) error {
+// probeResult returns the result of a node's probe of a server.
+func (f *fakeCluster) probeResult(id, server string) error {
 	if f.unreached[id+" "+server] {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: server + " is unreachable", Unreachable: true}
 	}
@@ -107,7 +122,7 @@ type fakePeers struct {
 }
 
 func (v fakePeers) ready() error {
-	if v.leader == "" && v.hangsUp {
+	if v.leader == "" && v.closesConnections {
 		return fmt.Errorf("%w, and node a cannot be queried: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
 	}
 	if v.leader == "" && v.role(v.id) != "starting" {
@@ -133,12 +148,17 @@ func (v fakePeers) role(id string) string {
 func (v fakePeers) Status() raftstate.Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	s := raftstate.Status{ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader, Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled}
+	s := raftstate.Status{
+		ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader,
+		Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled,
+	}
+
 	for _, id := range []string{"a", "b", "c"} {
 		if v.nodes[id] != nil || v.roles[id] != "" {
 			s.Nodes = append(s.Nodes, raftstate.Member{ID: id, Address: id + ":7400", Role: v.role(id)})
 		}
 	}
+
 	for name, tables := range v.covered {
 		p := raftstate.Pipeline{Name: name, Holder: v.leader, Gaps: v.gaps}
 		for _, table := range tables {
@@ -184,7 +204,9 @@ func (v fakePeers) RemoveMember(_ context.Context, id string) error {
 	return nil
 }
 
-func (fakePeers) SaveBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
+func (fakePeers) SaveBackfill(
+	_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap,
+) (raftstate.Backfill, error) {
 	return f, errors.New("this fleet stores no backfills")
 }
 
@@ -192,17 +214,19 @@ func (v fakePeers) TransferLeadership(_ context.Context, to string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.transferred = append(v.transferred, to)
-	if v.refuses == nil {
+	if v.transferErr == nil {
 		v.leader = to
 	}
-	return v.refuses
+	return v.transferErr
 }
 
 func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"] = []string{"t"}
-	f.gone["c"], f.roles["b"] = true, "follower"
+	f.gone["c"] = true
+	f.roles["b"] = "follower"
 	f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
+
 	for _, id := range []string{"a", "b"} {
 		got := f.nodes[id].report.Status(t.Context())
 		if got.Cluster.Leader != "a" || len(got.Cluster.Nodes) != 3 || got.Pipelines[0].State != "streaming" {
@@ -213,7 +237,8 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
 			{ID: "c", Raft: "c:7400", Role: "follower", LastError: api.LastErrorOf(&kafkasync.Fault{
 				What: "it does not respond", Err: errors.New("nothing is listening at c:7400"),
-				Fix: "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400",
+				Fix: "start the node: kafkasync run --node c; " +
+					"if the node is running, check why it is unreachable at c:7400",
 			})},
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
@@ -225,11 +250,18 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	r := f.nodes["a"].report
-	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
+	r.ListedPeers = []raftstate.Peer{
+		{ID: "a", Address: "a:7400"},
+		{ID: "b", Address: "b:7400"},
+		{ID: "c", Address: "c:7400"},
+	}
+
 	got := r.Status(t.Context()).Cluster.Nodes[0].AsFault()
-	if !strings.HasSuffix(got.What, "the cluster does not include b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
+	if !strings.HasSuffix(got.What, "the cluster does not include b and c") ||
+		!strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
 		t.Errorf("got %+v, want the commands that add b and c", got)
 	}
+
 	f.roles["b"], f.roles["c"] = "awaited", "awaited"
 	if got := r.Status(t.Context()).Cluster.Nodes[0]; got.Error != "" {
 		t.Errorf("got %s after they were added, want no error", got.Error)
@@ -243,8 +275,10 @@ func TestStatus_ShowsLocalReadinessErrorAndRemedyWhenThereIsNoLeader(t *testing.
 	r.CheckReady = func() error {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
+
 	status := r.Status(t.Context())
-	if got := health.Evaluate(&status, time.Now()).Problems[0]; !strings.HasSuffix(got.What, "two folders are lost") || got.Fix != "recover by force" {
+	got := health.Evaluate(&status, time.Now()).Problems[0]
+	if !strings.HasSuffix(got.What, "two folders are lost") || got.Fix != "recover by force" {
 		t.Errorf("got %+v, want the fix of the node", got)
 	}
 }
@@ -281,26 +315,28 @@ func TestStatus_ReportsHowFarEachNodeIsBehindLeader(t *testing.T) {
 			[]uint64{55, 5, 5},
 		},
 	}
+
 	for _, tt := range tests {
 		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.applied, f.committed = tt.leader, tt.applied, tt.committed
+
 		for _, id := range []string{"a", "c"} {
 			var got []uint64
 			for _, n := range f.nodes[id].report.Status(t.Context()).Cluster.Nodes {
 				got = append(got, n.Behind)
 			}
 			if !slices.Equal(got, tt.want) {
-				t.Errorf("%s: node %s says that they are behind by %v, want %v", tt.name, id, got, tt.want)
+				t.Errorf("%s: node %s: got the lags %v, want %v", tt.name, id, got, tt.want)
 			}
 		}
 	}
 }
 
-// leased is the lease of a run that has read nothing yet.
-type leased struct{ pipeline.Lease }
+// newLease is the lease of a run that has read nothing yet.
+type newLease struct{ pipeline.Lease }
 
-func (leased) LeaseEpoch() uint64        { return 1 }
-func (leased) Position() source.Position { return "1" }
+func (newLease) LeaseEpoch() uint64        { return 1 }
+func (newLease) Position() source.Position { return "1" }
 
 // Leadership may be lost between two runs, when no run notices it.
 func TestPipelineStatus_OnlyLeaderReportsLag(t *testing.T) {
@@ -308,9 +344,13 @@ func TestPipelineStatus_OnlyLeaderReportsLag(t *testing.T) {
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
 		for id, n := range f.nodes {
-			n.pipelines[0].Status.RecordPaused(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
-			if got := n.report.PipelineSnapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
-				t.Errorf("%s leads, and node %s says %v s and %d bytes", leader, id, got.LagSeconds, got.LagBytes)
+			n.pipelines[0].Status.RecordPaused(newLease{}, time.Now().Add(-time.Hour),
+				errors.New("the database does not answer"))
+			got := n.report.PipelineSnapshots()[0]
+			if (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) ||
+				got.LagBytes != -1 {
+				t.Errorf("leader %s, node %s: got a lag of %v s and %d bytes, want one only on the leader",
+					leader, id, got.LagSeconds, got.LagBytes)
 			}
 		}
 	}
@@ -331,8 +371,10 @@ func TestForwardedCommand_HasSameResultAsOnLeader(t *testing.T) {
 		if got.Text != want.Text || got.Done != want.Done || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 			t.Errorf("%#v: got %+v, %v, want %+v, %v", command, got, err, want, wantErr)
 		}
+
 		var refusal, wantRefusal *api.Refusal
-		if errors.As(wantErr, &wantRefusal) != errors.As(err, &refusal) || refusal != nil && refusal.Code != wantRefusal.Code {
+		if errors.As(wantErr, &wantRefusal) != errors.As(err, &refusal) ||
+			refusal != nil && refusal.Code != wantRefusal.Code {
 			t.Errorf("%#v: got %#v, want %#v", command, err, wantErr)
 		}
 	}
@@ -344,7 +386,7 @@ func TestForwardedCommand_FailsWithoutLeader(t *testing.T) {
 		f.gone["a"] = true
 		_, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
 		if err == nil || !strings.Contains(err.Error(), "may have executed it") {
-			t.Errorf("got %v, want that nobody knows", err)
+			t.Errorf("got %v, want an unknown outcome", err)
 		}
 
 		f.leader = ""
@@ -359,7 +401,8 @@ func TestPeerRequest_UnknownKindIsRejected(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	for _, payload := range []string{
 		`{"kind": "status/9"}`, `nonsense`, `{"kind": "order/1", "body": {"kind": "burn"}}`,
-		`{"kind": "order/1", "body": {"kind": "drop", "pipeline": "shop", "order": {"later": true}}}`, `{"kind": "lacks/1", "body": 3}`,
+		`{"kind": "order/1", "body": {"kind": "drop", "pipeline": "shop", "order": {"later": true}}}`,
+		`{"kind": "lacks/1", "body": 3}`,
 	} {
 		if answer, err := f.nodes["a"].handlePeerRequest(t.Context(), []byte(payload)); err == nil {
 			t.Errorf("%s: got %s, want an error", payload, answer)

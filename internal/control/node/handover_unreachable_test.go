@@ -21,7 +21,7 @@ func newPartitionedCluster(unreached ...string) *fakeCluster {
 	f := newFakeCluster(map[string][]string{"a": t, "b": t, "c": t})
 	f.covered["shop"], f.covered["audit"] = t, t
 	for id, n := range f.nodes {
-		audit := f.waiting(id, "audit", t)
+		audit := f.waitingPipeline(id, "audit", t)
 		audit.Status.SetState(pipeline.Streaming, nil)
 		n.pipelines = append(n.pipelines, audit)
 		n.report.Pipelines = n.pipelines
@@ -32,9 +32,9 @@ func newPartitionedCluster(unreached ...string) *fakeCluster {
 	return f
 }
 
-// inspect runs a node's handover checks at their normal interval for the given time, and reports
+// runHandoverChecks runs a node's handover checks at their normal interval for the given time, and reports
 // whether any found a reason to hand over.
-func (f *fakeCluster) inspect(t *testing.T, id string, long time.Duration) (had bool) {
+func (f *fakeCluster) runHandoverChecks(t *testing.T, id string, long time.Duration) (had bool) {
 	t.Helper()
 	for until := time.Now().Add(long); time.Now().Before(until); {
 		pause := handoverEvery
@@ -52,20 +52,57 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 		unreached []string
 		prepare   func(f *fakeCluster)
 		to        []string
-		says      string // in the log; "" if nothing
+		wantLog   string // in the log; "" if nothing
 	}{
 		{"all answer", nil, nil, nil, ""},
-		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `the database or Kafka is unreachable from this node: transferring leadership to a node that can connect" node=a unreached="the database of pipeline shop" to=b`},
+		{
+			"the database does not",
+			[]string{"a shop"},
+			nil,
+			[]string{"b"},
+			`the database or Kafka is unreachable from this node: transferring leadership to a node that can connect" node=a unreached="the database of pipeline shop" to=b`,
+		},
 		{"Kafka does not", []string{"a Kafka"}, nil, []string{"b"}, "unreached=Kafka to=b"},
-		{"neither does", []string{"a Kafka", "a shop", "a audit"}, nil, []string{"b"}, `unreached="Kafka and the database of pipeline shop" to=b`},
-		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fakeCluster) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
+		{
+			"neither does",
+			[]string{"a Kafka", "a shop", "a audit"},
+			nil,
+			[]string{"b"},
+			`unreached="Kafka and the database of pipeline shop" to=b`,
+		},
+		{
+			"Kafka does not, and a pipeline was removed and not dropped",
+			[]string{"a Kafka"},
+			func(f *fakeCluster) { f.covered["old"] = []string{"t"} },
+			[]string{"b"},
+			"unreached=Kafka to=b",
+		},
 		{"nor do they answer b", []string{"a Kafka", "a shop", "b Kafka"}, nil, []string{"c"}, "to=c"},
 		{"Kafka does not, and b lacks the database", []string{"a Kafka", "b shop"}, nil, []string{"c"}, "to=c"},
-		{"they answer nobody", []string{"a shop", "b shop", "c shop"}, nil, nil, `no other node can take over as leader" node=a unreached="the database of pipeline shop" reason="node b cannot reach the database of pipeline shop; node c cannot reach`},
-		{"part of them answers another", []string{"a Kafka", "a shop", "b Kafka", "c shop"}, nil, nil, "node b cannot reach Kafka; node c cannot reach the database of pipeline shop"},
-		{"another would lose what this one reaches", []string{"a shop", "b audit", "c audit"}, nil, nil, "node b cannot reach the database of pipeline audit; node c cannot reach"},
+		{
+			"they answer nobody",
+			[]string{"a shop", "b shop", "c shop"},
+			nil, nil,
+			`no other node can take over as leader" node=a unreached="the database of pipeline shop" reason="node b cannot reach the database of pipeline shop; node c cannot reach`,
+		},
+		{
+			"part of them answers another",
+			[]string{"a Kafka", "a shop", "b Kafka", "c shop"},
+			nil, nil, "node b cannot reach Kafka; node c cannot reach the database of pipeline shop",
+		},
+		{
+			"another would lose what this one reaches",
+			[]string{"a shop", "b audit", "c audit"},
+			nil, nil, "node b cannot reach the database of pipeline audit; node c cannot reach",
+		},
 		{"another database does not, of a pipeline that streams still", []string{"a audit"}, nil, nil, ""},
-		{"a node does not answer", []string{"a shop"}, func(f *fakeCluster) { f.gone["b"] = true }, []string{"c"}, "to=c"},
+		{
+			"a node does not answer",
+			[]string{"a shop"},
+			func(f *fakeCluster) { f.gone["b"] = true },
+			[]string{"c"},
+			"to=c",
+		},
 		{"a file lacks what is covered", []string{"a shop"}, func(f *fakeCluster) {
 			f.nodes["b"].pipelines[0].Unmentioned = func(all []string) []string { return all }
 		}, []string{"c"}, "to=c"},
@@ -73,12 +110,32 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 			f.covered["shop"] = nil
 			f.nodes["b"].report.Pipelines = f.nodes["b"].pipelines[1:]
 		}, []string{"c"}, "to=c"},
-		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fakeCluster) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
-		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fakeCluster) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind; node c cannot reach"},
+		{
+			"who is reached does not vote",
+			[]string{"a shop", "b shop"},
+			func(f *fakeCluster) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader",
+		},
+		{
+			"who is reached does not accept leadership",
+			[]string{"a shop", "c shop"},
+			func(f *fakeCluster) { f.transferErr = errors.New("too far behind") },
+			[]string{"b"},
+			"the leadership transfer to node b failed: too far behind; node c cannot reach",
+		},
 		{"another node leads", []string{"a shop"}, func(f *fakeCluster) { f.leader = "b" }, nil, ""},
-		{"its pipeline streams", []string{"a shop"}, func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, ""},
-		{"its pipeline has stopped", []string{"a shop"}, func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) }, nil, ""},
+		{
+			"its pipeline streams",
+			[]string{"a shop"},
+			func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, "",
+		},
+		{
+			"its pipeline has stopped",
+			[]string{"a shop"},
+			func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) },
+			nil, "",
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -86,23 +143,33 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 				if tt.prepare != nil {
 					tt.prepare(f)
 				}
-				if f.inspect(t, "a", reachCheckAfter) {
-					t.Error("it hands over before the pipeline has waited long enough")
+
+				if f.runHandoverChecks(t, "a", reachCheckAfter) {
+					t.Error("got a handover before the pipeline has waited long enough, want none")
 				}
-				f.inspect(t, "a", time.Second)
+
+				f.runHandoverChecks(t, "a", time.Second)
 				got := f.log.String()
-				if !slices.Equal(f.transferred, tt.to) || !strings.Contains(got, tt.says) || (tt.says == "") != (got == "") {
-					t.Errorf("got transfers to %q and the log %q, want %q and %q", f.transferred, got, tt.to, tt.says)
+				if !slices.Equal(f.transferred, tt.to) || !strings.Contains(got, tt.wantLog) ||
+					(tt.wantLog == "") != (got == "") {
+					t.Errorf("got transfers to %q and the log %q, want %q and %q",
+						f.transferred, got, tt.to, tt.wantLog)
 				}
-				if len(tt.to) > 0 && !strings.Contains(got, `msg="this node takes over leadership from a node that cannot reach the database or Kafka" node=`+tt.to[0]+" instead_of=a") {
-					t.Errorf("got the log %q, want that node %s says it as well", got, tt.to[0])
+
+				const takeover = `msg="this node takes over leadership from a node that cannot reach ` +
+					`the database or Kafka"`
+				if len(tt.to) > 0 && !strings.Contains(got, takeover+" node="+tt.to[0]+" instead_of=a") {
+					t.Errorf("got the log %q, want a line from node %s too", got, tt.to[0])
 				}
+
 				if f.leader != "a" {
 					return
 				}
-				f.inspect(t, "a", time.Minute)
-				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(got, "no other node can take over as leader") {
-					t.Errorf("got the log %q, want it said once", again)
+				f.runHandoverChecks(t, "a", time.Minute)
+
+				const line = "no other node can take over as leader"
+				if again := f.log.String(); strings.Count(again, line) != strings.Count(got, line) {
+					t.Errorf("got the log %q, want the line once", again)
 				}
 			})
 		})
@@ -113,7 +180,7 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 func TestHandover_AcceptsTransferThatCompletesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPartitionedCluster("a Kafka", "a shop")
-		f.refuses = context.DeadlineExceeded
+		f.transferErr = context.DeadlineExceeded
 		n := f.nodes["a"]
 		transfer := n.handover.transfer
 		n.handover.transfer = func(ctx context.Context, to string) error {
@@ -125,9 +192,13 @@ func TestHandover_AcceptsTransferThatCompletesAfterTimeout(t *testing.T) {
 			})
 			return fmt.Errorf("which may still happen: %w", transfer(ctx, to))
 		}
-		f.inspect(t, "a", reachCheckAfter+time.Second)
-		if got := f.log.String(); f.leader != "b" || !slices.Equal(f.transferred, []string{"b"}) || strings.Contains(got, "no other node can take over as leader") {
-			t.Errorf("node %s leads after transfers to %q, and the log is %q, want b, and nobody else to be asked", f.leader, f.transferred, got)
+
+		f.runHandoverChecks(t, "a", reachCheckAfter+time.Second)
+		got := f.log.String()
+		if f.leader != "b" || !slices.Equal(f.transferred, []string{"b"}) ||
+			strings.Contains(got, "no other node can take over as leader") {
+			t.Errorf("got the leader %s after transfers to %q and the log %q, want b, and no other node asked",
+				f.leader, f.transferred, got)
 		}
 	})
 }
@@ -135,19 +206,23 @@ func TestHandover_AcceptsTransferThatCompletesAfterTimeout(t *testing.T) {
 func TestHandover_LeadershipDoesNotFlapBetweenNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPartitionedCluster("a Kafka", "c Kafka")
-		f.inspect(t, "a", reachCheckAfter+time.Second)
+		f.runHandoverChecks(t, "a", reachCheckAfter+time.Second)
+
 		// Now a can reach Kafka and b cannot, and b checks immediately.
 		f.unreached = map[string]bool{"b Kafka": true, "c Kafka": true}
-		if !f.inspect(t, "b", reachCheckInterval-handoverRetryAfter) || !slices.Equal(f.transferred, []string{"b"}) {
-			t.Fatalf("got transfers to %q, want that b notices, and keeps it for a while", f.transferred)
+		if !f.runHandoverChecks(t, "b", reachCheckInterval-handoverRetryAfter) ||
+			!slices.Equal(f.transferred, []string{"b"}) {
+			t.Fatalf("got transfers to %q, want b to notice the outage, and keep leadership for a while", f.transferred)
 		}
-		f.inspect(t, "b", 3*handoverRetryAfter)
+
+		f.runHandoverChecks(t, "b", 3*handoverRetryAfter)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
-			t.Fatalf("got transfers to %q, want that a gets it back, as they answer it", f.transferred)
+			t.Fatalf("got transfers to %q, want leadership back on a, which reaches Kafka", f.transferred)
 		}
+
 		// While no node can reach Kafka, no node has a reason to hand over.
 		f.unreached["a Kafka"] = true
-		f.inspect(t, "a", 10*time.Minute)
+		f.runHandoverChecks(t, "a", 10*time.Minute)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
 			t.Errorf("got transfers to %q, want no more", f.transferred)
 		}
@@ -157,7 +232,7 @@ func TestHandover_LeadershipDoesNotFlapBetweenNodes(t *testing.T) {
 func TestStatus_NamesNodesThatCannotReachServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPartitionedCluster("a Kafka", "b Kafka", "c Kafka", "a shop")
-		says := func(want ...string) {
+		expectErrors := func(want ...string) {
 			t.Helper()
 			for i, p := range f.nodes["b"].report.Status(t.Context()).Pipelines {
 				if p.Error != want[i] {
@@ -165,15 +240,18 @@ func TestStatus_NamesNodesThatCannotReachServers(t *testing.T) {
 				}
 			}
 		}
-		says("a table is not mentioned", "")
-		f.inspect(t, "a", reachCheckAfter+time.Second)
-		says("node a: Kafka is unreachable; and shop is unreachable", "")
+
+		expectErrors("a table is not mentioned", "")
+
+		f.runHandoverChecks(t, "a", reachCheckAfter+time.Second)
+		expectErrors("node a: Kafka is unreachable; and shop is unreachable", "")
+
 		maps.DeleteFunc(f.unreached, func(one string, _ bool) bool { return one != "a shop" })
-		f.inspect(t, "a", handoverRetryAfter)
+		f.runHandoverChecks(t, "a", handoverRetryAfter)
 		if f.leader != "b" {
-			t.Fatalf("node %s leads, want b", f.leader)
+			t.Fatalf("got the leader %s, want b", f.leader)
 		}
-		says("a table is not mentioned", "")
+		expectErrors("a table is not mentioned", "")
 	})
 }
 
@@ -182,8 +260,9 @@ func TestHandover_HoldingTimeDoublesWhileHandoversRecur(t *testing.T) {
 		f := newPartitionedCluster()
 		for end := time.Now().Add(15 * time.Minute); time.Now().Before(end); {
 			f.unreached = map[string]bool{f.leader + " shop": true}
-			f.inspect(t, f.leader, time.Second)
+			f.runHandoverChecks(t, f.leader, time.Second)
 		}
+
 		// The first at once, and the others after 30 s and 1, 2 and 4 minutes.
 		if got := len(f.transferred); got != 5 {
 			t.Errorf("got %d transfers, want 5", got)

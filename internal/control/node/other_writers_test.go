@@ -19,27 +19,43 @@ func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
+
 	other, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	for _, topic := range []string{"products", "orders"} {
-		if err := other.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Headers: []kgo.RecordHeader{{Key: "pipeline", Value: []byte("staging")}}}).FirstErr(); err != nil {
+		foreign := &kgo.Record{Topic: topic, Headers: []kgo.RecordHeader{{Key: "pipeline", Value: []byte("staging")}}}
+		if err := other.ProduceSync(t.Context(), foreign).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	router, err := route.New("shop", []route.Rule{{Match: "public.orders", Shared: true}, {Match: "public.*", Topic: "products"}}, route.Encoding{})
+
+	router, err := route.New("shop",
+		[]route.Rule{{Match: "public.orders", Shared: true}, {Match: "public.*", Topic: "products"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var logged strings.Builder
-	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
-	o := &sharedTopicCheck{cfg: cfg, check: ProductionDependencies(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), isNewPipeline: true}
+	cfg := &config.Config{
+		Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}},
+	}
+	o := &sharedTopicCheck{
+		cfg:           cfg,
+		check:         ProductionDependencies(cfg).CheckWriters,
+		log:           slog.New(slog.NewTextHandler(&logged, nil)),
+		isNewPipeline: true,
+	}
+
 	for range 2 {
 		o.warnOnceIfTopicsShared(t.Context(), router, []string{"public.products", "public.orders"})
 	}
-	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
+	got := logged.String()
+	if strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") ||
+		!strings.Contains(got, "1 topic: products") {
 		t.Errorf("got the log %q, want one warning of the topic that is not declared as shared", got)
 	}
 }

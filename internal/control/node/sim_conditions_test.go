@@ -36,23 +36,23 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 	simulateScripted(t, names, func(s *simCluster) {
 		var stores []*scriptedStore
 		for _, name := range names {
-			p := s.script(name, "1")
+			p := s.startScripted(name, "1")
 			defer p.stop()
 
-			p.loads()
-			p.reindexes()
+			p.finishLoad()
+			p.startReindex()
 			stores = append(stores, p)
 		}
 
 		for _, onNext := range kinds {
 			injected := map[string]condition.Set{}
 			for i, p := range stores {
-				known := p.known()
+				known := p.storeRecord()
 				injected[p.name] = condition.Set{
 					conditiontest.New(p.name, kinds[i], known.Served.Name),
 					conditiontest.New(p.name, onNext, known.Next.Name),
 				}
-				p.reports(func(r *record.Report) { r.SetConditions(injected[p.name]) })
+				p.editReport(func(r *record.Report) { r.SetConditions(injected[p.name]) })
 			}
 
 			sleep(time.Second)
@@ -76,7 +76,8 @@ func (s *simCluster) expectShown(injected map[string]condition.Set) {
 
 		for i, want := range pair {
 			got := one.Conditions.First(func(c *condition.Condition) bool { return c.What == want.What })
-			if got == nil || got.Kind != want.Kind || got.Effect != want.Effect || got.Next != (i == 1) || got.Since.IsZero() {
+			if got == nil || got.Kind != want.Kind || got.Effect != want.Effect || got.Next != (i == 1) ||
+				got.Since.IsZero() {
 				s.t.Errorf("got %+v in the JSON, want %+v", got, want)
 			}
 
@@ -100,7 +101,8 @@ func (s *simCluster) expectNamedByWait(injected map[string]condition.Set) {
 
 	for name, pair := range injected {
 		waits.Go(func() {
-			_, err := s.newClient().Execute(s.t.Context(), "/api/stores/"+name+"/wait", api.WaitForStore{TimeoutSeconds: 0.01})
+			_, err := s.newClient().Execute(s.t.Context(), "/api/stores/"+name+"/wait",
+				api.WaitForStore{TimeoutSeconds: 0.01})
 
 			for _, c := range pair {
 				text := cmp.Or(map[condition.Kind]string{condition.Paused: "the store is paused"}[c.Kind], c.What)
@@ -116,19 +118,20 @@ func (s *simCluster) expectNamedByWait(injected map[string]condition.Set) {
 
 func TestVerify_RecordsTenantThatFailedMeanwhile(t *testing.T) {
 	simulateScripted(t, []string{"search"}, func(s *simCluster) {
-		p := s.script("search", "1")
+		p := s.startScripted("search", "1")
 		defer p.stop()
 
-		p.reports(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
-		p.loads()
-		id := p.runs("verify").Verification
+		p.editReport(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
+		p.finishLoad()
+		id := p.runCommand("verify").Verification
 
 		var failure record.TenantEvent
 		failure.AddFailure("t_a", errors.New("no such column"))
-		p.happens(record.Event{Tenants: &failure}, record.Event{Verified: &record.Verification{ID: id}})
+		p.sendEvents(record.Event{Tenants: &failure}, record.Event{Verified: &record.Verification{ID: id}})
 
 		got := s.status().Stores[0].Verification
-		if text := health.FormatVerificationResult(got); !slices.Equal(got.Omitted, []string{"t_a"}) || !strings.Contains(text, "t_a") {
+		text := health.FormatVerificationResult(got)
+		if !slices.Equal(got.Omitted, []string{"t_a"}) || !strings.Contains(text, "t_a") {
 			t.Errorf("got %+v and %q, want t_a omitted and named", got, text)
 		}
 	})
@@ -136,17 +139,17 @@ func TestVerify_RecordsTenantThatFailedMeanwhile(t *testing.T) {
 
 func TestVerdict_GivesProgressOfStoreThatIsFarBehind(t *testing.T) {
 	simulateScripted(t, []string{"search"}, func(s *simCluster) {
-		p := s.script("search", "1")
+		p := s.startScripted("search", "1")
 		defer p.stop()
-		p.loads()
+		p.finishLoad()
 
 		pass := func(took time.Duration, checked int64, ended bool) {
-			id := p.known().Served.Passes.CurrentOrNextRunID()
-			p.happens(record.Event{RequestPass: "a change"}, record.Event{Pass: &record.ReconciliationEvent{ID: id}})
+			id := p.storeRecord().Served.Passes.CurrentOrNextRunID()
+			p.sendEvents(record.Event{RequestPass: "a change"}, record.Event{Pass: &record.ReconciliationEvent{ID: id}})
 			sleep(took)
 
 			progress := &record.PassProgress{Checked: checked, Work: took / 10}
-			p.happens(record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: progress, Ended: ended}})
+			p.sendEvents(record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: progress, Ended: ended}})
 		}
 		pass(2*time.Minute, 9000, true)
 		sleep(5 * time.Second)
@@ -155,7 +158,8 @@ func TestVerdict_GivesProgressOfStoreThatIsFarBehind(t *testing.T) {
 		status := s.status()
 		got := health.Evaluate(&status, time.Now())
 		s.expectText("the verdict", got.Text,
-			"Store search is 1.7 min behind, and waits for a pass", "3,000 of about 9,000 documents done, about 3.3 min left",
+			"Store search is 1.7 min behind, and waits for a pass",
+			"3,000 of about 9,000 documents done, about 3.3 min left",
 			"kafkasync store wait search --strict")
 
 		if strings.Contains(got.Text, "All is well") || len(got.Problems)+len(status.Problems) > 0 {

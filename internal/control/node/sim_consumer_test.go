@@ -35,7 +35,9 @@ func TestExpiredOffsets_AreReportedUntilOperatorActs(t *testing.T) {
 		s.kill(former)
 		check(s.kafka.Delete(s.t.Context(), "indexer"))
 		check(s.kafka.Delete(s.t.Context(), "retired"))
-		s.await(time.Minute, "both groups reported", func(status api.Status) bool { return len(status.ExpiredConsumers) == 2 })
+		s.await(time.Minute, "both groups reported", func(status api.Status) bool {
+			return len(status.ExpiredConsumers) == 2
+		})
 
 		s.revive(former)
 		for _, id := range []string{"a", "b", "c"} {
@@ -71,11 +73,13 @@ func TestDeletedMessages_AreReportedUntilRebuild(t *testing.T) {
 			s.kafka.topics.DeleteRecordsBefore("items", p.Partition, p.End)
 		}
 		s.await(time.Minute, "the loss", func(status api.Status) bool {
-			return len(status.ExpiredConsumers) == 1 && status.ExpiredConsumers[0].Cause == api.MessagesDeleted && !healthy(status)
+			return len(status.ExpiredConsumers) == 1 && status.ExpiredConsumers[0].Cause == api.MessagesDeleted &&
+				!healthy(status)
 		})
 
 		reset(consumer.Earliest())
-		if refusal := s.command("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items", For: "indexer"}); refusal != "" {
+		refusal := s.command("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items", For: "indexer"})
+		if refusal != "" {
 			s.t.Fatal(refusal)
 		}
 		s.await(time.Minute, "no report", func(status api.Status) bool { return len(status.ExpiredConsumers) == 0 })
@@ -97,7 +101,7 @@ func TestStore_ReindexesIfOffsetOfOnePartitionHasExpired(t *testing.T) {
 		s.kafka.topics.Group(name).SetCommitted(rdkafka.Position{Topic: "items", Offset: lags[0].Done})
 
 		s.startProcess(allItems)
-		s.shows(2*time.Minute, "another fill", func(one api.Store) bool { return one.Generation != former })
-		s.equals(time.Minute, allItems)
+		s.awaitStore(2*time.Minute, "another fill", func(one api.Store) bool { return one.Generation != former })
+		s.awaitDocuments(time.Minute, allItems)
 	})
 }

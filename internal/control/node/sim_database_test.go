@@ -42,7 +42,7 @@ const retainedLog = "the server retains all of its log"
 // embedded interfaces are never called.
 type simDatabase struct {
 	*sourcetest.Memory
-	unused
+	uncalledInterfaces
 
 	tables      *sourcetest.Memory // for backfills; it also has the changes that are not logged
 	clockOffset atomic.Int64       // a time.Duration
@@ -58,17 +58,19 @@ type simDatabase struct {
 	renamed bool             // items.name is now items.title
 }
 
-type unused struct {
+type uncalledInterfaces struct {
 	database.Source
 	source.Loader
 }
 
 func newSimDatabase() *simDatabase {
-	log, tables := sourcetest.NewMemory(100, nil).WithSchemaPrefix("public"), sourcetest.NewMemory(100, nil).WithSchemaPrefix("public")
+	log := sourcetest.NewMemory(100, nil).WithSchemaPrefix("public")
+	tables := sourcetest.NewMemory(100, nil).WithSchemaPrefix("public")
 	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}, notes: map[int64]string{}}
 }
 
-func (*simDatabase) Tables() []string                                                     { return []string{"public.items", "public.order_lines"} }
+func (*simDatabase) Tables() []string { return []string{"public.items", "public.order_lines"} }
+
 func (*simDatabase) CheckReachable(context.Context) error                                 { return nil }
 func (*simDatabase) CaptureProblems() map[string]error                                    { return nil }
 func (*simDatabase) RetainedBytes() int64                                                 { return 0 }
@@ -95,7 +97,9 @@ func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time
 	return source.RetainedLog{Bytes: -1, Data: retainedLog}, nil
 }
 
-func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
+func (d *simDatabase) Open(
+	ctx context.Context, from source.Position, memory source.PipelineState,
+) (source.Stream, error) {
 	d.evictEarlierRun(memory.LeaseEpoch())
 
 	stream, err := d.Memory.Open(ctx, from, memory)
@@ -140,6 +144,7 @@ func (w *watchedStream) Next(ctx context.Context, b *source.Batch) error {
 	for i := range b.Changes {
 		b.Changes[i].Committed = b.Changes[i].Committed.Add(w.ClockOffset())
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.read = cmp.Or(b.Pos, w.read)
@@ -165,10 +170,12 @@ func (d *simDatabase) commitUnlogged(tx sourcetest.Tx) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.tables.Commit(tx)
+
 	for _, step := range tx {
 		switch row := step.Row; {
 		case row.Table == sourcetest.Lines:
-			d.note, d.notes[row.Key[0]] = row.Text, row.Text // a delete has no text
+			d.note = row.Text // a delete has no text
+			d.notes[row.Key[0]] = row.Text
 		case step.Kind == sourcetest.Truncate:
 			clear(d.items)
 		case step.Kind == sourcetest.Delete:
@@ -199,8 +206,13 @@ func (d *simDatabase) evaluate(query string) (map[string]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.renamed != (query == fewTitles) {
-		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the query fails", Err: &source.QueryError{Err: errors.New("no such column")}}
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  "the query fails",
+			Err:   &source.QueryError{Err: errors.New("no such column")},
+		}
 	}
+
 	result := map[string]string{}
 	for id, name := range d.items {
 		returned := true
@@ -236,20 +248,29 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 	if _, err := d.evaluate(q.SQL); err != nil {
 		return nil, err
 	}
+
 	all := source.Reads{All: true}
 	trace := &source.Trace{Key: []string{"id"}, Tables: []source.Dependency{{Table: "public.items", Reads: all}}}
 	switch q.SQL {
 	case viewedItems:
 		const why = "the query reads a materialized view"
 		trace.Volatile = []string{why}
-		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.materialized", Untraced: why, Unlogged: true})
+		trace.Tables = append(trace.Tables, source.Dependency{
+			Table: "public.materialized", Untraced: why, Unlogged: true,
+		})
 	case randomItems:
 		trace.Volatile = []string{"the query calls random()"}
 	case itemsAndLine:
-		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT"})
+		trace.Tables = append(trace.Tables, source.Dependency{
+			Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT",
+		})
 	case joinedItems:
-		lookup := source.Lookup{Reads: all, Inputs: []string{"order_id"}, SQL: "SELECT id FROM items WHERE id / 2 = $1", KeyColumns: 1}
-		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Lookups: []source.Lookup{lookup}})
+		lookup := source.Lookup{
+			Reads: all, Inputs: []string{"order_id"}, SQL: "SELECT id FROM items WHERE id / 2 = $1", KeyColumns: 1,
+		}
+		trace.Tables = append(trace.Tables, source.Dependency{
+			Table: "public.order_lines", Reads: all, Lookups: []source.Lookup{lookup},
+		})
 	}
 	return trace, nil
 }
@@ -308,7 +329,8 @@ func (d simKeys) Load(ctx context.Context, keys []string, each func(int, []sourc
 
 func pageOf(ids []string, after string, limit int) (page []string, next string) {
 	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
-	if slices.Sort(ids); len(ids) > limit {
+	slices.Sort(ids)
+	if len(ids) > limit {
 		return ids[:limit], ids[limit-1]
 	}
 	return ids, ""
@@ -332,7 +354,9 @@ type simFinder struct{ db *simDatabase }
 func (simFinder) AwaitVisible(context.Context, []source.Commit) error { return nil }
 func (simFinder) Close(context.Context)                               {}
 
-func (f simFinder) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) error {
+func (f simFinder) Find(
+	ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error,
+) error {
 	if err := f.db.lookups.roundTrip(ctx); err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (s *simCluster) duringElections(ask func(id string)) {
 	}
 }
 
-func (s *simCluster) succeeds(id, path string, command api.Command) api.Result {
+func (s *simCluster) mustPost(id, path string, command api.Command) api.Result {
 	s.t.Helper()
 	got := s.post(id, path, command)
 	if !got.Done {
@@ -77,11 +77,11 @@ func (s *simCluster) succeeds(id, path string, command api.Command) api.Result {
 func TestElection_DelaysPipelineCommands(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
 		s.duringElections(func(id string) {
-			s.succeeds(id, "pipelines/shop/pause", api.Pause{})
+			s.mustPost(id, "pipelines/shop/pause", api.Pause{})
 			if s.statusOf(id).Pipelines[0].PausedSince == nil {
 				t.Error("got a pipeline that runs, want it paused")
 			}
-			s.succeeds(id, "pipelines/shop/resume", api.Resume{})
+			s.mustPost(id, "pipelines/shop/resume", api.Resume{})
 		})
 	})
 }
@@ -90,7 +90,7 @@ func TestElection_StartsBackfillOnce(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
 		want := len(s.status().Backfills)
 		s.duringElections(func(id string) {
-			s.succeeds(id, "backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
+			s.mustPost(id, "backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
 			want++
 		})
 
@@ -103,11 +103,11 @@ func TestElection_StartsBackfillOnce(t *testing.T) {
 func TestElection_DelaysMembershipCommands(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
 		s.duringElections(func(id string) {
-			s.succeeds(id, "members", api.ChangeMembers{Add: "d", Raft: "d:7400"})
+			s.mustPost(id, "members", api.ChangeMembers{Add: "d", Raft: "d:7400"})
 			sleep(briefCut)
 
 			s.cutOffBriefly(s.leaderAndFollowers()[0])
-			s.succeeds(id, "members", api.ChangeMembers{Remove: "d"})
+			s.mustPost(id, "members", api.ChangeMembers{Remove: "d"})
 		})
 	})
 }
@@ -117,7 +117,7 @@ func TestElection_DelaysTransfer(t *testing.T) {
 		nodes := s.leaderAndFollowers()
 		s.cutOffBriefly(nodes[0])
 
-		s.succeeds(nodes[1], "transfer", api.Transfer{To: nodes[2]})
+		s.mustPost(nodes[1], "transfer", api.Transfer{To: nodes[2]})
 
 		if got := s.statusOf(nodes[1]).Cluster.Leader; got != nodes[2] {
 			t.Errorf("got the leader %q, want %s", got, nodes[2])
@@ -131,9 +131,9 @@ func TestElection_DelaysRecovery(t *testing.T) {
 		nodes := s.leaderAndFollowers()
 		s.cutOffBriefly(nodes[0])
 
-		s.succeeds(nodes[1], "pipelines/shop/recover", api.Recover{NewSlot: true})
+		s.mustPost(nodes[1], "pipelines/shop/recover", api.Recover{NewSlot: true})
 
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 	})
 }
 
@@ -150,7 +150,7 @@ func TestElection_DelaysStatus(t *testing.T) {
 func TestElection_DelaysStoreCommands(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.duringElections(func(id string) {
-			started := s.succeeds(id, "stores/search/verify", api.ManageStore{})
+			started := s.mustPost(id, "stores/search/verify", api.ManageStore{})
 			if got := s.statusOf(id).Stores[0].Verification; got == nil || got.ID != started.Verification {
 				t.Errorf("got the verification %+v, want number %d", got, started.Verification)
 			}
@@ -162,13 +162,13 @@ func TestElection_DelaysStoreCommands(t *testing.T) {
 func TestElection_DoesNotHideHoldFromAdopt(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
 		s.deploy(fewItems)
-		s.waitsWith(time.Minute, "kafkasync store adopt search")
+		s.awaitStoreError(time.Minute, "kafkasync store adopt search")
 		nodes := s.leaderAndFollowers()
 		s.cutOffBriefly(nodes[0], processHost(1))
 
-		s.succeeds(nodes[1], "stores/search/adopt", api.ManageStore{})
+		s.mustPost(nodes[1], "stores/search/adopt", api.ManageStore{})
 
-		s.follows(time.Minute, fewItems)
+		s.awaitFollowing(time.Minute, fewItems)
 	})
 }
 

@@ -30,7 +30,9 @@ func (s *simCluster) expectEvents(want int, kind api.EventKind, text string) (fo
 
 	for _, id := range slices.Sorted(maps.Keys(s.running)) {
 		all := s.eventsOf(id)
-		found = slices.DeleteFunc(slices.Clone(all), func(e api.Event) bool { return e.Kind != kind || !strings.Contains(e.Text, text) })
+		found = slices.DeleteFunc(slices.Clone(all), func(e api.Event) bool {
+			return e.Kind != kind || !strings.Contains(e.Text, text)
+		})
 		if len(found) != want {
 			s.t.Fatalf("node %s: got %+v, want %d %s events with %q", id, all, want, kind, text)
 		}
@@ -122,7 +124,8 @@ func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing
 		if !e.Time.Equal(since) || e.Store != "search" || strings.Contains(fmt.Sprint(e), secret) {
 			t.Errorf("got %+v, want the store's error at %s, without the document's id", e, since)
 		}
-		if got := s.getWithoutToken("a", "/api/events"); strings.Contains(got, secret) || !strings.Contains(got, headline) {
+		got := s.getWithoutToken("a", "/api/events")
+		if strings.Contains(got, secret) || !strings.Contains(got, headline) {
 			t.Errorf("without a token: got %s, want the problem without the document's id", got)
 		}
 	})
@@ -159,7 +162,7 @@ func TestEvents_ListCommandsReindexesAndGaps(t *testing.T) {
 
 		s.loseSlot()
 		s.execute(leader, "pipelines/shop/recover", api.Recover{NewSlot: true})
-		s.converges(5 * time.Minute)
+		s.awaitPublished(5 * time.Minute)
 		sleep(15 * time.Second)
 		s.expectEvents(1, api.EventGap, "Pipeline shop has missed changes to public.items and public.order_lines")
 		s.expectEvents(1, api.EventGap, "Pipeline shop has repaired the gap")
@@ -168,7 +171,7 @@ func TestEvents_ListCommandsReindexesAndGaps(t *testing.T) {
 
 func TestEvents_AreListedAndDatedWithoutLeader(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		leader, followers := s.roles()
 		survivor := followers[1]
 
@@ -199,9 +202,9 @@ func TestEvents_IncludeDamageThatWasRepairedWithinSeconds(t *testing.T) {
 		sleep(time.Minute)
 
 		began := time.Now()
-		s.deleteDocuments(fifth("oldest", 0)...)
-		s.waits(api.WaitForStore{Strict: true})
-		s.equals(0, allItems)
+		s.deleteDocuments(fifthOfIDs("oldest", 0)...)
+		s.runStoreWait(api.WaitForStore{Strict: true})
+		s.awaitDocuments(0, allItems)
 
 		sleep(time.Minute)
 		s.expectSoonAfter("the event", s.expectEvents(1, api.EventProblem, damaged)[0].Time, began)

@@ -31,8 +31,10 @@ type effect struct {
 }
 
 func faultKinds() []faultKind {
-	leader, followers := (*faultLoop).leaderAsVictim, (*faultLoop).followers
-	processes, stores := (*faultLoop).liveProcesses, (*faultLoop).storeNames
+	leader := (*faultLoop).leaderAsVictim
+	followers := (*faultLoop).followers
+	processes := (*faultLoop).liveProcesses
+	stores := (*faultLoop).storeNames
 	kafka := func(*faultLoop) []string { return []string{"kafka"} }
 	database := func(*faultLoop) []string { return []string{"database"} }
 
@@ -238,7 +240,8 @@ func reindex(l *faultLoop, store string, _ *fault) effect {
 
 		for _, leader := range l.leaderAsVictim() {
 			var failure api.Failure
-			l.request(leader, http.MethodPost, fmt.Sprintf("/api/stores/%s/rebuild", store), api.ManageStore{}, &failure)
+			l.request(leader, http.MethodPost,
+				fmt.Sprintf("/api/stores/%s/rebuild", store), api.ManageStore{}, &failure)
 			accepted = failure.Error == ""
 		}
 		return accepted

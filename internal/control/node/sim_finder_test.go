@@ -9,7 +9,9 @@ import (
 
 // An order has two items, so no lookup of the simulation is large.
 
-func (simFinder) List(context.Context, string, *source.Lookup, [][]source.Value, time.Duration, func([]source.Value) error) error {
+func (simFinder) List(
+	context.Context, string, *source.Lookup, [][]source.Value, time.Duration, func([]source.Value) error,
+) error {
 	return source.ErrLookupFailed
 }
 

@@ -72,7 +72,7 @@ func pendingConfigRemedy() remedy {
 		says:  "a separate 'kafkasync stores' process needs SIGHUP",
 		byHand: func(s *simStoreCluster) {
 			hangups <- syscall.SIGHUP
-			s.follows(time.Minute, upperItems)
+			s.awaitFollowing(time.Minute, upperItems)
 		},
 	}
 }
@@ -82,7 +82,7 @@ func remediesByUpgrade() []remedy {
 	return []remedy{{
 		kind: condition.OutdatedProcess,
 		cause: func(s *simStoreCluster) {
-			s.order("stores/search/pause", api.Acknowledge{})
+			s.mustCommand("stores/search/pause", api.Acknowledge{})
 			s.deployRelease(func(r *record.Report) { r.Paused = nil })
 		},
 		says:   "upgrade or stop that process",
@@ -93,7 +93,7 @@ func remediesByUpgrade() []remedy {
 		cause: func(s *simStoreCluster) {
 			s.deployRelease(func(r *record.Report) { r.Conditions = nil })
 			s.target.snapshotting.Store(new(s.servedGeneration()))
-			s.order("stores/search/rebuild", api.ManageStore{})
+			s.mustCommand("stores/search/rebuild", api.ManageStore{})
 		},
 		says:   "the store keeps trying",
 		byHand: func(s *simStoreCluster) { s.target.snapshotting.Store(nil) },

@@ -21,7 +21,7 @@ func remediesOfServers() []remedy {
 		kind: condition.Fails,
 		cause: func(s *simStoreCluster) {
 			s.target.down.Store(true)
-			s.change(10)
+			s.changeRows(10)
 		},
 		says:   "kafkasync retries automatically",
 		byHand: func(s *simStoreCluster) { s.target.down.Store(false) },
@@ -49,7 +49,7 @@ func remediesOfServers() []remedy {
 		kind: condition.PipelineWaits,
 		cause: func(s *simStoreCluster) {
 			s.kafka.fromNodes.set(failingWith("Kafka rejects the messages", "grant the privilege"))
-			s.change(10)
+			s.changeRows(10)
 		},
 		says:   "grant the privilege",
 		byHand: func(s *simStoreCluster) { s.kafka.fromNodes.set(nil) },
@@ -73,7 +73,8 @@ func replicaRemedy() remedy {
 	addReplica := func(_ context.Context, p *storeProcess, _ *config.Config) {
 		primary := p.Parts.NewLoader
 		p.Parts.NewLoader = func(
-			cfg *config.Config, pipeline config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger,
+			cfg *config.Config, pipeline config.Pipeline, sel source.Selector,
+			checkpoint func() source.Position, log *slog.Logger,
 		) (database.Loader, error) {
 			loader, err := primary(cfg, pipeline, sel, checkpoint, log)
 			loader.Loader = replicatedLoader{loader.Loader, &toReplica}
@@ -86,7 +87,7 @@ func replicaRemedy() remedy {
 		setup: storeSetup{prepare: func(s *simStoreCluster) { s.prepareProcess = addReplica }},
 		cause: func(s *simStoreCluster) {
 			toReplica.set(failingWith("the replica is too far behind", "check that replication is running"))
-			s.order("stores/search/verify", api.ManageStore{})
+			s.mustCommand("stores/search/verify", api.ManageStore{})
 		},
 		says:   "check that replication is running",
 		byHand: func(*simStoreCluster) { toReplica.set(nil) },

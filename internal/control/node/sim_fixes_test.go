@@ -37,7 +37,8 @@ type remedy struct {
 }
 
 func remedies() []remedy {
-	return slices.Concat(remediesByCommand(), remediesByHand(), remediesOfServers(), remediesOfProcesses(), remediesByUpgrade())
+	return slices.Concat(remediesByCommand(), remediesByHand(),
+		remediesOfServers(), remediesOfProcesses(), remediesByUpgrade())
 }
 
 func deploying(query string) func(*simStoreCluster) {
@@ -46,7 +47,7 @@ func deploying(query string) func(*simStoreCluster) {
 
 func remediesByCommand() []remedy {
 	ordering := func(path string, command api.Command) func(*simStoreCluster) {
-		return func(s *simStoreCluster) { s.order(path, command) }
+		return func(s *simStoreCluster) { s.mustCommand(path, command) }
 	}
 
 	all := []remedy{
@@ -54,22 +55,26 @@ func remediesByCommand() []remedy {
 		{kind: condition.PipelineStopped, cause: ordering("pipelines/shop/pause", api.Pause{})},
 		{kind: condition.HeldSwitch, cause: deploying(fewItems)},
 		{kind: condition.HeldQuery, setup: storeSetup{kind: cache}, cause: deploying(fewItems)},
-		{kind: condition.HeldDeletes, setup: storeSetup{kind: cache, query: viewedItems}, cause: func(s *simStoreCluster) { s.db.refreshView(1) }},
+		{
+			kind:  condition.HeldDeletes,
+			setup: storeSetup{kind: cache, query: viewedItems},
+			cause: func(s *simStoreCluster) { s.db.refreshView(1) },
+		},
 		{kind: condition.HeldSweep, setup: storeSetup{kind: cache, rate: 5}, cause: func(s *simStoreCluster) {
 			s.deploy(upperItems)
-			s.shows(time.Minute, "a reindex", func(one api.Store) bool { return one.Filling != nil })
+			s.awaitStore(time.Minute, "a reindex", func(one api.Store) bool { return one.Filling != nil })
 			s.db.commitUnlogged(steps(sourcetest.Delete, 10, storeRows, ""))
 		}},
 		{kind: condition.DataLost, cause: func(s *simStoreCluster) { // so often that the next reindex is delayed
 			for range 5 {
 				s.target.wipe()
-				s.follows(10*time.Minute, allItems)
+				s.awaitFollowing(10*time.Minute, allItems)
 			}
 			s.target.wipe()
 		}},
 		{kind: condition.Differs, setup: storeSetup{keys: noBackgroundPasses}, cause: func(s *simStoreCluster) {
 			s.target.edit("2", []byte(`{"id":2,"name":"by hand"}`))
-			s.order("stores/search/verify", api.ManageStore{})
+			s.mustCommand("stores/search/verify", api.ManageStore{})
 		}},
 	}
 
@@ -99,7 +104,7 @@ func remediesByHand() []remedy {
 		cause: func(s *simStoreCluster) {
 			s.target.drops.Store(hasName("dropped"))
 			s.db.Commit(steps(sourcetest.Insert, storeRows+1, storeRows+400, "dropped"))
-			s.reportsDamage(time.Minute, api.DamageUnrepairable)
+			s.awaitDamage(time.Minute, api.DamageUnrepairable)
 		},
 		says:   "correct the target",
 		byHand: func(s *simStoreCluster) { s.target.drops.Store(nil) },
@@ -157,17 +162,19 @@ func (s *simStoreCluster) runPrinted(fix string) {
 	if last[4] != "" {
 		body = api.ManageStore{Repair: true}
 	}
-	s.order(last[1]+"s/"+last[3]+"/"+last[2], body)
+	s.mustCommand(last[1]+"s/"+last[3]+"/"+last[2], body)
 }
 
 // printedFix waits for a condition, and returns the fix that the status prints for it.
 func (s *simStoreCluster) printedFix(kind condition.Kind) string {
 	s.t.Helper()
-	one := s.shows(3*time.Minute, "the condition "+string(kind), func(one api.Store) bool { return one.Conditions.OfKind(kind) != nil })
+	one := s.awaitStore(3*time.Minute, "the condition "+string(kind), func(one api.Store) bool {
+		return one.Conditions.OfKind(kind) != nil
+	})
 	return health.ProblemOf(&one, one.Conditions.OfKind(kind)).Fix
 }
 
-func (s *simStoreCluster) follow(r *remedy) {
+func (s *simStoreCluster) followRemedy(r *remedy) {
 	r.cause(s)
 	s.printedFix(r.kind)
 
@@ -200,7 +207,7 @@ func TestConditions_EndAfterTheirPrintedFix(t *testing.T) {
 
 	for _, r := range remedies() {
 		t.Run(string(r.kind), func(t *testing.T) {
-			simulateStore(t, r.setup, func(s *simStoreCluster) { s.follow(&r) })
+			simulateStore(t, r.setup, func(s *simStoreCluster) { s.followRemedy(&r) })
 		})
 	}
 }
@@ -210,7 +217,8 @@ func endsByItself() map[condition.Kind]string {
 	return map[condition.Kind]string{
 		condition.PreviousQueryFails: "the query is already corrected, and the running reindex replaces the generation",
 		condition.Moved:              "the running reindex replaces the generation",
-		condition.MissedDeletes:      "it expires after a day, because kafkasync cannot see whether the consumers were cleaned up",
+		condition.MissedDeletes: "it expires after a day, because kafkasync cannot see whether the consumers " +
+			"were cleaned up",
 	}
 }
 
@@ -235,11 +243,13 @@ func TestConditions_EachKindHasTestedFixOrEndsByItself(t *testing.T) {
 	endToEnd := followedEndToEnd(t)
 
 	for name, kind := range conditiontest.Kinds(t, "../../..") {
-		tested := slices.Contains(endToEnd, name) || slices.ContainsFunc(remedies(), func(r remedy) bool { return r.kind == kind })
+		tested := slices.Contains(endToEnd, name) ||
+			slices.ContainsFunc(remedies(), func(r remedy) bool { return r.kind == kind })
 
 		switch reason := endsByItself()[kind]; {
 		case !tested && reason == "":
-			t.Errorf("%s: got no test of its fix, want one in remedies, a call of followFix in e2e, or a reason in endsByItself", kind)
+			t.Errorf("%s: got no test of its fix, want one in remedies, a call of followFix in e2e, or a reason in endsByItself",
+				kind)
 		case tested && reason != "":
 			t.Errorf("%s: got a test of its fix and a reason in endsByItself, want only one of them", kind)
 		}

@@ -34,7 +34,9 @@ func (d linkedSource) CheckReachable(ctx context.Context) error {
 	return d.path.large.roundTrip(ctx)
 }
 
-func (d linkedSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
+func (d linkedSource) Open(
+	ctx context.Context, from source.Position, memory source.PipelineState,
+) (source.Stream, error) {
 	if err := d.path.small.roundTrip(ctx); err != nil {
 		return nil, err
 	}
@@ -42,9 +44,11 @@ func (d linkedSource) Open(ctx context.Context, from source.Position, memory sou
 	if err != nil {
 		return nil, err
 	}
+
 	s := &linkedStream{watchedStream: opened.(*watchedStream), path: d.path}
 	s.heard.Store(new(time.Now()))
 	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
+
 	go func() { // the monitor
 		for wait.For(ctx, time.Second) {
 			if d.path.small.roundTrip(ctx) == nil {
@@ -78,6 +82,7 @@ func (s *linkedStream) Next(ctx context.Context, b *source.Batch) error {
 	if err != nil || len(b.Changes) == 0 {
 		return err
 	}
+
 	s.blocked.Store(true)
 	if err := s.path.large.roundTrip(ctx); err != nil {
 		b.Reset()
@@ -99,9 +104,10 @@ func simulatePaths(t *testing.T, scenario func(s *simCluster, leader string)) {
 		s := newSimCluster(t, "tables: [{match: public.*, delay: 0}]")
 		s.paths = map[string]*databasePath{"a": {}, "b": {}, "c": {}}
 		defer s.close()
+
 		s.start("a", "b", "c")
 		s.awaitCluster()
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		scenario(s, s.status().Cluster.Leader)
 	})
 }
@@ -110,7 +116,7 @@ func TestHandover_LeaderThatHearsNothingHandsOverWithinTenSeconds(t *testing.T) 
 	simulatePaths(t, func(s *simCluster, leader string) {
 		s.paths[leader].set(silent)
 		s.insert(1)
-		s.converges(10 * time.Second)
+		s.awaitPublished(10 * time.Second)
 	})
 }
 
@@ -119,7 +125,7 @@ func TestHandover_LeaderThatLosesLargePacketsHandsOver(t *testing.T) {
 	simulatePaths(t, func(s *simCluster, leader string) {
 		s.paths[leader].large.set(silent)
 		s.insert(1)
-		s.converges(25 * time.Second)
+		s.awaitPublished(25 * time.Second)
 	})
 }
 
@@ -129,7 +135,8 @@ func TestStatus_ReportsSilentDatabaseBeforeStreamTimesOut(t *testing.T) {
 			path.set(silent)
 		}
 		s.await(7*time.Second, "a waiting pipeline", func(status api.Status) bool {
-			return !healthy(status) && !streams(status) && strings.Contains(status.Pipelines[0].Error, "does not respond")
+			return !healthy(status) && !isStreaming(status) &&
+				strings.Contains(status.Pipelines[0].Error, "does not respond")
 		})
 	})
 }
@@ -141,6 +148,7 @@ func TestHandover_NoLoopIfAllNodesFareAlike(t *testing.T) {
 			return max(0, 12*time.Second-time.Duration(time.Now().UnixNano())%(20*time.Second)), nil
 		}
 	}
+
 	for _, c := range []struct {
 		name  string
 		fault func(seed uint64) linkFault
@@ -157,17 +165,20 @@ func TestHandover_NoLoopIfAllNodesFareAlike(t *testing.T) {
 					path.small.set(c.fault(uint64(id[0])))
 					path.large.set(c.fault(uint64(id[0]) + 10))
 				}
+
 				for range 60 {
 					s.insert(1)
 					sleep(4 * time.Second)
 				}
-				if got := strings.Count(s.log.String(), "transferring leadership to a node that can connect"); got > c.most {
+				got := strings.Count(s.log.String(), "transferring leadership to a node that can connect")
+				if got > c.most {
 					s.t.Errorf("got %d handovers, want at most %d", got, c.most)
 				}
+
 				for _, path := range s.paths {
 					path.set(nil)
 				}
-				s.converges(time.Minute)
+				s.awaitPublished(time.Minute)
 			})
 		})
 	}

@@ -46,7 +46,9 @@ type hostedSource struct {
 	host *simHost
 }
 
-func (d hostedSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
+func (d hostedSource) Open(
+	ctx context.Context, from source.Position, memory source.PipelineState,
+) (source.Stream, error) {
 	if err := d.host.alive(); err != nil {
 		return nil, err
 	}

@@ -46,7 +46,9 @@ type simKafka struct {
 }
 
 func newSimKafka() *simKafka {
-	k := &simKafka{Memory: sinktest.Memory{Partitions: simPartitions}, topics: grouptest.New(), groups: map[string]bool{}}
+	k := &simKafka{
+		Memory: sinktest.Memory{Partitions: simPartitions}, topics: grouptest.New(), groups: map[string]bool{},
+	}
 	k.topics.Session = 10 * time.Second // as a store configures it
 	k.topics.CreateTopic("items", simPartitions, false)
 	return k
@@ -84,7 +86,9 @@ func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) erro
 
 	// The messages are on their way, so they arrive even if the lease has ended during a freeze.
 	ctx = context.WithoutCancel(ctx)
-	err, k := s.MemorySink.Publish(ctx, messages), s.kafka
+	err := s.MemorySink.Publish(ctx, messages)
+
+	k := s.kafka
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, m := range k.Records()[k.copied:] {
@@ -139,6 +143,7 @@ func (k *simKafka) Reset(_ context.Context, name, topic string, to consumer.Star
 		}
 		k.topics.Group(name).SetCommitted(place)
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.groups[name] = true
@@ -151,6 +156,7 @@ func (k *simKafka) Delete(_ context.Context, name string) error {
 		return errHasMembers
 	}
 	k.topics.Group(name).ExpireOffsets()
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.groups, name)
@@ -197,7 +203,9 @@ func (k *simKafka) progress(name, topic string) kafka.GroupTopic {
 
 func (k *simKafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.PartitionOffsets, err error) {
 	for _, p := range k.lag(cfg.Name, cfg.Topics[0]) {
-		partitions = append(partitions, rdkafka.PartitionOffsets{Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End})
+		partitions = append(partitions, rdkafka.PartitionOffsets{
+			Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End,
+		})
 	}
 	return partitions, nil
 }
@@ -235,7 +243,8 @@ func (k *simKafka) barrier(ctx context.Context, cfg consumer.Config) error {
 func (k *simKafka) tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
 	for read := len(k.Records()); wait.For(ctx, simPoll); {
 		for _, m := range k.Records()[read:] {
-			if read++; m.Topic != o.Topic {
+			read++
+			if m.Topic != o.Topic {
 				continue
 			}
 			if err := each(m); err != nil {

@@ -146,7 +146,8 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 		kind := s.others[name].kind
 		s.others[name].fences = true
 		l.stores[name] = &loopStore{query: allItems, target: s.others[name]}
-		s.otherEntries += fmt.Sprintf(", {name: %s, table: public.items, query: %q, %s: %s}", name, allItems, kind.name, kind.settings)
+		s.otherEntries += fmt.Sprintf(", {name: %s, table: public.items, query: %q, %s: %s}",
+			name, allItems, kind.name, kind.settings)
 	}
 	s.plain = s.config
 	s.config = s.configWith(joinedItems)
@@ -289,7 +290,8 @@ func (l *faultLoop) divergence() string {
 
 	for _, one := range status.Stores {
 		store := l.stores[one.Name]
-		if one.State != api.StoreFollowing || one.Filling != nil || store.reindexed && one.Generation == store.generation {
+		if one.State != api.StoreFollowing || one.Filling != nil ||
+			store.reindexed && one.Generation == store.generation {
 			return fmt.Sprintf("got %+v, want a store that follows, after the reindex if one was ordered", one)
 		}
 	}
@@ -322,7 +324,8 @@ func (l *faultLoop) requireNoRepairs() {
 		if !store.reindexed && one.Generation != store.generation {
 			l.t.Fatalf("store %s: got a reindex, want none without a command", one.Name)
 		}
-		store.generation, store.reindexed = one.Generation, false
+		store.generation = one.Generation
+		store.reindexed = false
 	}
 }
 
@@ -344,7 +347,8 @@ func (l *faultLoop) explainFailure() {
 	}
 
 	l.t.Logf("the faults of seed %d:\n%s", l.seed, &schedule)
-	l.t.Logf("to repeat them, with goroutines in other orders:\n%s=%d go test -race -count=10 -run '%s' ./internal/control/node",
+	l.t.Logf("to repeat them, with goroutines in other orders:\n"+
+		"%s=%d go test -race -count=10 -run '%s' ./internal/control/node",
 		seedVariable, l.seed, l.t.Name())
 }
 
@@ -383,7 +387,7 @@ func (w *randomWriter) start(ctx context.Context) (stop func()) {
 		for wait.For(ctx, time.Duration(1+w.random.IntN(400))*time.Millisecond) {
 			var tx sourcetest.Tx
 			for range 1 + w.random.IntN(2) {
-				tx = append(tx, w.change(w.pickRow()))
+				tx = append(tx, w.stepFor(w.pickRow()))
 			}
 			w.db.Commit(tx)
 		}
@@ -411,7 +415,7 @@ func (w *randomWriter) pickRow() rowID {
 	return id
 }
 
-func (w *randomWriter) change(id rowID) sourcetest.Step {
+func (w *randomWriter) stepFor(id rowID) sourcetest.Step {
 	w.changes++
 	kind, text := sourcetest.Update, fmt.Sprint("change ", w.changes)
 	if !w.exists[id] {

@@ -63,7 +63,8 @@ func (s *simCluster) awaitPause() (position string) {
 		}
 
 		p := status.Pipelines[0]
-		s.expectText("the pipeline's error", p.Error, "paused by an operator", retainedLog, "kafkasync pipeline resume shop")
+		s.expectText("the pipeline's error", p.Error, "paused by an operator",
+			retainedLog, "kafkasync pipeline resume shop")
 		position = p.Position
 	}
 	return position
@@ -71,7 +72,7 @@ func (s *simCluster) awaitPause() (position string) {
 
 func TestPause_SurvivesKillsOfLeaderAndOfAllNodes(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		leader, followers := s.roles()
 		s.execute(followers[0], "pipelines/shop/pause", api.Pause{})
 		before := s.awaitPause()
@@ -85,11 +86,12 @@ func TestPause_SurvivesKillsOfLeaderAndOfAllNodes(t *testing.T) {
 		s.kill(followers[1])
 		s.revive("a", "b", "c")
 		if after := s.awaitPause(); after != before || len(s.unpublished()) != 6 {
-			s.t.Errorf("got the position %s and the rows %v unpublished, want %s and 6 rows", after, s.unpublished(), before)
+			s.t.Errorf("got the position %s and the rows %v unpublished, want %s and 6 rows",
+				after, s.unpublished(), before)
 		}
 
 		s.execute(followers[1], "pipelines/shop/resume", api.Resume{})
-		s.converges(5 * time.Second)
+		s.awaitPublished(5 * time.Second)
 		s.await(time.Minute, "all to be well", healthy)
 	})
 }
@@ -97,7 +99,7 @@ func TestPause_SurvivesKillsOfLeaderAndOfAllNodes(t *testing.T) {
 // The pipeline is still in the config files, from which a new leader would start it from scratch.
 func TestDropPipeline_StaysDroppedOnNextLeader(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		former, followers := s.roles()
 
 		s.execute(followers[0], "pipelines/shop/drop", api.Drop{})
@@ -106,7 +108,8 @@ func TestDropPipeline_StaysDroppedOnNextLeader(t *testing.T) {
 
 		status := s.status()
 		if p := status.Pipelines[0]; p.State != "stopped" || p.Holder == former || status.Cluster.Leader == former {
-			s.t.Errorf("got the pipeline %s on node %q, want it stopped on the successor of %s", p.State, p.Holder, former)
+			s.t.Errorf("got the pipeline %s on node %q, want it stopped on the successor of %s",
+				p.State, p.Holder, former)
 		}
 		s.expectText("the pipeline's error", status.Pipelines[0].Error, "pipeline shop was dropped")
 		if at := s.db.ConfirmedPosition(); at != "" {
@@ -117,11 +120,12 @@ func TestDropPipeline_StaysDroppedOnNextLeader(t *testing.T) {
 
 func TestMembership_RemovedLeaderExitsAndRejoinsEmpty(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		removed, others := s.roles()
 
 		plan := s.execute(others[0], "members", api.ChangeMembers{Remove: removed, DryRun: true})
-		s.expectText("the dry run", plan.Text, "Node "+removed+" will be removed from the cluster", "will transfer leadership first")
+		s.expectText("the dry run", plan.Text,
+			"Node "+removed+" will be removed from the cluster", "will transfer leadership first")
 		if got := s.status().Cluster; plan.Done || got.Leader != removed || len(got.Nodes) != 3 {
 			s.t.Fatalf("got %+v after a dry run, want no change", got)
 		}
@@ -130,19 +134,22 @@ func TestMembership_RemovedLeaderExitsAndRejoinsEmpty(t *testing.T) {
 		s.expectText("the removal", result.Text, "Node "+removed+" was removed from the cluster")
 		sleep(15 * time.Second)
 		if err := s.stop(removed); err == nil || !strings.Contains(err.Error(), "it was removed") {
-			s.t.Errorf("node %s: got the error %v, want that it has exited because it was removed", removed, err)
+			s.t.Errorf("node %s: got the error %v, want an exit because of its removal", removed, err)
 		}
 		s.insert(3)
-		s.converges(5 * time.Second)
+		s.awaitPublished(5 * time.Second)
 		if got := s.status().Cluster.Nodes; len(got) != 2 {
 			s.t.Fatalf("got the nodes %+v, want two", got)
 		}
 
 		address := removed + ":7400"
 		result = s.execute(others[1], "members", api.ChangeMembers{Add: removed, Raft: address})
-		s.expectText("the addition", result.Text, "Node "+removed+" was added to the cluster with the Raft address "+address)
+		s.expectText("the addition", result.Text,
+			"Node "+removed+" was added to the cluster with the Raft address "+address)
 		s.await(time.Second, "node "+removed+" to be awaited", func(status api.Status) bool {
-			return slices.ContainsFunc(status.Cluster.Nodes, func(n api.Node) bool { return n.ID == removed && n.Role == "awaited" })
+			return slices.ContainsFunc(status.Cluster.Nodes, func(n api.Node) bool {
+				return n.ID == removed && n.Role == "awaited"
+			})
 		})
 
 		if err := os.RemoveAll(filepath.Join(s.dir, removed)); err != nil {

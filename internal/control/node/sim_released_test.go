@@ -34,28 +34,37 @@ type situation struct {
 func releasedSituations() []situation {
 	const doing = "writing to Redis at cache:6379"
 	down := &kafkasync.Fault{What: doing, Operation: doing, Cause: "EOF", Err: errors.New("EOF"), Fix: "start Redis"}
-	guard := record.FaultFor(record.NewDeleteGuardError(condition.HeldSwitch, "s", "the new index has only 3 documents"))
+	guard := record.FaultFor(record.NewDeleteGuardError(condition.HeldSwitch, "s",
+		"the new index has only 3 documents"))
 	warning := kafkasync.Fault{What: "the query reads a view", Risk: "slow updates", Fix: "read the table"}
 	missing := record.Finding{Missing: 13, Sampled: 64, Examples: []string{"7"}}
 
 	reporting := func(edit func(*record.Report)) func(*scriptedStore) {
-		return func(p *scriptedStore) { p.reports(edit) }
+		return func(p *scriptedStore) { p.editReport(edit) }
 	}
 	reindexing := func(edit func(*record.Report)) func(*scriptedStore) {
 		return func(p *scriptedStore) {
-			p.reindexes()
-			p.reports(edit)
+			p.startReindex()
+			p.editReport(edit)
 		}
 	}
 	having := func(e record.Event) func(*scriptedStore) {
-		return func(p *scriptedStore) { p.happens(e) }
+		return func(p *scriptedStore) { p.sendEvents(e) }
 	}
 
 	return []situation{
 		{"healthy", func(*scriptedStore) {}},
-		{"reindexing", (*scriptedStore).reindexes},
-		{"target-down", reporting(func(r *record.Report) { r.LastError = record.FaultFor(fmt.Errorf("testing the target: %w", down)) })},
-		{"plain-error", reporting(func(r *record.Report) { r.LastError = record.FaultFor(errors.New("out of memory")) })},
+		{"reindexing", (*scriptedStore).startReindex},
+		{
+			"target-down",
+			reporting(func(r *record.Report) {
+				r.LastError = record.FaultFor(fmt.Errorf("testing the target: %w", down))
+			}),
+		},
+		{
+			"plain-error",
+			reporting(func(r *record.Report) { r.LastError = record.FaultFor(errors.New("out of memory")) }),
+		},
 		{"warning", reporting(func(r *record.Report) { r.Warnings = []kafkasync.Fault{warning} })},
 		{"untracked", reporting(func(r *record.Report) { r.Derives = true })},
 		{"handed-over", reporting(func(r *record.Report) {
@@ -65,7 +74,10 @@ func releasedSituations() []situation {
 			r.Mismatch = &kafkasync.Fault{What: "the target table lacks a column", Fix: "add it"}
 			r.LastError = r.Mismatch
 		})},
-		{"dropped-documents", reporting(func(r *record.Report) { r.SpotCheck = &record.SpotCheck{Sampled: 64, Dropped: missing} })},
+		{
+			"dropped-documents",
+			reporting(func(r *record.Report) { r.SpotCheck = &record.SpotCheck{Sampled: 64, Dropped: missing} }),
+		},
 		{"held-switch", reindexing(func(r *record.Report) {
 			r.Held = true
 			r.LastError = guard
@@ -83,44 +95,56 @@ func releasedSituations() []situation {
 		})},
 		{"displaced", func(p *scriptedStore) {
 			fault := kafkasync.Fault{What: "searches use another index", Fix: "kafkasync store adopt s"}
-			p.reportsAlias(&record.AliasConflict{Fault: fault, Effect: "takes the alias", Displaced: true})
-			p.reports(func(r *record.Report) { r.LastError = &fault })
+			p.reportAliasConflict(&record.AliasConflict{Fault: fault, Effect: "takes the alias", Displaced: true})
+			p.editReport(func(r *record.Report) { r.LastError = &fault })
 		}},
 		{"further-alias", func(p *scriptedStore) {
 			fault := kafkasync.Fault{What: "another index has the alias all", Fix: "kafkasync store adopt s"}
-			p.reportsAlias(&record.AliasConflict{Fault: fault, Effect: "takes the alias"})
-			p.reports(func(r *record.Report) { r.Warnings = []kafkasync.Fault{fault} })
+			p.reportAliasConflict(&record.AliasConflict{Fault: fault, Effect: "takes the alias"})
+			p.editReport(func(r *record.Report) { r.Warnings = []kafkasync.Fault{fault} })
 		}},
 		{"rejected", having(record.Event{Refused: []record.Rejection{{ID: "7", Why: "out of range"}}})},
 		{"damaged", having(record.Event{Damage: &missing})},
-		{"drifted", having(record.Event{Drift: &record.Drift{Documents: 3, Found: time.Now(), Examples: []string{"7"}}})},
+		{
+			"drifted",
+			having(record.Event{Drift: &record.Drift{Documents: 3, Found: time.Now(), Examples: []string{"7"}}}),
+		},
 		{"lost", having(record.Event{Outdated: "the index was deleted"})},
-		{"held-deletes", func(p *scriptedStore) { p.passes(record.PassProgress{Checked: 10, Held: 600}) }},
-		{"unstable", func(p *scriptedStore) { p.passes(record.PassProgress{Checked: 10, Unstable: 5, UnstableField: "tags"}) }},
+		{"held-deletes", func(p *scriptedStore) { p.runPass(record.PassProgress{Checked: 10, Held: 600}) }},
+		{"unstable", func(p *scriptedStore) {
+			p.runPass(record.PassProgress{Checked: 10, Unstable: 5, UnstableField: "tags"})
+		}},
 		{"differs", func(p *scriptedStore) {
-			id := p.runs("verify").Verification
-			p.happens(record.Event{Verified: &record.Verification{ID: id, Counts: record.Counts{Checked: 10, Missing: 1, Examples: []string{"7"}}}})
+			id := p.runCommand("verify").Verification
+			p.sendEvents(record.Event{
+				Verified: &record.Verification{
+					ID: id, Counts: record.Counts{Checked: 10, Missing: 1, Examples: []string{"7"}},
+				},
+			})
 		}},
 		{"failing-tenant", func(p *scriptedStore) {
-			p.reports(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
+			p.editReport(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
 
 			var e record.TenantEvent
-			e.AddFailure("t_a", &kafkasync.Fault{What: "the query cannot be used", Err: errors.New("no such column"), Fix: "correct it"})
-			p.happens(record.Event{Tenants: &e})
+			e.AddFailure("t_a", &kafkasync.Fault{
+				What: "the query cannot be used", Err: errors.New("no such column"), Fix: "correct it",
+			})
+			p.sendEvents(record.Event{Tenants: &e})
 		}},
 		{"moved", reporting(func(r *record.Report) {
 			r.Definition.Hash = "2"
 			r.Definition.Place = "index other"
 		})},
 		{"two-configs", func(p *scriptedStore) {
-			other, stop := p.script(p.name, "2"), p.stop
-			other.reindexes()
+			other := p.startScripted(p.name, "2")
+			stop := p.stop
+			other.startReindex()
 			p.stop = func() {
 				other.stop()
 				stop()
 			}
 		}},
-		{"paused", func(p *scriptedStore) { p.runs("pause") }},
+		{"paused", func(p *scriptedStore) { p.runCommand("pause") }},
 		{"no-process", func(p *scriptedStore) { p.stop() }},
 		{"removed", func(p *scriptedStore) { p.stop() }},
 	}
@@ -138,10 +162,10 @@ func simulateSituations(t *testing.T, situations func() []situation, scenario fu
 
 	simulateScripted(t, configured, func(s *simCluster) {
 		for _, one := range situations() { // again, with the simulation's time
-			p := s.script(one.name, "1")
+			p := s.startScripted(one.name, "1")
 			defer func() { p.stop() }()
 
-			p.loads()
+			p.finishLoad()
 			one.arrange(p)
 		}
 

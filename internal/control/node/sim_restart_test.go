@@ -33,13 +33,16 @@ func simulateEmbedded(t *testing.T, kind targetKind, rate string, scenario func(
 	t.Run(kind.name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			keys := "tables: [{match: public.*, delay: 0}]\n    background_share: off\n    backfill_rate: " + rate
-			s := &simEmbedded{simStoreCluster: &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(kind)}}
+			s := &simEmbedded{
+				simStoreCluster: &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(kind)},
+			}
 			s.plain = strings.NewReplacer(`- {id: b,`, "#", `- {id: c,`, "#").Replace(s.config)
 			s.insert(storeRows - 1)
+
 			defer s.close()
 			defer s.stopProcesses()
 			s.start()
-			s.follows(time.Minute, allItems)
+			s.awaitFollowing(time.Minute, allItems)
 			scenario(s)
 		})
 	})
@@ -61,14 +64,21 @@ func (s *simEmbedded) startNode(broker node.Broker) {
 	if err != nil || cfg.UseNode("a") != nil {
 		s.t.Fatalf("got %v, want a config with the node a", err)
 	}
-	s.starts, s.kafka, s.failure = s.starts+1, newSimKafka(), nil
-	cfg.Embedded, cfg.BrokerID = true, fmt.Sprint("broker", s.starts)
+
+	s.starts++
+	s.kafka = newSimKafka()
+	s.failure = nil
+	cfg.Embedded = true
+	cfg.BrokerID = fmt.Sprint("broker", s.starts)
+
 	parts := s.parts(cfg)
-	parts.Broker, parts.Drained = broker, func() {}
+	parts.Broker = broker
+	parts.Drained = func() {}
 	n, err := node.New(cfg, parts, slog.New(slog.NewTextHandler(&s.log, nil)))
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
@@ -108,6 +118,7 @@ func (s *simEmbedded) countWritesDuring(do func()) (n int) {
 		}
 		return all
 	}
+
 	before := versions()
 	do()
 	for id, version := range versions() {
@@ -123,12 +134,13 @@ const changedRows = 9
 
 func TestRestart_SlowIndexRefreshDoesNotPreventCleanStop(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
-		s.change(6)
+		s.changeRows(6)
 		s.target.refreshLatency.Store(int64(time.Minute))
 		s.terminate()
+
 		s.target.refreshLatency.Store(0)
 		s.start()
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 		sleep(time.Minute)
 		if passes := s.status().Stores[0].Reconciliation; passes != nil {
 			s.t.Errorf("got the passes %+v, want none", passes)
@@ -139,13 +151,13 @@ func TestRestart_SlowIndexRefreshDoesNotPreventCleanStop(t *testing.T) {
 func TestRestart_StallDuringDrainDoesNotPreventCleanStop(t *testing.T) {
 	simulateEmbedded(t, cache, "max", func(s *simEmbedded) {
 		s.target.latency = 3*time.Second + wait.MaxStall
-		s.change(6)
+		s.changeRows(6)
 		sleep(500 * time.Millisecond) // the checkpoint is ahead of the target
 		s.terminate()
 
 		s.target.latency = 0
 		s.start()
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 		sleep(time.Minute)
 
 		if passes := s.status().Stores[0].Reconciliation; passes != nil {
@@ -158,16 +170,17 @@ func TestRestart_StoreResumesAfterCleanStop(t *testing.T) {
 	for _, kind := range []targetKind{index, cache, receiver} {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {
 			s.target.latency = time.Second
-			s.change(6)
+			s.changeRows(6)
 			sleep(500 * time.Millisecond) // the checkpoint is ahead of the target
 			s.terminate()
-			s.equals(0, allItems)
+			s.awaitDocuments(0, allItems)
+
 			s.target.latency = 0
-			s.change(7)
+			s.changeRows(7)
 			got := s.countWritesDuring(func() {
 				s.start()
-				s.equals(time.Second, allItems)
-				s.follows(time.Second, allItems)
+				s.awaitDocuments(time.Second, allItems)
+				s.awaitFollowing(time.Second, allItems)
 				sleep(time.Minute)
 			})
 			if passes := s.status().Stores[0].Reconciliation; got != changedRows || passes != nil {
@@ -182,11 +195,13 @@ func TestCrashRecovery_WritesOnlyChangedDocuments(t *testing.T) {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {
 			s.terminate() // leaves a mark, which the next start must use up
 			s.start()
-			s.follows(time.Minute, allItems)
-			s.stopWithUnappliedChanges(func() { s.change(6) })
+			s.awaitFollowing(time.Minute, allItems)
+			s.stopWithUnappliedChanges(func() { s.changeRows(6) })
+
 			got := s.countWritesDuring(func() {
 				s.start()
-				if except := s.waits(api.WaitForStore{}); len(except) > 0 || !maps.Equal(s.target.visible(kind == receiver), s.documents(allItems)) {
+				except := s.runStoreWait(api.WaitForStore{})
+				if len(except) > 0 || !maps.Equal(s.target.visible(kind == receiver), s.documents(allItems)) {
 					s.t.Errorf("got stale documents after a wait, or the exceptions %q", except)
 				}
 			})
@@ -201,10 +216,10 @@ func TestRestart_IgnoresStaleCleanStopMarker(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		s.terminate()
 		s.startNode(nil) // no process reports, so the record keeps its mark
-		s.await(time.Minute, "a pipeline that streams", streams)
-		s.stopWithUnappliedChanges(func() { s.change(6) })
+		s.await(time.Minute, "a pipeline that streams", isStreaming)
+		s.stopWithUnappliedChanges(func() { s.changeRows(6) })
 		s.start()
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 	})
 }
 
@@ -217,7 +232,7 @@ func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {
 		},
 		func(s *simEmbedded) { // the store joins after the changes of the downtime have expired
 			s.terminate()
-			s.change(6)
+			s.changeRows(6)
 			s.startNode(s)
 			sleep(time.Minute)
 			for _, p := range s.kafka.lag("", "items") {
@@ -229,7 +244,7 @@ func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {
 		simulateEmbedded(t, cache, "max", func(s *simEmbedded) {
 			s.target.edit("100", []byte(`{"id":100,"name":"only a pass repairs this"}`))
 			restart(s)
-			s.follows(time.Minute, allItems)
+			s.awaitFollowing(time.Minute, allItems)
 		})
 	}
 }
@@ -237,15 +252,19 @@ func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {
 // The second stop is clean, and interrupts the pass.
 func TestRestart_ContinuesInterruptedStoreRepair(t *testing.T) {
 	simulateEmbedded(t, index, "10", func(s *simEmbedded) {
-		s.stopWithUnappliedChanges(func() { s.change(6) })
+		s.stopWithUnappliedChanges(func() { s.changeRows(6) })
+
 		for range 2 {
 			s.start()
 			sleep(10 * time.Second)
-			s.shows(0, "the repair", func(one api.Store) bool { return one.Filling != nil && one.Filling.Why == record.WhyRepair })
+			s.awaitStore(0, "the repair", func(one api.Store) bool {
+				return one.Filling != nil && one.Filling.Why == record.WhyRepair
+			})
 			s.terminate()
 		}
+
 		s.start()
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 	})
 }
 
@@ -254,19 +273,24 @@ func TestRestart_MassDeleteNeedsConfirmation(t *testing.T) {
 		before := s.documents(allItems)
 		s.stopWithUnappliedChanges(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })
 		s.start()
+
 		var failure api.Failure
 		s.request("a", http.MethodPost, "/api/stores/search/wait", api.WaitForStore{}, &failure)
 		if !strings.Contains(failure.Error, "not deleted yet") {
 			s.t.Errorf("store wait: got %q, want the hold", failure.Error)
 		}
-		s.keeps(before, time.Minute)
+		s.expectUnchanged(before, time.Minute)
+
 		s.request("a", http.MethodPost, "/api/stores/search/adopt", api.ManageStore{}, &failure)
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 	})
+}
+
+func TestRestart_MassDeleteDuringDowntimeNeedsNoConfirmation(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
-		s.stopWithUnappliedChanges(func() { s.change(6) })
+		s.stopWithUnappliedChanges(func() { s.changeRows(6) })
 		s.db.Commit(steps(sourcetest.Delete, 11, storeRows, ""))
 		s.start()
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 	})
 }

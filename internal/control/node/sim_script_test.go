@@ -39,15 +39,17 @@ func simulateScripted(t *testing.T, stores []string, scenario func(s *simCluster
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, "tables: [{match: public.*, delay: 0}]\nstores:")
 		for _, id := range []string{"b", "c"} {
-			s.config = strings.Replace(s.config, fmt.Sprintf("    - {id: %s, raft: \"%[1]s:7400\", http: \"%[1]s:7480\"}\n", id), "", 1)
+			s.config = strings.Replace(s.config,
+				fmt.Sprintf("    - {id: %s, raft: \"%[1]s:7400\", http: \"%[1]s:7480\"}\n", id), "", 1)
 		}
 		for _, name := range stores {
-			s.config += fmt.Sprintf("\n  - {name: %s, table: public.items, opensearch: {url: 'http://search', index: %[1]s}}", name)
+			s.config += fmt.Sprintf("\n  - {name: %s, table: public.items, opensearch: {url: 'http://search', index: %[1]s}}",
+				name)
 		}
 
 		defer s.close()
 		s.start("a")
-		s.converges(time.Minute)
+		s.awaitPublished(time.Minute)
 		sleep(record.ProcessTimeout + 2*time.Second) // the leader has heard from all processes
 
 		scenario(s)
@@ -68,12 +70,14 @@ func (s *simCluster) newClient() *client.Client {
 	return c
 }
 
-// script starts a process for a store. The caller stops it.
-func (s *simCluster) script(name, process string) *scriptedStore {
+// startScripted starts a process for a store. The caller stops it.
+func (s *simCluster) startScripted(name, process string) *scriptedStore {
 	p := &scriptedStore{simCluster: s, name: name}
 	p.report = record.Report{
-		Process:      process,
-		Definition:   record.Definition{Hash: "1", Pipeline: "shop", Table: "public.items", Topic: "items", Place: "index " + name},
+		Process: process,
+		Definition: record.Definition{
+			Hash: "1", Pipeline: "shop", Table: "public.items", Topic: "items", Place: "index " + name,
+		},
 		Verifiable:   true,
 		KnowsTenants: true,
 		Paused:       new(false),
@@ -103,7 +107,11 @@ func (p *scriptedStore) send(e *record.Event) {
 	r.Paused = new(p.answer.Record.IsPaused())
 	r.Generations = map[string]record.Progress{}
 	for _, gen := range p.answer.Record.ActiveGenerations() {
-		r.Generations[gen.Name] = record.Progress{Documents: 1, Done: map[int32]int64{0: 1e6, 1: 1e6, 2: 1e6, 3: 1e6}, Alias: p.report.Generations[""].Alias}
+		r.Generations[gen.Name] = record.Progress{
+			Documents: 1,
+			Done:      map[int32]int64{0: 1e6, 1: 1e6, 2: 1e6, 3: 1e6},
+			Alias:     p.report.Generations[""].Alias,
+		}
 	}
 	if r.SpotCheck != nil {
 		r.SpotCheck = new(*r.SpotCheck)
@@ -113,7 +121,8 @@ func (p *scriptedStore) send(e *record.Event) {
 
 	var answer record.Answer
 	text, _ := json.Marshal(r) // a report always encodes
-	result, err := p.newClient().Execute(p.t.Context(), "/api/stores/"+p.name+"/report", api.StoreHeartbeat{Report: text})
+	result, err := p.newClient().Execute(p.t.Context(),
+		"/api/stores/"+p.name+"/report", api.StoreHeartbeat{Report: text})
 	if err != nil || json.Unmarshal(result.Answer, &answer) != nil {
 		p.t.Errorf("store %s: got %v, want an answer to the report", p.name, err)
 	}
@@ -123,8 +132,8 @@ func (p *scriptedStore) send(e *record.Event) {
 	p.answer = answer
 }
 
-// reports changes what the process reports from now on.
-func (p *scriptedStore) reports(edit func(r *record.Report)) {
+// editReport changes what the process reports from now on.
+func (p *scriptedStore) editReport(edit func(r *record.Report)) {
 	p.mu.Lock()
 	edit(&p.report)
 	p.mu.Unlock()
@@ -132,48 +141,48 @@ func (p *scriptedStore) reports(edit func(r *record.Report)) {
 	p.send(nil)
 }
 
-// reportsAlias makes the process report a conflict for each of its generations.
-func (p *scriptedStore) reportsAlias(conflict *record.AliasConflict) {
-	p.reports(func(r *record.Report) { r.Generations = map[string]record.Progress{"": {Alias: conflict}} })
+// reportAliasConflict makes the process report a conflict for each of its generations.
+func (p *scriptedStore) reportAliasConflict(conflict *record.AliasConflict) {
+	p.editReport(func(r *record.Report) { r.Generations = map[string]record.Progress{"": {Alias: conflict}} })
 }
 
-func (p *scriptedStore) known() *record.Record {
+func (p *scriptedStore) storeRecord() *record.Record {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return new(p.answer.Record)
 }
 
-// happens sends events about the newest generation.
-func (p *scriptedStore) happens(events ...record.Event) {
+// sendEvents sends events about the newest generation.
+func (p *scriptedStore) sendEvents(events ...record.Event) {
 	for _, e := range events {
-		e.Generation = p.known().NewestGeneration().Name
+		e.Generation = p.storeRecord().NewestGeneration().Name
 		p.send(&e)
 	}
 }
 
-// loads takes the store through its initial load.
-func (p *scriptedStore) loads() {
-	p.reports(func(r *record.Report) { r.Ready = true })
-	p.happens(record.Event{Served: true})
+// finishLoad takes the store through its initial load.
+func (p *scriptedStore) finishLoad() {
+	p.editReport(func(r *record.Report) { r.Ready = true })
+	p.sendEvents(record.Event{Served: true})
 }
 
-// reindexes starts a reindex, which never ends.
-func (p *scriptedStore) reindexes() {
-	p.reports(func(r *record.Report) { r.Definition.Hash += "+" })
+// startReindex starts a reindex, which never ends.
+func (p *scriptedStore) startReindex() {
+	p.editReport(func(r *record.Report) { r.Definition.Hash += "+" })
 }
 
-// passes runs a requested pass with a result.
-func (p *scriptedStore) passes(result record.PassProgress) {
-	id := p.known().Served.Passes.CurrentOrNextRunID()
-	p.happens(
+// runPass runs a requested pass with a result.
+func (p *scriptedStore) runPass(result record.PassProgress) {
+	id := p.storeRecord().Served.Passes.CurrentOrNextRunID()
+	p.sendEvents(
 		record.Event{RequestPass: "a change"},
 		record.Event{Pass: &record.ReconciliationEvent{ID: id}},
 		record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: &result, Ended: true}},
 	)
 }
 
-// runs sends a command about the store that must succeed.
-func (p *scriptedStore) runs(do string) api.Result {
+// runCommand sends a command about the store that must succeed.
+func (p *scriptedStore) runCommand(do string) api.Result {
 	p.t.Helper()
 
 	result := p.execute("a", "stores/"+p.name+"/"+do, api.Acknowledge{}) // an empty body

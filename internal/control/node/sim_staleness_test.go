@@ -78,7 +78,8 @@ func simulateStaleness(t *testing.T, seed uint64, scenario func(c *staleCluster)
 		const keys = "tables: [{match: public.*, delay: 0}]\n    background_share: off\n    backfill_rate: 20"
 		s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(index)}
 		s.others = map[string]*simTarget{"passes": newSimTarget(cache)}
-		s.otherEntries = fmt.Sprintf(", {name: passes, table: public.items, query: %q, redis: %s}", itemsAndLine, cache.settings)
+		s.otherEntries = fmt.Sprintf(", {name: passes, table: public.items, query: %q, redis: %s}",
+			itemsAndLine, cache.settings)
 		s.plain = s.config
 		s.config = s.configWith(joinedItems)
 		s.insert(staleRows - 1)
@@ -93,7 +94,10 @@ func simulateStaleness(t *testing.T, seed uint64, scenario func(c *staleCluster)
 		c := &staleCluster{simStoreCluster: s, random: rand.New(rand.NewPCG(seed, 3))}
 		c.truths = map[string]*truth{
 			"search": {query: joinedItems, target: s.target, versions: map[string][]version{}, known: time.Now()},
-			"passes": {query: itemsAndLine, target: s.others["passes"], versions: map[string][]version{}, known: time.Now()},
+			"passes": {
+				query: itemsAndLine, target: s.others["passes"],
+				versions: map[string][]version{}, known: time.Now(),
+			},
 		}
 		c.commit(nil)
 
@@ -147,19 +151,22 @@ func (c *staleCluster) check() api.Status {
 	for i := range status.Stores {
 		one := &status.Stores[i]
 		tr := c.truths[one.Name]
-		want, got := tr.staleness(), time.Duration(one.StaleSeconds*float64(time.Second))
+		want := tr.staleness()
+		got := time.Duration(one.StaleSeconds * float64(time.Second))
 
 		switch {
 		case want > maxInSyncWhileMissing && (saysInSync(status) || one.Freshness() == api.InSync):
 			c.t.Fatalf("store %s: got in sync, but a commit is missing since %s", one.Name, want)
 		case got >= 0 && got < want-maxUnderestimate:
-			c.t.Fatalf("store %s: got a staleness of %s (%s), but a commit is missing since %s", one.Name, got, one.StaleStage, want)
+			c.t.Fatalf("store %s: got a staleness of %s (%s), but a commit is missing since %s",
+				one.Name, got, one.StaleStage, want)
 		case one.Freshness() == api.BeyondBound && len(health.SingleStoreProblems(one)) == 0:
 			c.t.Fatalf("store %s: got no problem at a staleness of %s, want one beyond the bound", one.Name, got)
 		case got >= 0:
 			tr.known = time.Now()
 		case time.Since(tr.known) > maxUnknown:
-			c.t.Fatalf("store %s: got an unknown staleness for %s, want at most %s", one.Name, time.Since(tr.known), maxUnknown)
+			c.t.Fatalf("store %s: got an unknown staleness for %s, want at most %s",
+				one.Name, time.Since(tr.known), maxUnknown)
 		}
 	}
 	return status
@@ -228,17 +235,23 @@ func blockages() []blockage {
 	item, line, anything := (*staleCluster).changeItem, (*staleCluster).changeLine, (*staleCluster).changeAnything
 
 	return []blockage{
-		{"search", api.StageLog, anything, func(c *staleCluster) func() { return blockLink(&c.kafka.fromNodes, timesOut) }},
+		{
+			"search", api.StageLog, anything,
+			func(c *staleCluster) func() { return blockLink(&c.kafka.fromNodes, timesOut) },
+		},
 		{"search", api.StageLookup, line, func(c *staleCluster) func() { return blockLink(&c.db.lookups, timesOut) }},
 		{"search", api.StageDeferred, line, func(c *staleCluster) func() { // slow lookups use up repeat_share
 			return blockLink(&c.db.lookups, func() (time.Duration, error) { return time.Second, nil })
 		}},
-		{"search", api.StageKafka, item, func(c *staleCluster) func() { return c.processes[len(c.processes)-1].freeze() }},
+		{
+			"search", api.StageKafka, item,
+			func(c *staleCluster) func() { return c.processes[len(c.processes)-1].freeze() },
+		},
 		{"search", api.StageBacklog, item, func(c *staleCluster) func() { return stopTargets(c.target) }},
 		{"passes", api.StagePass, line, func(c *staleCluster) func() { return stopTargets(c.others["passes"]) }},
 		{"search", api.StagePaused, anything, func(c *staleCluster) func() {
-			c.order("stores/pause", api.PauseStore{})
-			return func() { c.order("stores/resume", api.PauseStore{}) }
+			c.mustCommand("stores/pause", api.PauseStore{})
+			return func() { c.mustCommand("stores/resume", api.PauseStore{}) }
 		}},
 		{"search", api.StageProcess, anything, func(c *staleCluster) func() {
 			c.killProcess()
@@ -247,7 +260,7 @@ func blockages() []blockage {
 		{"search", api.StageGap, item, func(c *staleCluster) func() {
 			release := stopTargets(c.target)
 			c.loseSlotBefore(c.changeItem)
-			c.await(2*time.Minute, "a new slot", func(api.Status) bool { return streams(c.check()) })
+			c.await(2*time.Minute, "a new slot", func(api.Status) bool { return isStreaming(c.check()) })
 			return release
 		}},
 	}
@@ -292,7 +305,9 @@ func (c *staleCluster) mayReplaceLeader(change func()) {
 func blockEachStage(t *testing.T, seed uint64) {
 	t.Helper()
 	for i, b := range blockages() {
-		t.Run(fmt.Sprint("seed_", seed, "_", b.stage), func(t *testing.T) { simulateStaleness(t, seed+uint64(i), b.run) })
+		t.Run(fmt.Sprint("seed_", seed, "_", b.stage), func(t *testing.T) {
+			simulateStaleness(t, seed+uint64(i), b.run)
+		})
 	}
 }
 
@@ -361,7 +376,8 @@ func TestStaleness_UsesCommittedOffsetsForProcessOfEarlierRelease(t *testing.T) 
 		c.requests.withoutOffsets.Store(true)
 
 		for range 10 {
-			if c.watch(10*time.Second, c.changeItem); !healthy(c.check()) {
+			c.watch(10*time.Second, c.changeItem)
+			if !healthy(c.check()) {
 				c.t.Fatalf("got %+v, want healthy stores", c.status().Stores)
 			}
 		}
@@ -384,7 +400,8 @@ func TestStaleness_BlockedLookupHoldsUpNoOtherStore(t *testing.T) {
 			c.t.Errorf("got %+v and a staleness of %s, want the other store's wait done", result, stale)
 		}
 
-		if got := c.command("stores/search/wait", api.WaitForStore{TimeoutSeconds: 5}); !strings.Contains(got, "still waiting") {
+		got := c.command("stores/search/wait", api.WaitForStore{TimeoutSeconds: 5})
+		if !strings.Contains(got, "still waiting") {
 			c.t.Errorf("got %q for the blocked store's wait, want a timeout", got)
 		}
 
@@ -397,11 +414,14 @@ func TestStaleness_BlockedLookupHoldsUpNoOtherStore(t *testing.T) {
 
 func TestStaleness_IncludesStoreWhoseTargetTheQueryReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &simStoreCluster{simCluster: newSimCluster(t, "tables: [{match: public.*, delay: 0}]"), target: newSimTarget(index)}
+		s := &simStoreCluster{
+			simCluster: newSimCluster(t, "tables: [{match: public.*, delay: 0}]"), target: newSimTarget(index),
+		}
 		lines := newSimTarget(cache)
 		lines.place = "table public.order_lines"
 		s.others = map[string]*simTarget{"upstream": lines}
-		s.otherEntries = fmt.Sprintf(", {name: upstream, table: public.items, query: %q, redis: %s}", allItems, cache.settings)
+		s.otherEntries = fmt.Sprintf(", {name: upstream, table: public.items, query: %q, redis: %s}",
+			allItems, cache.settings)
 		s.plain = s.config
 		s.config = s.configWith(joinedItems)
 		s.insert(staleRows - 1)
@@ -415,7 +435,9 @@ func TestStaleness_IncludesStoreWhoseTargetTheQueryReads(t *testing.T) {
 
 		// The upstream store's writes reach the database.
 		lines.writeFault.Store(new(func(docs int) (int, error) { //nolint:unparam // the hook's signature
-			s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, "written upstream")}})
+			s.db.Commit(sourcetest.Tx{{
+				Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, "written upstream"),
+			}})
 			return docs, nil
 		}))
 
@@ -430,7 +452,8 @@ func TestStaleness_IncludesStoreWhoseTargetTheQueryReads(t *testing.T) {
 		release = stopTargets(s.target)
 		sleep(15 * time.Second)
 		if got := s.status().Stores; got[0].StaleSeconds < 55 || got[1].Freshness() != api.InSync {
-			t.Errorf("got %v s behind a store with %v s, want that the commit keeps its 55 s", got[0].StaleSeconds, got[1].StaleSeconds)
+			t.Errorf("got %v s behind a store with %v s, want the commit's 55 s kept",
+				got[0].StaleSeconds, got[1].StaleSeconds)
 		}
 
 		release()

@@ -21,16 +21,20 @@ func (a *simAddress) move() {
 	t, o := a.reached, a.other
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.indexes, t.marks, t.served, o.indexes, o.marks, o.served = o.indexes, o.marks, o.served, t.indexes, t.marks, t.served
+
+	t.indexes, o.indexes = o.indexes, t.indexes
+	t.marks, o.marks = o.marks, t.marks
+	t.served, o.served = o.served, t.served
 	a.moves.Add(1)
 }
 
-// staysWaiting changes rows, and requires that status names the address, and that no reindex runs.
-func (s *simStoreCluster) staysWaiting(d time.Duration, generation string) {
+// expectStillWaiting changes rows, and requires that status names the address, and that no reindex runs.
+func (s *simStoreCluster) expectStillWaiting(d time.Duration, generation string) {
 	s.t.Helper()
 	for began := time.Now(); time.Since(began) < d; sleep(10 * time.Second) {
 		s.insert(1)
-		if s.waitsWith(0, "alternates between servers"); s.servedGeneration() != generation {
+		s.awaitStoreError(0, "alternates between servers")
+		if s.servedGeneration() != generation {
 			s.t.Fatalf("got the fill %s, want no reindex after %s", s.servedGeneration(), generation)
 		}
 	}
@@ -41,22 +45,26 @@ func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
 	for last, kind := range []targetKind{index, cache} {
 		t.Run(fmt.Sprint(kind.name, " on server ", last), func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind}, func(s *simStoreCluster) {
-				a, first := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}, s.servedGeneration()
+				a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
+				first := s.servedGeneration()
+
 				s.target.beforeCheck.Store(new(a.move))
-				s.waitsWith(15*time.Second, "alternates between servers")
-				s.change(6)
-				s.staysWaiting(2*time.Minute, first)
+				s.awaitStoreError(15*time.Second, "alternates between servers")
+				s.changeRows(6)
+				s.expectStillWaiting(2*time.Minute, first)
+
 				s.killProcess()
 				s.crashLeader()
 				s.startProcess(allItems)
-				s.waitsWith(30*time.Second, "alternates between servers")
-				s.staysWaiting(2*time.Minute, first)
+				s.awaitStoreError(30*time.Second, "alternates between servers")
+				s.expectStillWaiting(2*time.Minute, first)
 
 				s.target.beforeCheck.Store(nil)
-				if sleep(time.Second); a.moves.Load()%2 != int64(last) {
+				sleep(time.Second)
+				if a.moves.Load()%2 != int64(last) {
 					a.move()
 				}
-				s.follows(2*time.Minute, allItems)
+				s.awaitFollowing(2*time.Minute, allItems)
 			})
 		})
 	}
@@ -68,19 +76,22 @@ func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
 		const stay = 70 * time.Second
 		a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
+
 		for n := range int64(7) {
 			a.move()
-			s.change(6 + n)
-			if sleep(stay); n < 2 || s.status().Stores[0].State == api.StoreFollowing {
-				s.follows(0, allItems)
+			s.changeRows(6 + n)
+			sleep(stay)
+			if n < 2 || s.status().Stores[0].State == api.StoreFollowing {
+				s.awaitFollowing(0, allItems)
 			}
 		}
+
 		last := s.servedGeneration()
 		for range 4 {
 			a.move()
-			s.staysWaiting(stay, last)
+			s.expectStillWaiting(stay, last)
 		}
-		s.follows(5*time.Minute, allItems)
+		s.awaitFollowing(5*time.Minute, allItems)
 	})
 }
 
@@ -90,7 +101,8 @@ func TestStore_ReindexesIfProcessesDisagreeAboutOneServer(t *testing.T) {
 		s.startProcess(allItems)
 		s.target.wipe() // the next loss has its reindex delayed
 		sleep(10 * time.Second)
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
+
 		var unlucky atomic.Pointer[targetClient]
 		for range 3 {
 			lost := s.servedGeneration()
@@ -98,8 +110,8 @@ func TestStore_ReindexesIfProcessesDisagreeAboutOneServer(t *testing.T) {
 				unlucky.CompareAndSwap(nil, c)
 				return generation == lost && unlucky.Load() == c
 			}))
-			s.shows(4*time.Minute, "a reindex", func(api.Store) bool { return s.servedGeneration() != lost })
-			s.follows(time.Minute, allItems)
+			s.awaitStore(4*time.Minute, "a reindex", func(api.Store) bool { return s.servedGeneration() != lost })
+			s.awaitFollowing(time.Minute, allItems)
 		}
 	})
 }

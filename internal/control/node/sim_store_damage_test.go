@@ -34,15 +34,15 @@ func simulateSpotChecks(t *testing.T, setup storeSetup, scenario func(s *simStor
 	simulateStore(t, setup, func(s *simStoreCluster) {
 		s.db.Commit(steps(sourcetest.Insert, s.lastID+1, spotRows, "an item"))
 		s.lastID = spotRows
-		s.equals(time.Minute, allItems)
+		s.awaitDocuments(time.Minute, allItems)
 
 		sleep(record.IdleReportEvery) // the sample is saved
 		scenario(s)
 	})
 }
 
-// fifth returns the IDs of the oldest, the newest or a random fifth of the rows.
-func fifth(which string, seed uint64) []int {
+// fifthOfIDs returns the IDs of the oldest, the newest or a random fifth of the rows.
+func fifthOfIDs(which string, seed uint64) []int {
 	ids := make([]int, spotRows)
 	for i := range ids {
 		ids[i] = i + 1
@@ -64,10 +64,12 @@ func (s *simStoreCluster) deleteDocuments(ids ...int) {
 	}
 }
 
-// reportsDamage waits until the store's damage has a state, and is listed as a problem.
-func (s *simStoreCluster) reportsDamage(timeout time.Duration, state api.DamageState) *api.Damage {
+// awaitDamage waits until the store's damage has a state, and is listed as a problem.
+func (s *simStoreCluster) awaitDamage(timeout time.Duration, state api.DamageState) *api.Damage {
 	s.t.Helper()
-	one := s.shows(timeout, "damage that is "+string(state), func(one api.Store) bool { return one.Damage != nil && one.Damage.State == state })
+	one := s.awaitStore(timeout, "damage that is "+string(state), func(one api.Store) bool {
+		return one.Damage != nil && one.Damage.State == state
+	})
 
 	if problems := fmt.Sprint(health.SingleStoreProblems(&one)); !strings.Contains(problems, "is damaged") {
 		s.t.Errorf("got the problems %s, want the damage", problems)
@@ -75,19 +77,21 @@ func (s *simStoreCluster) reportsDamage(timeout time.Duration, state api.DamageS
 	return one.Damage
 }
 
-// foundDamage waits until the store has found damage so many times.
-func (s *simStoreCluster) foundDamage(times int) {
+// awaitDamageCount waits until the store has found damage so many times.
+func (s *simStoreCluster) awaitDamageCount(times int) {
 	s.t.Helper()
-	s.shows(noticeWithin, fmt.Sprint("damage number ", times), func(one api.Store) bool {
+	s.awaitStore(noticeWithin, fmt.Sprint("damage number ", times), func(one api.Store) bool {
 		return one.SpotChecks != nil && one.SpotChecks.DamageFound == times
 	})
 }
 
-// recovers waits until the damage has ended. The same index must then be whole, without drift.
-func (s *simStoreCluster) recovers(timeout time.Duration, generation string) {
+// awaitRecovery waits until the damage has ended. The same index must then be whole, without drift.
+func (s *simStoreCluster) awaitRecovery(timeout time.Duration, generation string) {
 	s.t.Helper()
-	one := s.shows(timeout, "no damage", func(one api.Store) bool { return one.Damage == nil && !one.MayBeDamaged() })
-	s.equals(0, allItems)
+	one := s.awaitStore(timeout, "no damage", func(one api.Store) bool {
+		return one.Damage == nil && !one.MayBeDamaged()
+	})
+	s.awaitDocuments(0, allItems)
 
 	if one.Generation != generation || one.Drift != nil {
 		s.t.Errorf("got fill %s and the drift %+v, want fill %s and no drift", one.Generation, one.Drift, generation)
@@ -97,16 +101,18 @@ func (s *simStoreCluster) recovers(timeout time.Duration, generation string) {
 func TestSpotCheck_ReportsAndRepairsDeletedDocuments(t *testing.T) {
 	for which, kind := range map[string]targetKind{"oldest": index, "newest": cache, "random": index} {
 		t.Run(which, func(t *testing.T) {
-			simulateSpotChecks(t, storeSetup{kind: kind, keys: noBackgroundPasses, latency: time.Second}, func(s *simStoreCluster) {
+			simulateSpotChecks(t, storeSetup{
+				kind: kind, keys: noBackgroundPasses, latency: time.Second,
+			}, func(s *simStoreCluster) {
 				generation := s.servedGeneration()
-				s.deleteDocuments(fifth(which, 1)...)
+				s.deleteDocuments(fifthOfIDs(which, 1)...)
 
-				damage := s.reportsDamage(noticeWithin, api.DamageRepairing)
+				damage := s.awaitDamage(noticeWithin, api.DamageRepairing)
 				if damage.Sampled != record.SampleSize || damage.Missing < 3 || damage.Missing > record.SampleSize/2 {
 					t.Errorf("got %+v, want about a fifth of the sample missing", damage)
 				}
 
-				s.recovers(time.Minute, generation)
+				s.awaitRecovery(time.Minute, generation)
 			})
 		})
 	}
@@ -118,11 +124,11 @@ func TestSpotCheck_NoticesDeletesWhileStoreWasDown(t *testing.T) {
 			simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
 				generation := s.servedGeneration()
 				s.killProcess()
-				s.deleteDocuments(fifth(which, 0)...)
+				s.deleteDocuments(fifthOfIDs(which, 0)...)
 				s.startProcess(allItems)
 
-				s.foundDamage(1)
-				s.recovers(time.Minute, generation)
+				s.awaitDamageCount(1)
+				s.awaitRecovery(time.Minute, generation)
 			})
 		})
 	}
@@ -132,17 +138,17 @@ func TestSpotCheck_SamplesWritesOfAllProcesses(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{keys: noBackgroundPasses, loading: true}, func(s *simStoreCluster) {
 		s.startProcess(allItems)
-		s.follows(time.Minute, allItems)
+		s.awaitFollowing(time.Minute, allItems)
 		sleep(time.Minute)
 
 		s.db.Commit(steps(sourcetest.Insert, s.lastID+1, spotRows, "an item"))
-		s.equals(time.Minute, allItems)
+		s.awaitDocuments(time.Minute, allItems)
 		sleep(2 * record.IdleReportEvery)
 
 		generation := s.servedGeneration()
-		s.deleteDocuments(fifth("newest", 0)...)
-		s.foundDamage(1)
-		s.recovers(time.Minute, generation)
+		s.deleteDocuments(fifthOfIDs("newest", 0)...)
+		s.awaitDamageCount(1)
+		s.awaitRecovery(time.Minute, generation)
 	})
 }
 
@@ -151,7 +157,8 @@ func TestSpotCheck_SamplesWritesOfAllProcesses(t *testing.T) {
 func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-		generation, ids := s.servedGeneration(), fifth("random", 2)
+		generation := s.servedGeneration()
+		ids := fifthOfIDs("random", 2)
 
 		for i, id := range ids {
 			s.deleteDocuments(id)
@@ -162,32 +169,34 @@ func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
 			}
 		}
 
-		s.recovers(5*time.Minute, generation)
+		s.awaitRecovery(5*time.Minute, generation)
 	})
 }
 
 func TestDamage_IsNoProblemOnceDocumentsAreBack(t *testing.T) {
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
 		for range 2 { // the second finding may be part of a deletion that goes on
-			s.deleteDocuments(fifth("oldest", 0)...)
-			s.equals(time.Minute, allItems)
+			s.deleteDocuments(fifthOfIDs("oldest", 0)...)
+			s.awaitDocuments(time.Minute, allItems)
 		}
 
-		one := s.shows(2*time.Second, "no damage", func(one api.Store) bool { return one.Damage == nil })
+		one := s.awaitStore(2*time.Second, "no damage", func(one api.Store) bool { return one.Damage == nil })
 		if !one.MayBeDamaged() {
 			t.Errorf("got %+v, want spot checks that do not vouch for the target yet", one.SpotChecks)
 		}
 
 		s.deleteDocuments(unsampledID()) // the last delete of that deletion
-		s.waits(api.WaitForStore{Strict: true})
-		s.equals(0, allItems)
+		s.runStoreWait(api.WaitForStore{Strict: true})
+		s.awaitDocuments(0, allItems)
 		s.await(2*time.Second, "all to be well", healthy)
 	})
 }
 
 // unsampledID returns a row whose document no spot check looks for.
 func unsampledID() int {
-	return slices.MaxFunc(fifth("oldest", 0), func(a, b int) int { return record.CompareRanks(strconv.Itoa(a), strconv.Itoa(b)) })
+	return slices.MaxFunc(fifthOfIDs("oldest", 0), func(a, b int) int {
+		return record.CompareRanks(strconv.Itoa(a), strconv.Itoa(b))
+	})
 }
 
 func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
@@ -197,12 +206,12 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 
 		var repairs []time.Time
 		for range 4 {
-			s.deleteDocuments(fifth("oldest", 0)...)
+			s.deleteDocuments(fifthOfIDs("oldest", 0)...)
 			if len(repairs) > 0 {
-				s.reportsDamage(noticeWithin, api.DamageWaiting)
+				s.awaitDamage(noticeWithin, api.DamageWaiting)
 			}
 
-			s.equals(5*time.Minute, allItems)
+			s.awaitDocuments(5*time.Minute, allItems)
 			repairs = append(repairs, time.Now())
 		}
 
@@ -212,18 +221,18 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 			}
 		}
 
-		s.recovers(time.Minute, generation)
-		s.deleteDocuments(fifth("oldest", 0)...)
-		s.reportsDamage(noticeWithin, api.DamageWaiting)
+		s.awaitRecovery(time.Minute, generation)
+		s.deleteDocuments(fifthOfIDs("oldest", 0)...)
+		s.awaitDamage(noticeWithin, api.DamageWaiting)
 
 		leader := s.status().Cluster.Leader
 		s.kill(leader)
 		s.revive(leader)
-		s.reportsDamage(time.Minute, api.DamageWaiting)
+		s.awaitDamage(time.Minute, api.DamageWaiting)
 
-		s.waits(api.WaitForStore{Strict: true}) // need not wait for the backoff
-		s.equals(0, allItems)
-		s.recovers(10*time.Minute, generation)
+		s.runStoreWait(api.WaitForStore{Strict: true}) // need not wait for the backoff
+		s.awaitDocuments(0, allItems)
+		s.awaitRecovery(10*time.Minute, generation)
 	})
 }
 
@@ -232,20 +241,22 @@ func TestSpotCheck_OnlyReportsDocumentsThatTargetDrops(t *testing.T) {
 		generation := s.servedGeneration()
 		s.target.drops.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("dropped")) }))
 		s.db.Commit(steps(sourcetest.Insert, spotRows+1, spotRows+400, "dropped"))
-		s.reportsDamage(noticeWithin, api.DamageUnrepairable)
+		s.awaitDamage(noticeWithin, api.DamageUnrepairable)
 
 		sleep(time.Minute)
 		if one := s.status().Stores[0]; one.Reconciliation != nil || one.Damage == nil {
-			t.Errorf("got the passes %+v and the damage %+v, want no pass, and the damage still reported", one.Reconciliation, one.Damage)
+			t.Errorf("got the passes %+v and the damage %+v, want no pass, and the damage still reported",
+				one.Reconciliation, one.Damage)
 		}
 
-		if refusal := s.command("stores/search/wait", api.WaitForStore{Strict: true}); !strings.Contains(refusal, "does not keep") {
+		refusal := s.command("stores/search/wait", api.WaitForStore{Strict: true})
+		if !strings.Contains(refusal, "does not keep") {
 			t.Errorf("got %q from a strict wait, want a refusal that names the dropped documents", refusal)
 		}
 
 		s.target.drops.Store(nil)
-		s.waits(api.WaitForStore{Strict: true})
-		s.recovers(noticeWithin, generation)
+		s.runStoreWait(api.WaitForStore{Strict: true})
+		s.awaitRecovery(noticeWithin, generation)
 	})
 }
 
@@ -258,7 +269,7 @@ func TestStrictWait_RepairsTargetThatWasJustEmptied(t *testing.T) {
 						s.deleteDocuments(id + 1)
 					}
 
-					s.waits(api.WaitForStore{Strict: true})
+					s.runStoreWait(api.WaitForStore{Strict: true})
 					if got := s.target.visible(false); !maps.Equal(got, s.documents(allItems)) {
 						t.Fatalf("got %d documents after a strict wait, want %d", len(got), storeRows)
 					}
@@ -274,11 +285,11 @@ func TestSpotCheck_ReportsDamageBeforeBackgroundPassCallsItDrift(t *testing.T) {
 		generation := s.servedGeneration()
 		s.killProcess()
 		sleep(2 * time.Minute) // a background pass is due at the start
-		s.deleteDocuments(fifth("random", 3)...)
+		s.deleteDocuments(fifthOfIDs("random", 3)...)
 		s.startProcess(allItems)
 
-		s.foundDamage(1)
-		s.recovers(time.Minute, generation)
+		s.awaitDamageCount(1)
+		s.awaitRecovery(time.Minute, generation)
 	})
 }
 
@@ -287,7 +298,7 @@ func TestSpotCheck_DoesNotMistakeLagForDamage(t *testing.T) {
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses, latency: 8 * time.Second}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.ItemRow(0, "")}})
 		s.db.Commit(steps(sourcetest.Insert, 1, spotRows, "again"))
-		s.equals(time.Minute, allItems)
+		s.awaitDocuments(time.Minute, allItems)
 
 		sleep(noticeWithin)
 		if one := s.status().Stores[0]; one.Damage != nil || one.SpotChecks.DamageFound != 0 {
@@ -304,19 +315,21 @@ func TestSpotCheck_FindsNoDamageUnderChangesRejectionsAndReindex(t *testing.T) {
 // churnForTenMinutes deletes and inserts random ranges of rows. It also adds a reindex, a second
 // process and rejected documents, in the end more than a store lists.
 func churnForTenMinutes(s *simStoreCluster) {
-	random, first := rand.New(rand.NewPCG(4, 0)), s.servedGeneration()
+	random := rand.New(rand.NewPCG(4, 0))
+	first := s.servedGeneration()
 	s.target.rejects.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("bad")) }))
 
 	const rounds, batch = 60, 40
 	for round := range rounds {
 		switch round {
 		case rounds / 4:
-			s.order("stores/search/rebuild", api.ManageStore{})
+			s.mustCommand("stores/search/rebuild", api.ManageStore{})
 		case rounds * 3 / 4:
 			s.startProcess(allItems)
 		}
 
-		from, pause := 1+random.Int64N(storeRows-batch), time.Duration(random.Int64N(int64(8*time.Second)))
+		from := 1 + random.Int64N(storeRows-batch)
+		pause := time.Duration(random.Int64N(int64(8 * time.Second)))
 		s.db.Commit(steps(sourcetest.Delete, from, from+batch, ""))
 		sleep(pause)
 		s.db.Commit(steps(sourcetest.Insert, from, from+batch-2, "good"))
@@ -334,7 +347,9 @@ func churnForTenMinutes(s *simStoreCluster) {
 	}
 
 	one := s.status().Stores[0]
-	if checks := one.SpotChecks; one.Generation == first || !one.MoreRefused || checks.Sampled < 32 || checks.AgeSeconds > noticeWithin.Seconds() {
+	checks := one.SpotChecks
+	if one.Generation == first || !one.MoreRefused || checks.Sampled < 32 ||
+		checks.AgeSeconds > noticeWithin.Seconds() {
 		s.t.Errorf("got %+v with %+v, want a new fill with many rejections, whose spot checks are running", one, checks)
 	}
 }
@@ -350,8 +365,10 @@ func TestSpotCheck_CostsIdleStoreNoRequest(t *testing.T) {
 			t.Errorf("got %d requests in two minutes, want at most %d", got, want)
 		}
 
-		if one := s.status().Stores[0]; one.Documents != spotRows || one.SpotChecks.AgeSeconds > noticeWithin.Seconds() {
-			t.Errorf("got %d documents and %+v, want %d and a recent spot check", one.Documents, one.SpotChecks, spotRows)
+		one := s.status().Stores[0]
+		if one.Documents != spotRows || one.SpotChecks.AgeSeconds > noticeWithin.Seconds() {
+			t.Errorf("got %d documents and %+v, want %d and a recent spot check",
+				one.Documents, one.SpotChecks, spotRows)
 		}
 	})
 }

@@ -61,6 +61,7 @@ func (l *link) roundTrip(ctx context.Context) (err error) {
 		took, err = l.fault()
 	}
 	l.mu.Unlock()
+
 	if took > 0 && !wait.For(ctx, took) {
 		return fmt.Errorf("%w: %w", errNoAnswer, context.Cause(ctx))
 	}
@@ -155,17 +156,20 @@ func TestStoreHandover_PeerTakesOverFromProcessThatLosesServer(t *testing.T) {
 				for i, p := range s.processes { // one of them is in charge of the store
 					cut(p)
 					s.db.Commit(steps(sourcetest.Update, 1, 20, fmt.Sprint("cut ", i)))
-					s.equals(15*time.Second, allItems)
-					s.shows(2*time.Second, "a store that follows, and a warning", func(one api.Store) bool {
+					s.awaitDocuments(15*time.Second, allItems)
+					s.awaitStore(2*time.Second, "a store that follows, and a warning", func(one api.Store) bool {
 						return one.State == api.StoreFollowing && warnsOfHandover(one)
 					})
+
 					s.keepEditing(30 * time.Second)
-					s.equals(0, allItems)
+					s.awaitDocuments(0, allItems)
+
 					p.toDatabase.set(nil)
 					p.toTarget.set(nil)
 					s.await(25*time.Second, "a healthy cluster", healthy)
 					sleep(5 * time.Second)
 				}
+
 				if got := s.storeHandovers(); got != 2 {
 					s.t.Errorf("got %d handovers, want 2", got)
 				}
@@ -178,12 +182,14 @@ func TestStoreHandover_EndsIfNoPeerIsLeft(t *testing.T) {
 	simulateTwoProcesses(t, func(s *simStoreCluster) {
 		s.processes[0].toDatabase.set(silent)
 		s.keepEditing(15 * time.Second)
+
 		s.processes[0].toDatabase.set(slow) // too slow for a probe, but not for a load
 		s.keepEditing(30 * time.Second)
-		s.shows(0, "a handover", warnsOfHandover)
+		s.awaitStore(0, "a handover", warnsOfHandover)
+
 		s.killProcess()
-		s.change(30)
-		s.equals(time.Minute, allItems)
+		s.changeRows(30)
+		s.awaitDocuments(time.Minute, allItems)
 	})
 }
 
@@ -193,15 +199,21 @@ func TestStoreHandover_NoLoopIfAllProcessesFareAlike(t *testing.T) {
 		name string
 		a, b linkFault
 		most int
-	}{{"outage", silent, silent, 0}, {"refusals", refused, refused, 0}, {"slow server", slow, slow, 0}, {"packet loss", lossy(1), lossy(2), 4}} {
+	}{
+		{"outage", silent, silent, 0},
+		{"refusals", refused, refused, 0},
+		{"slow server", slow, slow, 0},
+		{"packet loss", lossy(1), lossy(2), 4},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			simulateTwoProcesses(t, func(s *simStoreCluster) {
 				s.processes[0].toDatabase.set(c.a)
 				s.processes[1].toDatabase.set(c.b)
 				s.keepEditing(3 * time.Minute)
+
 				s.processes[0].toDatabase.set(nil)
 				s.processes[1].toDatabase.set(nil)
-				s.equals(30*time.Second, allItems)
+				s.awaitDocuments(30*time.Second, allItems)
 				if got := s.storeHandovers(); got > c.most {
 					s.t.Errorf("got %d handovers, want at most %d", got, c.most)
 				}

@@ -48,7 +48,8 @@ type loggedTransport struct {
 func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	kind := r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]
 	if r.URL.Path == "/api/stores/listen" {
-		if kind = "shared"; t.log.released.Load() {
+		kind = "shared"
+		if t.log.released.Load() {
 			r = r.Clone(r.Context())
 			r.URL.Path, r.URL.RawPath = "/api/no-such-route", ""
 		}
@@ -82,26 +83,33 @@ func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // query. It waits until those stores are loaded.
 func (s *simStoreCluster) reloadWith(queries ...string) {
 	s.t.Helper()
-	text, others := s.plain+"\nstores:\n", map[string]*simTarget{}
+	text := s.plain + "\nstores:\n"
+	others := map[string]*simTarget{}
 	const entry = "  - {name: %s, table: public.items, query: %q, opensearch: {url: \"http://search\", index: %s}}\n"
 	for i, query := range queries { // before search, whose query thus moves in the file
 		name := fmt.Sprint("store", i)
-		if text += fmt.Sprintf(entry, name, query, name); s.others[name] == nil {
+		text += fmt.Sprintf(entry, name, query, name)
+		if s.others[name] == nil {
 			others[name] = newSimTarget(index)
 		}
 	}
+
 	maps.Copy(others, s.others)
 	s.others = others
-	cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+text+fmt.Sprintf(entry, "search", allItems, "items")), os.LookupEnv)
+	cfg, err := config.Parse("kafkasync.yaml",
+		[]byte("data_dir: "+s.dir+text+fmt.Sprintf(entry, "search", allItems, "items")), os.LookupEnv)
 	if err == nil {
 		err = s.processes[0].Reload(s.t.Context(), cfg.Stores)
 	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	for i, query := range queries {
 		want, target := s.documents(query), s.others[fmt.Sprint("store", i)]
-		s.until(time.Minute, "the documents of "+query, func() bool { return maps.Equal(target.visible(true), want) })
+		s.waitUntil(time.Minute, "the documents of "+query, func() bool {
+			return maps.Equal(target.visible(true), want)
+		})
 	}
 }
 
@@ -109,11 +117,12 @@ func (s *simStoreCluster) reloadWith(queries ...string) {
 // timer.
 func (s *simStoreCluster) checkWaitReturnsPromptly(deleted int64) {
 	s.t.Helper()
-	s.change(deleted)
+	s.changeRows(deleted)
 	began := time.Now()
-	s.waits(api.WaitForStore{})
-	if took := time.Since(began); !maps.Equal(s.target.visible(false), s.documents(allItems)) || took > 300*time.Millisecond {
-		s.t.Errorf("got stale documents, or a wait of %s", took)
+	s.runStoreWait(api.WaitForStore{})
+	took := time.Since(began)
+	if !maps.Equal(s.target.visible(false), s.documents(allItems)) || took > 300*time.Millisecond {
+		s.t.Errorf("got stale documents or a wait of %s, want current documents at once", took)
 	}
 }
 
@@ -123,7 +132,9 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 		s.reloadWith(allItems)
 		s.reloadWith(viewedItems, allItems)
 		s.checkWaitReturnsPromptly(6)
-		if opened, now := s.processes[0].opened.Load(), s.status().Pipelines[0].Epoch; opened != 1 || now != epoch {
+		opened := s.processes[0].opened.Load()
+		now := s.status().Pipelines[0].Epoch
+		if opened != 1 || now != epoch {
 			s.t.Errorf("got %d starts of search and %d restarts of the pipeline, want 1 and 0", opened, now-epoch)
 		}
 	})
@@ -139,16 +150,19 @@ func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
 				s.t.Errorf("after %s: got new consumers with standalone = %v, want %v", after, got, wantStandalone)
 			}
 		}
+
 		expectNewConsumers("the start", time.Minute, true)
 		s.startProcess(allItems)
 		expectNewConsumers("the start of a second process", 2*time.Second, false, false)
+
 		sleep(time.Minute)
 		s.crashLeader()
 		expectNewConsumers("a failover", time.Minute)
+
 		s.killProcess()
 		expectNewConsumers("the end of the second process", time.Minute, true)
-		s.change(6)
-		s.equals(time.Second, allItems)
+		s.changeRows(6)
+		s.awaitDocuments(time.Second, allItems)
 	})
 }
 
@@ -161,17 +175,20 @@ func TestIdleStores_ShareOneLongPoll(t *testing.T) {
 			s.t.Helper()
 			for _, one := range s.status().Stores {
 				if one.Processes != 1 || one.State != api.StoreFollowing {
-					s.t.Errorf("got %d processes and the state %s for %s, want one that follows", one.Processes, one.State, one.Name)
+					s.t.Errorf("got %d processes and the state %s for %s, want one that follows",
+						one.Processes, one.State, one.Name)
 				}
 			}
 		}
+
 		sleep(record.ProcessTimeout)
 		s.requests.take()
 		for range seconds {
 			sleep(time.Second)
 			expectRunning()
 		}
-		if got := s.requests.take(); got["listen"] > 0 || got["shared"] > seconds+stores || got["report"] > stores*seconds/6 {
+		got := s.requests.take()
+		if got["listen"] > 0 || got["shared"] > seconds+stores || got["report"] > stores*seconds/6 {
 			s.t.Errorf("got the requests %v in %d s, want one long poll a second and few reports", got, seconds)
 		}
 		s.checkWaitReturnsPromptly(6)

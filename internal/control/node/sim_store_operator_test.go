@@ -15,22 +15,27 @@ import (
 func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
-		before, generation := s.documents(allItems), s.servedGeneration()
-		s.order("stores/pause", api.PauseStore{})
-		s.change(6)
-		s.keeps(before, time.Minute)
+		before := s.documents(allItems)
+		generation := s.servedGeneration()
+
+		s.mustCommand("stores/pause", api.PauseStore{})
+		s.changeRows(6)
+		s.expectUnchanged(before, time.Minute)
 		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "the store is paused") {
 			s.t.Errorf("got %q for a wait, want it refused", got)
 		}
+
 		s.crashLeader()
 		s.deploy(allItems)
-		s.change(7)
-		s.keeps(before, 2*time.Minute)
-		s.shows(time.Second, "a paused store that lags", func(one api.Store) bool {
+		s.changeRows(7)
+		s.expectUnchanged(before, 2*time.Minute)
+		s.awaitStore(time.Second, "a paused store that lags", func(one api.Store) bool {
 			return one.PausedSince != nil && one.BehindSeconds > 60 && strings.Contains(one.Error, "forces a reindex")
 		})
-		s.order("stores/search/resume", api.PauseStore{})
-		if s.follows(time.Minute, allItems); s.servedGeneration() != generation {
+
+		s.mustCommand("stores/search/resume", api.PauseStore{})
+		s.awaitFollowing(time.Minute, allItems)
+		if s.servedGeneration() != generation {
 			s.t.Errorf("got the fill %s, want still %s", s.servedGeneration(), generation)
 		}
 	})
@@ -40,19 +45,20 @@ func TestStorePause_HoldsReindex(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{rate: 10}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
-		s.reindexes()
-		s.order("stores/search/pause", api.PauseStore{})
+		s.startReindex()
+		s.mustCommand("stores/search/pause", api.PauseStore{})
 		sleep(time.Minute)
-		if all := s.status().Backfills; !slices.ContainsFunc(all, func(b api.Backfill) bool { return b.State == "running" && b.Rows < storeRows }) {
+		all := s.status().Backfills
+		if !slices.ContainsFunc(all, func(b api.Backfill) bool { return b.State == "running" && b.Rows < storeRows }) {
 			s.t.Errorf("got %+v, want an unfinished backfill", all)
 		}
-		s.order("stores/resume", api.PauseStore{})
-		s.switchesFrom(former)
+		s.mustCommand("stores/resume", api.PauseStore{})
+		s.awaitSwitchFrom(former)
 	})
 }
 
-// explains fails the test unless a node gives this reason for document 1.
-func (s *simStoreCluster) explains(node string, want record.Reason) {
+// expectExplanation fails the test unless a node gives this reason for document 1.
+func (s *simStoreCluster) expectExplanation(node string, want record.Reason) {
 	s.t.Helper()
 	var result api.Result
 	s.request(node, http.MethodPost, "/api/stores/search/explain", api.ExplainDocument{ID: "1"}, &result)
@@ -64,17 +70,30 @@ func (s *simStoreCluster) explains(node string, want record.Reason) {
 func TestStoreExplain_NamesUnfinishedWork(t *testing.T) {
 	simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
 		for _, node := range []string{"a", "b", "c"} {
-			s.explains(node, record.ReasonCurrent)
+			s.expectExplanation(node, record.ReasonCurrent)
 		}
-		s.change(6)
-		s.explains("a", record.ReasonBacklog)
-		s.shows(8*time.Second, "a store that waits for its target", func(one api.Store) bool { return one.WaitingFor == record.OnTarget })
-		s.follows(time.Minute, allItems)
-		s.shows(time.Minute, "the target's cost, and no bottleneck", func(one api.Store) bool { return one.WaitingFor == "" && one.Cost.Recent.Target >= 12 })
-		s.order("stores/pause", api.PauseStore{})
-		s.change(7)
-		s.explains("a", record.ReasonPaused)
-		s.shows(2*time.Minute, "no recent cost", func(one api.Store) bool { return one.Cost.Recent == record.Cost{} })
+
+		s.changeRows(6)
+		s.expectExplanation("a", record.ReasonBacklog)
+		s.awaitStore(8*time.Second, "a store that waits for its target", func(one api.Store) bool {
+			return one.WaitingFor == record.OnTarget
+		})
+		s.awaitFollowing(time.Minute, allItems)
+		s.awaitStore(time.Minute, "the target's cost, and no bottleneck", func(one api.Store) bool {
+			return one.WaitingFor == "" && one.Cost.Recent.Target >= 12
+		})
+
+		s.mustCommand("stores/pause", api.PauseStore{})
+		s.changeRows(7)
+		s.expectExplanation("a", record.ReasonPaused)
+		s.awaitStore(2*time.Minute, "no recent cost", func(one api.Store) bool {
+			return one.Cost.Recent == record.Cost{}
+		})
 	})
-	simulateStore(t, storeSetup{kind: receiver}, func(s *simStoreCluster) { s.explains("a", record.ReasonUncompared) })
+}
+
+func TestStoreExplain_CannotCompareReceiver(t *testing.T) {
+	simulateStore(t, storeSetup{kind: receiver}, func(s *simStoreCluster) {
+		s.expectExplanation("a", record.ReasonUncompared)
+	})
 }

@@ -16,11 +16,12 @@ import (
 
 func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
-		s.change(6)
-		s.equals(time.Second, allItems)
+		s.changeRows(6)
+		s.awaitDocuments(time.Second, allItems)
+
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.Row{Table: sourcetest.Items}}})
 		s.insert(3)
-		s.equals(time.Second, allItems)
+		s.awaitDocuments(time.Second, allItems)
 		s.await(10*time.Second, "all to be well", healthy)
 	})
 }
@@ -29,12 +30,16 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 // load each row twice.
 func TestStore_ReusesInitialSnapshotOfPipeline(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
-		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
-		s.change(6)
+		s.awaitStore(time.Minute, "a part of the rows", func(one api.Store) bool {
+			return one.Filling != nil && one.Documents > 0
+		})
+
+		s.changeRows(6)
 		s.killProcess()
 		s.crashLeader()
 		s.startProcess(allItems)
-		s.follows(2*time.Minute, allItems)
+		s.awaitFollowing(2*time.Minute, allItems)
+
 		for _, m := range s.kafka.Records() {
 			if m.Op == kafkasync.Refreshed && m.For != "" {
 				s.t.Fatalf("got row %s for %s, want only the rows of the first start", m.Key, m.For)
@@ -46,39 +51,44 @@ func TestStore_ReusesInitialSnapshotOfPipeline(t *testing.T) {
 func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
-		s.reindexes()
-		s.change(6) // rows that the new index has already
-		if s.equals(time.Second, allItems); s.servedGeneration() != former {
+		s.startReindex()
+		s.changeRows(6) // rows that the new index has already
+		s.awaitDocuments(time.Second, allItems)
+		if s.servedGeneration() != former {
 			s.t.Fatal("got the new index served, want the former one while the new one is loading")
 		}
-		s.switchesFrom(former)
-		s.equals(0, allItems)
+
+		s.awaitSwitchFrom(former)
+		s.awaitDocuments(0, allItems)
 	})
 }
 
 func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
-		s.reindexes()
-		s.change(6)
+		s.startReindex()
+
+		s.changeRows(6)
 		sleep(50 * time.Millisecond) // the writes are on their way
 		s.killProcess()
 		s.crashLeader()
-		s.change(7)
+
+		s.changeRows(7)
 		s.startProcess(allItems)
 		s.startProcess(allItems)
-		s.switchesFrom(former)
-		s.change(8)
-		s.follows(5*time.Second, allItems)
+		s.awaitSwitchFrom(former)
+
+		s.changeRows(8)
+		s.awaitFollowing(5*time.Second, allItems)
 	})
 }
 
 func TestStore_ReindexesWipedTarget(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.target.wipe()
-		s.follows(2*time.Minute, allItems)
-		s.change(6)
-		s.equals(time.Second, allItems)
+		s.awaitFollowing(2*time.Minute, allItems)
+		s.changeRows(6)
+		s.awaitDocuments(time.Second, allItems)
 	})
 }
 
@@ -87,22 +97,24 @@ func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 		generation := s.servedGeneration()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
-			s.change(6 + minute)
+			s.changeRows(6 + minute)
 			sleep(time.Minute)
-			s.waitsWith(0, errTargetDown.Error())
+			s.awaitStoreError(0, errTargetDown.Error())
 		}
+
 		s.target.down.Store(false)
-		if s.follows(10*time.Second, allItems); s.servedGeneration() != generation {
-			s.t.Error("got a reindex, want that the store resumes at its offsets")
+		s.awaitFollowing(10*time.Second, allItems)
+		if s.servedGeneration() != generation {
+			s.t.Error("got a reindex, want the store to resume at its offsets")
 		}
 	})
 }
 
 func TestStore_AppliesDeletesMissedWhileReplicationSlotWasLost(t *testing.T) {
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
-		s.loseSlotBefore(func() { s.change(6) })
-		s.waitsWith(time.Second, "no changes reach the store")
-		s.follows(2*time.Minute, allItems)
+		s.loseSlotBefore(func() { s.changeRows(6) })
+		s.awaitStoreError(time.Second, "no changes reach the store")
+		s.awaitFollowing(2*time.Minute, allItems)
 	})
 }
 
@@ -113,7 +125,7 @@ func TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes(t 
 		resolve func(*simStoreCluster)
 	}{
 		"an operator confirms": {0, func(s *simStoreCluster) {
-			s.order("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
+			s.mustCommand("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
 		}},
 		// before the last row that the backfill has sent, and without row 1
 		"the rows are restored": {20, func(s *simStoreCluster) {
@@ -127,11 +139,14 @@ func TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes(t 
 				sleep(time.Minute)
 				why := fmt.Sprintf("public.items has shrunk from %d to %d rows; ", storeRows, tt.left)
 				s.await(time.Minute, "a backfill that waits: "+why, func(status api.Status) bool {
-					return slices.ContainsFunc(status.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
+					return slices.ContainsFunc(status.Backfills, func(b api.Backfill) bool {
+						return strings.HasPrefix(b.Error, why)
+					})
 				})
-				s.keeps(before, 10*time.Second)
+
+				s.expectUnchanged(before, 10*time.Second)
 				tt.resolve(s)
-				s.follows(2*time.Minute, allItems)
+				s.awaitFollowing(2*time.Minute, allItems)
 				s.await(2*time.Minute, "the table as healed", func(status api.Status) bool {
 					return slices.ContainsFunc(status.Repairs, func(r api.Repair) bool {
 						return r.Table == "public.items" && r.State == api.Healed
@@ -153,9 +168,10 @@ func TestRecurringBackfill_PublishesChangesThatBypassedTheReplicationLog(t *test
 	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.db.commitUnlogged(slices.Concat(
-			steps(sourcetest.Update, 2, 2, "new"), steps(sourcetest.Delete, 101, 103, ""), steps(sourcetest.Insert, 999, 999, "new")))
-		s.keeps(before, 10*time.Second)
-		s.equals(2*time.Minute, allItems)
+			steps(sourcetest.Update, 2, 2, "new"), steps(sourcetest.Delete, 101, 103, ""), steps(sourcetest.Insert,
+				999, 999, "new")))
+		s.expectUnchanged(before, 10*time.Second)
+		s.awaitDocuments(2*time.Minute, allItems)
 	})
 }
 
@@ -164,23 +180,28 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 		s.target.edit("1", nil)
 		s.target.edit("2", []byte(`{"id":2,"name":"by hand"}`))
 		s.target.edit("999", []byte(`{"id":999,"name":"by hand"}`))
+
 		verify := func(id int, repair bool, want record.Counts) {
 			s.t.Helper()
-			s.order("stores/search/verify", api.ManageStore{Repair: repair})
-			got := s.shows(time.Minute, "the result", func(one api.Store) bool {
+			s.mustCommand("stores/search/verify", api.ManageStore{Repair: repair})
+			got := s.awaitStore(time.Minute, "the result", func(one api.Store) bool {
 				return one.Verification != nil && one.Verification.ID == id && !one.Verification.IsRunning()
 			}).Verification.Counts
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				s.t.Errorf("verification %d: got %+v, want %+v", id, got, want)
 			}
 		}
+
 		edited := s.target.visible(true)
-		want := record.Counts{Checked: storeRows, Missing: 1, Different: 1, Extra: 1, Examples: []string{"1", "2", "999"}}
+		want := record.Counts{
+			Checked: storeRows, Missing: 1, Different: 1, Extra: 1, Examples: []string{"1", "2", "999"},
+		}
 		verify(1, false, want)
-		s.keeps(edited, 0)
+		s.expectUnchanged(edited, 0)
+
 		want.Repaired = 3
 		verify(2, true, want)
-		s.equals(0, allItems)
+		s.awaitDocuments(0, allItems)
 		verify(3, false, record.Counts{Checked: storeRows})
 	})
 }
@@ -189,12 +210,13 @@ func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
 		s.deploy(fewTitles) // there is no such column
-		s.waitsWith(time.Minute, "the query fails")
-		s.change(6)
-		s.equals(time.Second, allItems)
+		s.awaitStoreError(time.Minute, "the query fails")
+		s.changeRows(6)
+		s.awaitDocuments(time.Second, allItems)
+
 		s.deploy(upperItems)
-		s.switchesFrom(former)
-		s.equals(0, upperItems)
+		s.awaitSwitchFrom(former)
+		s.awaitDocuments(0, upperItems)
 	})
 }
 
@@ -202,17 +224,21 @@ func TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval(t *testing
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.deploy(fewItems)
-		s.waitsWith(time.Minute, "kafkasync store adopt search")
-		s.keeps(before, 20*time.Second) // until the leader has forgotten the former process
+		s.awaitStoreError(time.Minute, "kafkasync store adopt search")
+		s.expectUnchanged(before, 20*time.Second) // until the leader has forgotten the former process
+
 		if s.target.kind != index {
-			if refusal := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(refusal, "cannot catch up automatically") {
-				s.t.Errorf("store wait: got %q, want that it fails immediately", refusal)
+			refusal := s.command("stores/search/wait", api.WaitForStore{})
+			if !strings.Contains(refusal, "cannot catch up automatically") {
+				s.t.Errorf("store wait: got %q, want an immediate failure", refusal)
 			}
 		}
-		s.change(6)
-		s.equals(time.Second, allItems)
-		s.order("stores/search/adopt", api.ManageStore{})
-		s.follows(time.Minute, fewItems)
+
+		s.changeRows(6)
+		s.awaitDocuments(time.Second, allItems)
+
+		s.mustCommand("stores/search/adopt", api.ManageStore{})
+		s.awaitFollowing(time.Minute, fewItems)
 	})
 }
 
@@ -222,7 +248,7 @@ func TestReindex_KeepsOldIndexCurrentAfterColumnRename(t *testing.T) {
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
 		// the new index is too small to be served, so only the current index can show the change
 		s.deploy(fewTitles)
-		s.until(time.Minute, "the change in the current index", func() bool {
+		s.waitUntil(time.Minute, "the change in the current index", func() bool {
 			found := s.target.visible(true)
 			return len(found) == storeRows && found["1"] == s.documents(fewTitles)["1"]
 		})
@@ -232,29 +258,29 @@ func TestReindex_KeepsOldIndexCurrentAfterColumnRename(t *testing.T) {
 func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
-		s.change(6)
+		s.changeRows(6)
 		// Drain the topic, so that no pending message can pick up the refresh.
-		s.order("stores/search/wait", api.WaitForStore{})
+		s.mustCommand("stores/search/wait", api.WaitForStore{})
 		s.db.refreshView(storeRows - 10)
-		s.equals(20*time.Second, viewedItems)
+		s.awaitDocuments(20*time.Second, viewedItems)
 
 		before := s.documents(viewedItems)
 		s.db.refreshView(1)
-		s.shows(20*time.Second, "that the deletes are held", func(one api.Store) bool {
+		s.awaitStore(20*time.Second, "that the deletes are held", func(one api.Store) bool {
 			return one.Reconciliation != nil && one.Reconciliation.HeldDeletes == int64(len(before)-1)
 		})
-		s.keeps(before, 20*time.Second)
-		s.order("stores/search/verify", api.ManageStore{Repair: true})
-		s.equals(20*time.Second, viewedItems)
+		s.expectUnchanged(before, 20*time.Second)
+		s.mustCommand("stores/search/verify", api.ManageStore{Repair: true})
+		s.awaitDocuments(20*time.Second, viewedItems)
 
 		for range 2 { // one adopt lifts one hold
 			s.db.refreshView(storeRows - 10)
-			s.equals(20*time.Second, viewedItems)
+			s.awaitDocuments(20*time.Second, viewedItems)
 			sleep(2 * record.MinReconciliationPause) // a pass counts the documents
 			s.db.refreshView(1)
-			s.keeps(before, 20*time.Second)
-			s.order("stores/search/adopt", api.ManageStore{})
-			s.equals(20*time.Second, viewedItems)
+			s.expectUnchanged(before, 20*time.Second)
+			s.mustCommand("stores/search/adopt", api.ManageStore{})
+			s.awaitDocuments(20*time.Second, viewedItems)
 		}
 	})
 }
@@ -263,8 +289,10 @@ func TestReconciliation_StartsIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {
-				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
-				s.follows(30*time.Second, itemsAndLine)
+				s.db.Commit(sourcetest.Tx{{
+					Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line"),
+				}})
+				s.awaitFollowing(30*time.Second, itemsAndLine)
 			})
 		})
 	}

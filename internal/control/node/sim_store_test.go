@@ -70,22 +70,28 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreClus
 		if setup.rate > 0 {
 			keys += fmt.Sprint("\n    backfill_rate: ", setup.rate)
 		}
+
 		s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
 		query := cmp.Or(setup.query, allItems)
-		s.plain, s.target.latency = s.config, setup.latency
+		s.plain = s.config
+		s.target.latency = setup.latency
 		s.config = s.configWith(query)
+
 		s.insert(storeRows - 1)
 		s.db.refreshView(storeRows)
 		if setup.prepare != nil {
 			setup.prepare(s)
 		}
+
 		defer s.close()
 		defer s.stopProcesses()
 		s.start("a", "b", "c")
 		s.startProcess(query)
-		if s.awaitCluster(); !setup.loading {
-			s.follows(time.Minute, query)
+		s.awaitCluster()
+		if !setup.loading {
+			s.awaitFollowing(time.Minute, query)
 		}
+
 		scenario(s)
 	})
 }
@@ -101,7 +107,8 @@ func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *simStoreClu
 func (s *simStoreCluster) configWith(query string) string {
 	kind := s.target.kind
 	table := cmp.Or(s.table, "table: public.items")
-	return s.plain + fmt.Sprintf("\nstores: [{name: search, %s, query: %q, %s: %s}%s]", table, query, kind.name, kind.settings, s.otherEntries)
+	return s.plain + fmt.Sprintf("\nstores: [{name: search, %s, query: %q, %s: %s}%s]",
+		table, query, kind.name, kind.settings, s.otherEntries)
 }
 
 // storeProcess is a running 'kafkasync stores'.
@@ -123,11 +130,14 @@ func (s *simStoreCluster) startProcess(query string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	nodes, err := client.New(cfg.HTTP, "a:7480", "b:7480", "c:7480")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	p, host := &storeProcess{}, processHost(len(s.processes))
+
+	p := &storeProcess{}
+	host := processHost(len(s.processes))
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return s.network.Dialer(host)(ctx, address)
 	}}
@@ -136,9 +146,11 @@ func (s *simStoreCluster) startProcess(query string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	p.Process = process
 	process.Parts = worker.ExternalSystems{
-		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error) {
+		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (
+			database.Loader, error) {
 			return database.Loader{Loader: linkedLoader{s.db, &p.toDatabase}, Tracer: s.db}, nil
 		},
 		OpenTarget: func(kind targets.Kind, _ targets.Config, name string) (targets.Opened, error) {
@@ -152,6 +164,7 @@ func (s *simStoreCluster) startProcess(query string) {
 		},
 		Kafka: s.kafka.client(p.alive),
 	}
+
 	ctx, cancel := context.WithCancel(s.t.Context())
 	if s.prepareProcess != nil {
 		s.prepareProcess(ctx, p, cfg)
@@ -163,6 +176,7 @@ func (s *simStoreCluster) startProcess(query string) {
 			s.t.Errorf("process %s: %v", host, err)
 		}
 	}()
+
 	p.stop = func() {
 		cancel()
 		<-ended
@@ -210,8 +224,8 @@ func steps(kind sourcetest.Kind, first, last int64, name string) (tx sourcetest.
 	return tx
 }
 
-// change inserts three rows, updates five and deletes the row with an ID above 5.
-func (s *simStoreCluster) change(deleted int64) {
+// changeRows inserts three rows, updates five and deletes the row with an ID above 5.
+func (s *simStoreCluster) changeRows(deleted int64) {
 	s.insert(3)
 	s.db.Commit(steps(sourcetest.Update, 1, 5, fmt.Sprint("change ", deleted)))
 	s.db.Commit(steps(sourcetest.Delete, deleted, deleted, ""))
@@ -230,33 +244,36 @@ func (s *simStoreCluster) documents(query string) map[string]string {
 	return result
 }
 
-// until polls a condition that needs no status.
-func (s *simStoreCluster) until(timeout time.Duration, what string, met func() bool) {
+// waitUntil polls a condition that needs no status.
+func (s *simStoreCluster) waitUntil(timeout time.Duration, what string, met func() bool) {
 	s.t.Helper()
 	for began := time.Now(); !met(); sleep(50 * time.Millisecond) {
 		if time.Since(began) > timeout {
-			s.t.Fatalf("got %d documents and %+v after %s, want %s", len(s.target.visible(true)), s.status(), timeout, what)
+			s.t.Fatalf("got %d documents and %+v after %s, want %s",
+				len(s.target.visible(true)), s.status(), timeout, what)
 		}
 	}
 }
 
-// equals waits until applications see exactly what a query returns.
-func (s *simStoreCluster) equals(timeout time.Duration, query string) {
+// awaitDocuments waits until applications see exactly what a query returns.
+func (s *simStoreCluster) awaitDocuments(timeout time.Duration, query string) {
 	s.t.Helper()
 	want := s.documents(query)
-	s.until(timeout, fmt.Sprintf("the %d documents of %s", len(want), query), func() bool { return maps.Equal(s.target.visible(true), want) })
+	s.waitUntil(timeout, fmt.Sprintf("the %d documents of %s", len(want), query), func() bool {
+		return maps.Equal(s.target.visible(true), want)
+	})
 }
 
-// follows waits until the target equals a query, and no generation is loading.
-func (s *simStoreCluster) follows(timeout time.Duration, query string) {
+// awaitFollowing waits until the target equals a query, and no generation is loading.
+func (s *simStoreCluster) awaitFollowing(timeout time.Duration, query string) {
 	s.t.Helper()
-	s.equals(timeout, query)
-	s.shows(timeout, "a store that follows", func(one api.Store) bool { return one.State == api.StoreFollowing })
-	s.equals(0, query)
+	s.awaitDocuments(timeout, query)
+	s.awaitStore(timeout, "a store that follows", func(one api.Store) bool { return one.State == api.StoreFollowing })
+	s.awaitDocuments(0, query)
 }
 
-// shows waits until the status of the store meets a condition.
-func (s *simStoreCluster) shows(timeout time.Duration, what string, met func(api.Store) bool) (one api.Store) {
+// awaitStore waits until the status of the store meets a condition.
+func (s *simStoreCluster) awaitStore(timeout time.Duration, what string, met func(api.Store) bool) (one api.Store) {
 	s.t.Helper()
 	s.await(timeout, what, func(status api.Status) bool {
 		if len(status.Stores) == 0 {
@@ -268,24 +285,24 @@ func (s *simStoreCluster) shows(timeout time.Duration, what string, met func(api
 	return one
 }
 
-// waitsWith waits until the store's error contains a text.
-func (s *simStoreCluster) waitsWith(timeout time.Duration, text string) {
+// awaitStoreError waits until the store's error contains a text.
+func (s *simStoreCluster) awaitStoreError(timeout time.Duration, text string) {
 	s.t.Helper()
-	s.shows(timeout, "a store that waits with "+text, func(one api.Store) bool {
+	s.awaitStore(timeout, "a store that waits with "+text, func(one api.Store) bool {
 		return one.State == api.StoreWaiting && strings.Contains(one.Error, text)
 	})
 }
 
-// order sends a command that must be accepted.
-func (s *simStoreCluster) order(path string, command api.Command) {
+// mustCommand sends a command that must be accepted.
+func (s *simStoreCluster) mustCommand(path string, command api.Command) {
 	s.t.Helper()
 	if refusal := s.command(path, command); refusal != "" {
 		s.t.Fatalf("%s: got %q, want the command accepted", path, refusal)
 	}
 }
 
-// keeps fails the test unless the visible documents stay as they are for a while.
-func (s *simStoreCluster) keeps(want map[string]string, d time.Duration) {
+// expectUnchanged fails the test unless the visible documents stay as they are for a while.
+func (s *simStoreCluster) expectUnchanged(want map[string]string, d time.Duration) {
 	s.t.Helper()
 	sleep(d)
 	if got := s.target.visible(true); !maps.Equal(got, want) {
@@ -293,25 +310,26 @@ func (s *simStoreCluster) keeps(want map[string]string, d time.Duration) {
 	}
 }
 
-// reindexes starts a reindex, and waits until the new index has some documents.
-func (s *simStoreCluster) reindexes() {
+// startReindex starts a reindex, and waits until the new index has some documents.
+func (s *simStoreCluster) startReindex() {
 	s.t.Helper()
-	s.order("stores/search/rebuild", api.ManageStore{})
-	s.until(10*time.Second, "a new index that is loading", func() bool {
+	s.mustCommand("stores/search/rebuild", api.ManageStore{})
+	s.waitUntil(10*time.Second, "a new index that is loading", func() bool {
 		hidden := s.target.hidden()
 		return len(hidden) == 1 && hidden[0] > 0 && hidden[0] < storeRows/2
 	})
 }
 
-// switchesFrom waits until another generation is served, and the index and the consumer group of
+// awaitSwitchFrom waits until another generation is served, and the index and the consumer group of
 // the former generation are deleted.
-func (s *simStoreCluster) switchesFrom(former string) {
+func (s *simStoreCluster) awaitSwitchFrom(former string) {
 	s.t.Helper()
-	s.shows(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {
+	s.awaitStore(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {
 		if found := len(s.target.visible(true)); found < storeRows {
 			s.t.Fatalf("got %d documents during the reindex, want at least %d", found, storeRows)
 		}
-		return one.Generation != former && one.State == api.StoreFollowing && len(s.target.hidden()) == 0 && len(s.kafka.groupNames()) == 1
+		return one.Generation != former && one.State == api.StoreFollowing && len(s.target.hidden()) == 0 &&
+			len(s.kafka.groupNames()) == 1
 	})
 }
 

@@ -20,8 +20,9 @@ func TestStoreWait_ReturnsOnceEarlierCommitsAreSearchable(t *testing.T) {
 			if round == 3 { // the process in charge no longer has all partitions
 				s.startProcess(allItems)
 			}
-			s.change(6 + round)
+			s.changeRows(6 + round)
 			want := s.documents(allItems)
+
 			var callers sync.WaitGroup
 			for _, id := range []string{"a", "b", "c"}[:1+round%3] {
 				callers.Go(func() {
@@ -38,11 +39,12 @@ func TestStoreWait_ReturnsOnceEarlierCommitsAreSearchable(t *testing.T) {
 	})
 }
 
-// waits sends a wait that must succeed, and returns its exceptions.
-func (s *simStoreCluster) waits(request api.WaitForStore) []string {
+// runStoreWait sends a wait that must succeed, and returns its exceptions.
+func (s *simStoreCluster) runStoreWait(request api.WaitForStore) []string {
 	s.t.Helper()
 	var result api.Result
-	if s.request("a", http.MethodPost, "/api/stores/search/wait", request, &result); !result.Done {
+	s.request("a", http.MethodPost, "/api/stores/search/wait", request, &result)
+	if !result.Done {
 		s.t.Fatalf("got %+v, want the wait done", result)
 	}
 	return result.Except
@@ -52,14 +54,19 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 	for _, query := range []string{itemsAndLine, viewedItems} {
 		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
-				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2+round, fmt.Sprint("line ", round))}})
+				s.db.Commit(sourcetest.Tx{{
+					Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2+round, fmt.Sprint("line ", round)),
+				}})
 				s.db.refreshView(storeRows - 1 - round)
-				began, except := time.Now(), s.waits(api.WaitForStore{})
-				if took := time.Since(began); !maps.Equal(s.target.visible(false), s.documents(query)) || took > time.Second {
-					s.t.Errorf("%s: got stale documents, or a wait of %s", query, took)
+				began := time.Now()
+				except := s.runStoreWait(api.WaitForStore{})
+				took := time.Since(began)
+				if !maps.Equal(s.target.visible(false), s.documents(query)) || took > time.Second {
+					s.t.Errorf("%s: got stale documents or a wait of %s, want current documents at once", query, took)
 				}
 				if (len(except) == 1) != (query == viewedItems) {
-					s.t.Errorf("%s: got %q, want an exception only for results that change without a logged write", query, except)
+					s.t.Errorf("%s: got %q, want an exception only for results that change without a logged write",
+						query, except)
 				}
 			}
 		})
@@ -69,27 +76,33 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
-		if got := s.waits(api.WaitForStore{}); len(got) != 1 {
+		if got := s.runStoreWait(api.WaitForStore{}); len(got) != 1 {
 			s.t.Errorf("got %q, want the pass as an exception", got)
 		}
-		if got := s.waits(api.WaitForStore{Strict: true}); len(got) != 0 {
+
+		if got := s.runStoreWait(api.WaitForStore{Strict: true}); len(got) != 0 {
 			s.t.Errorf("got %q from a strict wait, want no exception", got)
 		}
-		s.equals(0, itemsAndLine)
+		s.awaitDocuments(0, itemsAndLine)
 	})
 }
 
 func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
 	tier.Set(t, tier.Simulation)
-	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
-		s.follows(10*time.Minute, viewedItems)
+	simulateStore(t, storeSetup{
+		kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true,
+	}, func(s *simStoreCluster) {
+		s.awaitFollowing(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)
+
 		began := time.Now()
-		if got := s.command("stores/search/wait", api.WaitForStore{Strict: true}); !strings.Contains(got, "still waiting for a reconciliation pass") {
+		got := s.command("stores/search/wait", api.WaitForStore{Strict: true})
+		if !strings.Contains(got, "still waiting for a reconciliation pass") {
 			s.t.Fatalf("got %q, want a timeout", got)
 		}
+
 		s.db.refreshView(storeRows - 2) // another pass would take another 30 s
-		s.waits(api.WaitForStore{Strict: true, WaitedSeconds: time.Since(began).Seconds() + 0.001})
+		s.runStoreWait(api.WaitForStore{Strict: true, WaitedSeconds: time.Since(began).Seconds() + 0.001})
 		if got := len(s.target.visible(true)); got != storeRows-1 {
 			s.t.Errorf("got %d documents, want those at the time of the first attempt", got)
 		}
@@ -99,8 +112,9 @@ func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
 func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
-		s.order("stores/search/rebuild", api.ManageStore{})
-		if s.waits(api.WaitForStore{}); s.servedGeneration() == former {
+		s.mustCommand("stores/search/rebuild", api.ManageStore{})
+		s.runStoreWait(api.WaitForStore{})
+		if s.servedGeneration() == former {
 			s.t.Error("got the former index, want the new one")
 		}
 	})
@@ -109,12 +123,14 @@ func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.db.refreshView(1)
-		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "no longer returns 199 documents") {
+		got := s.command("stores/search/wait", api.WaitForStore{})
+		if !strings.Contains(got, "no longer returns 199 documents") {
 			s.t.Errorf("got %q, want the delete guard's message", got)
 		}
-		s.order("stores/search/adopt", api.ManageStore{})
-		s.waits(api.WaitForStore{})
-		s.equals(0, viewedItems)
+
+		s.mustCommand("stores/search/adopt", api.ManageStore{})
+		s.runStoreWait(api.WaitForStore{})
+		s.awaitDocuments(0, viewedItems)
 	})
 }
 
@@ -133,8 +149,9 @@ func TestDeleteGuard_NamesTruncatedTable(t *testing.T) {
 
 func TestStoreWait_ReportsPausedPipelineDuringInitialLoad(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *simStoreCluster) {
-		s.order("pipelines/shop/pause", api.Pause{})
-		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {
+		s.mustCommand("pipelines/shop/pause", api.Pause{})
+		got := s.command("stores/search/wait", api.WaitForStore{})
+		if !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {
 			s.t.Errorf("got %q, want the pipeline named at once", got)
 		}
 	})
@@ -143,11 +160,13 @@ func TestStoreWait_ReportsPausedPipelineDuringInitialLoad(t *testing.T) {
 func TestBackgroundReconciliation_RepairsUnloggedChange(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.db.commitUnlogged(steps(sourcetest.Update, 1, 2, "unseen"))
-		s.equals(90*time.Second, allItems)
-		s.shows(time.Second, "drift", func(one api.Store) bool { return one.Drift != nil && one.Drift.Documents == 2 && one.Drift.Recent })
+		s.awaitDocuments(90*time.Second, allItems)
+		s.awaitStore(time.Second, "drift", func(one api.Store) bool {
+			return one.Drift != nil && one.Drift.Documents == 2 && one.Drift.Recent
+		})
 
 		s.db.commitUnlogged(steps(sourcetest.Update, 3, 3, "unseen"))
-		s.waits(api.WaitForStore{}) // a wait no longer trusts the messages
-		s.equals(0, allItems)
+		s.runStoreWait(api.WaitForStore{}) // a wait no longer trusts the messages
+		s.awaitDocuments(0, allItems)
 	})
 }

@@ -76,7 +76,9 @@ func TestSimulatedTarget_PassesConformanceSuite(t *testing.T) {
 func (t *simTarget) wipe() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.indexes, t.marks, t.served = map[string]*simIndex{}, map[string]int64{}, ""
+	t.indexes = map[string]*simIndex{}
+	t.marks = map[string]int64{}
+	t.served = ""
 	if t.kind != index {
 		t.indexes[""] = &simIndex{docs: map[string]target.Document{}}
 	}
@@ -155,12 +157,13 @@ func (c *targetClient) request(do func() error) error {
 	if err := c.alive(); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return do()
 }
 
-func (c *targetClient) in(generation string, do func(*simIndex)) error {
+func (c *targetClient) withIndex(generation string, do func(*simIndex)) error {
 	if c.kind != index {
 		generation = ""
 	}
@@ -177,7 +180,9 @@ func (c *targetClient) TryWrite(context.Context, target.Document) error {
 	return c.request(func() error { return nil })
 }
 
-func (c *targetClient) Write(ctx context.Context, generation string, docs []target.Document) (refused map[string]error, err error) {
+func (c *targetClient) Write(
+	ctx context.Context, generation string, docs []target.Document,
+) (refused map[string]error, err error) {
 	if !wait.For(ctx, c.latency) {
 		return nil, context.Cause(ctx)
 	}
@@ -185,7 +190,7 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 	docs, refused = c.screen(docs)
 
 	var injected error
-	err = c.in(generation, func(p *simIndex) {
+	err = c.withIndex(generation, func(p *simIndex) {
 		if c.fences {
 			c.newest = max(c.newest, generation)
 		}
@@ -225,7 +230,7 @@ func (t *simTarget) screen(docs []target.Document) (kept []target.Document, refu
 }
 
 func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {
-	return c.in(generation, func(p *simIndex) {
+	return c.withIndex(generation, func(p *simIndex) {
 		maps.DeleteFunc(p.docs, func(_ string, d target.Document) bool { return d.Body != nil && d.Version < version })
 	})
 }
@@ -233,7 +238,8 @@ func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, 
 func (c *targetClient) Create(_ context.Context, generation string, _ target.Owner) error {
 	return c.request(func() error {
 		if _, exists := c.marks[generation]; !exists {
-			if c.marks[generation] = 0; c.kind == index {
+			c.marks[generation] = 0
+			if c.kind == index {
 				c.indexes[generation] = &simIndex{docs: map[string]target.Document{}}
 			}
 		}
@@ -259,7 +265,7 @@ func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generatio
 
 func (c *targetClient) DocumentHashes(_ context.Context, generation string, ids []string) (map[string]uint64, error) {
 	hashes := map[string]uint64{}
-	return hashes, c.in(generation, func(p *simIndex) {
+	return hashes, c.withIndex(generation, func(p *simIndex) {
 		for _, id := range ids {
 			if body := p.docs[id].Body; body != nil {
 				hashes[id] = target.Hash(body)
@@ -268,8 +274,10 @@ func (c *targetClient) DocumentHashes(_ context.Context, generation string, ids 
 	})
 }
 
-func (c *targetClient) List(_ context.Context, generation string, below int64, after string) (ids []string, next string, err error) {
-	err = c.in(generation, func(p *simIndex) {
+func (c *targetClient) List(
+	_ context.Context, generation string, below int64, after string,
+) (ids []string, next string, err error) {
+	err = c.withIndex(generation, func(p *simIndex) {
 		for id, d := range p.docs {
 			if d.Body != nil && d.Version < below {
 				ids = append(ids, id)
@@ -281,7 +289,7 @@ func (c *targetClient) List(_ context.Context, generation string, below int64, a
 }
 
 func (c *targetClient) Count(_ context.Context, generation string) (n int64, err error) {
-	err = c.in(generation, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
+	err = c.withIndex(generation, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
 	return n, err
 }
 
@@ -289,11 +297,14 @@ func (c *targetClient) Refresh(ctx context.Context, generation string) error {
 	if latency := time.Duration(c.refreshLatency.Load()); latency > 0 && !wait.For(ctx, latency) {
 		return context.Cause(ctx)
 	}
-	return c.in(generation, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
+	return c.withIndex(generation, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
 }
 
 func (c *targetClient) MakeLive(_ context.Context, generation string, _ bool) error {
-	return c.in(generation, func(p *simIndex) { c.served, p.refreshed = generation, maps.Clone(p.docs) })
+	return c.withIndex(generation, func(p *simIndex) {
+		c.served = generation
+		p.refreshed = maps.Clone(p.docs)
+	})
 }
 
 func (*targetClient) Watch(context.Context, string, string) error { return nil }

@@ -19,12 +19,14 @@ func TestBusyTenant_DoesNotStarveRepairOfDamage(t *testing.T) {
 		sleep(10 * time.Second)
 
 		s.deleteDocumentsOf("t_b", storeRows)
-		s.until(noticeWithin+15*time.Second, "the documents of t_b", func() bool { return s.differenceIn("t_b") == "" })
+		s.waitUntil(noticeWithin+15*time.Second, "the documents of t_b", func() bool {
+			return s.differenceIn("t_b") == ""
+		})
 
 		for range 3 { // these repairs would have to back off
 			sleep(2 * time.Second)
 			s.deleteDocumentsOf("t_b", storeRows)
-			s.waits(api.WaitForStore{Strict: true})
+			s.runStoreWait(api.WaitForStore{Strict: true})
 
 			if problem := s.differenceIn("t_b"); problem != "" {
 				t.Fatalf("after a strict wait: %s", problem)
@@ -41,7 +43,7 @@ func TestBusyTenant_LetsBackgroundPassEnd(t *testing.T) {
 	simulateTenants(t, tenantSetup{rows: rows, pageTime: time.Second}, func(s *simTenants) {
 		s.schemas.commitIn("t_a", steps(sourcetest.Delete, 11, rows, ""))
 		s.schemas.commitIn("t_b", steps(sourcetest.Insert, rows+1, 2*rows, "an item"))
-		s.waits(api.WaitForStore{})
+		s.runStoreWait(api.WaitForStore{})
 		defer s.keepBusy("t_a")()
 
 		s.schemas.commitUnloggedIn("t_c", steps(sourcetest.Update, 998, 998, "unseen"))
@@ -50,12 +52,16 @@ func TestBusyTenant_LetsBackgroundPassEnd(t *testing.T) {
 		began := time.Now()
 		for ; !hasEndedPassSince(s.status(), began); sleep(5 * time.Second) {
 			if one := s.status().Stores[0]; one.StaleSeconds > 40 || time.Since(began) > 15*time.Minute {
-				t.Fatalf("got %+v after %s, want a background pass that ends, and delays no other pass", one, time.Since(began))
+				t.Fatalf("got %+v after %s, want a background pass that ends, and delays no other pass",
+					one, time.Since(began))
 			}
 		}
 
-		if got, problem := s.status().Stores[0].Drift, s.differenceIn("t_c"); got == nil || got.Documents != 2 || problem != "" {
-			t.Errorf("got the drift %+v and the difference %q, want only the two documents of t_c reported, and repaired", got, problem)
+		got := s.status().Stores[0].Drift
+		problem := s.differenceIn("t_c")
+		if got == nil || got.Documents != 2 || problem != "" {
+			t.Errorf("got the drift %+v and the difference %q, want only the two documents of t_c reported, and repaired",
+				got, problem)
 		}
 	})
 }
@@ -130,7 +136,8 @@ func (l *waitLoop) runRound() {
 		}
 	}
 
-	if problem := firstDifference(ofTenants(l.target.visible(false), quiet), ofTenants(l.schemas.documents(), quiet)); problem != "" {
+	got, want := ofTenants(l.target.visible(false), quiet), ofTenants(l.schemas.documents(), quiet)
+	if problem := firstDifference(got, want); problem != "" {
 		l.t.Fatalf("after a strict wait: %s", problem)
 	}
 	if got := l.status().Stores[0].Damage; got != nil {

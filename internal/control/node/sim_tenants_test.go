@@ -41,14 +41,19 @@ type tenantSetup struct {
 func simulateTenants(t *testing.T, setup tenantSetup, scenario func(s *simTenants)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		keys := "tables: [{match: t_*.items, topic: items, delay: 0}, {match: public.*, topic: shared, delay: 0}]\n    " + setup.keys
-		s := &simTenants{simStoreCluster: &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(index)}}
+		keys := "tables: [{match: t_*.items, topic: items, delay: 0}, " +
+			"{match: public.*, topic: shared, delay: 0}]\n    " + setup.keys
+		s := &simTenants{
+			simStoreCluster: &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(index)},
+		}
 		s.table = "table: items, tenants: {match: t_*}"
 		s.plain = s.config
 		s.config = s.configWith(itemsAndLine)
 
 		s.schemas = newSimSchemas(s.db, setup)
-		s.prepareProcess = func(_ context.Context, p *storeProcess, _ *config.Config) { p.Parts.NewLoader = s.schemas.newLoader }
+		s.prepareProcess = func(_ context.Context, p *storeProcess, _ *config.Config) {
+			p.Parts.NewLoader = s.schemas.newLoader
+		}
 
 		defer s.close()
 		defer s.stopProcesses()
@@ -56,7 +61,7 @@ func simulateTenants(t *testing.T, setup tenantSetup, scenario func(s *simTenant
 		s.startProcess(itemsAndLine)
 		s.awaitCluster()
 
-		s.until(5*time.Minute, "the initial load", func() bool { return s.differenceIn(tenantNames...) == "" })
+		s.waitUntil(5*time.Minute, "the initial load", func() bool { return s.differenceIn(tenantNames...) == "" })
 		s.await(5*time.Minute, "all to be well", healthy)
 		scenario(s)
 	})

@@ -69,7 +69,9 @@ func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
 
 // newSimCluster starts nothing. keys are those of the pipeline shop besides its source.
 func newSimCluster(t *testing.T, keys string) *simCluster {
-	s := &simCluster{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
+	s := &simCluster{
+		t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase(),
+	}
 	s.hosts = map[string]*simHost{}
 	s.config = `
 kafka: {brokers: ["kafka:9092"]}
@@ -94,7 +96,7 @@ func (s *simCluster) awaitCluster() {
 	s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
 		votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
 		nodes := status.Cluster.Nodes
-		return streams(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
+		return isStreaming(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
 	})
 }
 
@@ -108,10 +110,12 @@ func (s *simCluster) start(ids ...string) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
 		n, err := node.New(cfg, s.parts(cfg), slog.New(slog.NewTextHandler(&s.log, nil)).With("on", id))
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(s.t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- n.Run(ctx) }()
@@ -128,7 +132,8 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	s.hosts[cfg.NodeID] = host
 
 	parts := node.ProductionDependencies(cfg)
-	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
+	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source,
+		error) {
 		if path := s.paths[cfg.NodeID]; path != nil {
 			return linkedSource{s.db, path}, nil
 		}
@@ -137,11 +142,16 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
 		return s.kafka.openSink(ctx, host)
 	}
-	parts.ReachKafka, parts.Groups, parts.StoreGroups = s.kafka.reach, s.kafka, s.kafka
+	parts.ReachKafka = s.kafka.reach
+	parts.Groups, parts.StoreGroups = s.kafka, s.kafka
 	parts.KafkaClusterID = nil
 	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
-	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
-	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)
+	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) {
+		return s.network.Listen(ctx, cfg.NodeID+":7480")
+	}
+	parts.Raft.NewListener = s.network.Listen
+	parts.Raft.Dial = s.network.Dialer(cfg.NodeID)
+
 	if s.prepareNode != nil {
 		s.prepareNode(&parts)
 	}
@@ -213,11 +223,13 @@ func (s *simCluster) rawRequest(id, method, path string, body any) []byte {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	req, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+id+":7480"+path, bytes.NewReader(text))
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+simToken)
+
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		return s.network.Dialer("")(ctx, address)
 	}
@@ -226,6 +238,7 @@ func (s *simCluster) rawRequest(id, method, path string, body any) []byte {
 		s.t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	answer, err := io.ReadAll(resp.Body)
 	if err != nil {
 		s.t.Fatal(err)
@@ -243,7 +256,8 @@ func (s *simCluster) statusOf(id string) (status api.Status) {
 func (s *simCluster) status() (status api.Status) {
 	s.t.Helper()
 	for _, id := range slices.Sorted(maps.Keys(s.running)) {
-		if status = s.statusOf(id); status.Cluster.Leader != "" {
+		status = s.statusOf(id)
+		if status.Cluster.Leader != "" {
 			break
 		}
 	}
@@ -274,7 +288,7 @@ func (s *simCluster) await(timeout time.Duration, what string, met func(api.Stat
 	}
 }
 
-func streams(status api.Status) bool { return status.Pipelines[0].State == "streaming" }
+func isStreaming(status api.Status) bool { return status.Pipelines[0].State == "streaming" }
 
 func healthy(status api.Status) bool {
 	return strings.HasPrefix(health.Evaluate(&status, time.Now()).Text, "All is well")
@@ -302,10 +316,12 @@ func (s *simCluster) unpublished() (ids []int64) {
 	return ids
 }
 
-// converges waits until Kafka has a message for every row.
-func (s *simCluster) converges(timeout time.Duration) {
+// awaitPublished waits until Kafka has a message for every row.
+func (s *simCluster) awaitPublished(timeout time.Duration) {
 	s.t.Helper()
-	s.await(timeout, "a message for every row, and no gap", func(status api.Status) bool { return len(s.unpublished()) == 0 && len(status.Gaps) == 0 })
+	s.await(timeout, "a message for every row, and no gap", func(status api.Status) bool {
+		return len(s.unpublished()) == 0 && len(status.Gaps) == 0
+	})
 }
 
 // loseSlot drops the replication slot, and then writes rows that only a backfill can publish.

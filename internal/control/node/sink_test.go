@@ -12,14 +12,17 @@ import (
 )
 
 func TestKafkaStall_LogsOneWarningPerOutageButUpdatesStatusOnEveryError(t *testing.T) {
-	var said strings.Builder
+	var logged strings.Builder
 	status := pipeline.NewStatus("shop")
 	status.SetState(pipeline.Streaming, nil)
-	told := &kafkaStall{status: status, log: slog.New(slog.NewTextHandler(&said, nil))}
-	notify := told.updateStatusAndLog
-	lines := func() int { return strings.Count(said.String(), "msg=") }
+	stall := &kafkaStall{status: status, log: slog.New(slog.NewTextHandler(&logged, nil))}
+	notify := stall.updateStatusAndLog
+	lines := func() int { return strings.Count(logged.String(), "msg=") }
+
 	for outage := 1; outage <= 2; outage++ {
-		for _, err := range []error{errors.New("acknowledged nothing for 1s"), errors.New("unreachable"), errors.New("unreachable")} {
+		for _, err := range []error{
+			errors.New("acknowledged nothing for 1s"), errors.New("unreachable"), errors.New("unreachable"),
+		} {
 			notify(err)
 			if got := status.Snapshot(time.Now()); got.State != pipeline.Waiting || fmt.Sprint(got.Err) != err.Error() {
 				t.Errorf("got state %s with %q, want waiting with %q", got.State, got.Err, err)
@@ -28,6 +31,7 @@ func TestKafkaStall_LogsOneWarningPerOutageButUpdatesStatusOnEveryError(t *testi
 				t.Errorf("outage %d, %v: got %d lines, want %d", outage, err, got, want)
 			}
 		}
+
 		for range 2 {
 			notify(nil)
 		}
@@ -38,13 +42,17 @@ func TestKafkaStall_LogsOneWarningPerOutageButUpdatesStatusOnEveryError(t *testi
 			t.Errorf("after outage %d: got %d lines, want %d", outage, got, want)
 		}
 	}
+
 	want := `level=WARN msg="the pipeline is waiting for Kafka" err="acknowledged nothing for 1s"`
-	if strings.Count(said.String(), want) != 2 || strings.Count(said.String(), `level=INFO msg="the pipeline is no longer waiting for Kafka"`) != 2 {
-		t.Errorf("got %s, want a warning and an end for each outage", said.String())
+	if strings.Count(logged.String(), want) != 2 ||
+		strings.Count(logged.String(), `level=INFO msg="the pipeline is no longer waiting for Kafka"`) != 2 {
+		t.Errorf("got %s, want a warning and an end for each outage", logged.String())
 	}
+
 	notify(errors.New("unreachable"))
-	told.closing = true
-	if notify(nil); lines() != 5 {
-		t.Errorf("got %s, want no end of the outage in which the sink is closed", said.String())
+	stall.closing = true
+	notify(nil)
+	if lines() != 5 {
+		t.Errorf("got %s, want no end of the outage in which the sink is closed", logged.String())
 	}
 }

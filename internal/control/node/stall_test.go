@@ -44,13 +44,15 @@ func TestForgetTable_WaitsForStalledNode(t *testing.T) {
 		operator.Peers = stalledPeers{fakePeers{f, "a"}}
 		forget := api.ForgetTable{Pipeline: "shop", Table: "t", DryRun: true}
 
-		if _, err := operator.ExecuteCommand(t.Context(), forget); err == nil || !strings.Contains(err.Error(), "config file of node b") {
+		_, err := operator.ExecuteCommand(t.Context(), forget)
+		if err == nil || !strings.Contains(err.Error(), "config file of node b") {
 			t.Errorf("got %v, want a refusal that names node b", err)
 		}
 
 		f.gone["b"] = true
-		if got, err := operator.ExecuteCommand(t.Context(), forget); !strings.Contains(got.Text, "no response from node b") {
-			t.Errorf("got %+v, %v, want that node b was not checked", got, err)
+		got, err := operator.ExecuteCommand(t.Context(), forget)
+		if !strings.Contains(got.Text, "no response from node b") {
+			t.Errorf("got %+v, %v, want a note that node b was not checked", got, err)
 		}
 	})
 }
@@ -63,7 +65,8 @@ type interruptedStores struct {
 }
 
 func (s *interruptedStores) ExecuteStoreCommand(context.Context, api.ManageStore) (api.Result, error) {
-	if s.calls++; s.calls == 1 {
+	s.calls++
+	if s.calls == 1 {
 		return api.Result{}, raftstate.ErrLeadershipLost
 	}
 	return api.Result{Done: true}, nil
@@ -77,14 +80,17 @@ func TestInterruptedCommand_IsRepeatedOnlyIfSafe(t *testing.T) {
 				stores := &interruptedStores{}
 				f.nodes["a"].operator.Stores = stores
 
-				got, err := f.nodes[asked].operator.ExecuteCommand(t.Context(), api.ManageStore{Store: "search", Do: do})
+				got, err := f.nodes[asked].operator.ExecuteCommand(t.Context(),
+					api.ManageStore{Store: "search", Do: do})
 
-				unknown := err != nil && strings.Contains(err.Error(), "may have executed it") && !errors.As(err, new(*api.Refusal))
+				unknown := err != nil && strings.Contains(err.Error(), "may have executed it") &&
+					!errors.As(err, new(*api.Refusal))
 				if safe && !got.Done {
 					t.Errorf("%s on node %s: got %v, want it repeated", do, asked, err)
 				}
 				if !safe && (stores.calls != 1 || !unknown) {
-					t.Errorf("%s on node %s: got %v after %d calls, want an unknown outcome after one", do, asked, err, stores.calls)
+					t.Errorf("%s on node %s: got %v after %d calls, want an unknown outcome after one",
+						do, asked, err, stores.calls)
 				}
 			}
 		}

@@ -15,16 +15,21 @@ import (
 // to end.
 func TestSchemaReload_StopsWhenBackfillRunnerFails(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{
-		{Match: "public.variants", Touches: []route.TouchRule{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
+		{Match: "public.variants", Touches: []route.TouchRule{{Table: "public.products", Where: "id = $product_id"}}},
+		{Match: "public.*"},
 	}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
-		broken, got := errors.New("broken"), make(chan error, 1)
-		run := withPeriodicTableSchemaReload(func(context.Context, *pipeline.BackfillPublisher) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
+		broken := errors.New("broken")
+		got := make(chan error, 1)
+		fail := func(context.Context, *pipeline.BackfillPublisher) error { return broken }
+		run := withPeriodicTableSchemaReload(fail, router, nil, slog.New(slog.DiscardHandler))
+
 		go func() { got <- run(ctx, nil) }()
 		synctest.Wait()
 		select {
@@ -33,7 +38,7 @@ func TestSchemaReload_StopsWhenBackfillRunnerFails(t *testing.T) {
 				t.Errorf("got %v, want %v", err, broken)
 			}
 		default:
-			t.Error("it has not returned")
+			t.Error("got a run that still blocks, want its error")
 		}
 	})
 }

@@ -40,27 +40,50 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 		"a comment":         {old: "kafka:", instead: "# a comment\nkafka:"},
 		"the query":         {old: "SELECT 1", instead: "SELECT 2", before: edited, applied: "SELECT 2"},
 		"the settings file": {settings: "{}", before: edited, applied: "SELECT 1"},
-		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "has changes in pipelines,", after: "has changes in pipelines,"},
-		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid, rejected: "k.yaml:"},
-		"a wrong key":       {old: "query", instead: "querry", before: `unknown key "querry"`, after: `unknown key "querry"`, rejected: "querry"},
-		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm", rejected: "crm"},
-		"Apply fails":       {settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON", rejected: "no JSON"},
+		"a rule": {
+			old:     "products}",
+			instead: "products, delay: 1m}",
+			before:  "has changes in pipelines,",
+			after:   "has changes in pipelines,",
+		},
+		"broken YAML": {old: "SELECT 1", instead: "'", before: invalid, after: invalid, rejected: "k.yaml:"},
+		"a wrong key": {
+			old:      "query",
+			instead:  "querry",
+			before:   `unknown key "querry"`,
+			after:    `unknown key "querry"`,
+			rejected: "querry",
+		},
+		"another pipeline": {
+			old:      "name: shop",
+			instead:  "name: crm",
+			before:   edited,
+			after:    "uses the new pipeline crm",
+			rejected: "crm",
+		},
+		"Apply fails": {
+			settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON", rejected: "no JSON",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			write := func(name, text string) {
-				if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600); err != nil {
+				err := os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600)
+				if err != nil {
 					t.Error(err)
 				}
 			}
+
 			write("k.yaml", file)
 			path := filepath.Join(dir, "k.yaml")
 			loaded, err := config.Load(path)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			synctest.Test(t, func(t *testing.T) {
-				applied, hangups := "", make(chan os.Signal)
+				var applied string
+				hangups := make(chan os.Signal)
 				var rejections []string
 				w := reload.New(*loaded, reload.Config{
 					Path: func() string { return path }, Logger: slog.New(slog.DiscardHandler),
@@ -73,24 +96,30 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 					Reloaded: func(_ bool, rejection string) { rejections = append(rejections, rejection) },
 				})
 				go func() { _ = w.Run(t.Context(), hangups) }()
-				pending := func(when, want string) {
+
+				expectPending := func(when, want string) {
 					<-time.After(3 * time.Second)
 					synctest.Wait()
-					if got := w.UnappliedConfigWarnings(); (len(got) == 0) != (want == "") || want != "" && !strings.Contains(got[0].What, want) {
+					got := w.UnappliedConfigWarnings()
+					if (len(got) == 0) != (want == "") || want != "" && !strings.Contains(got[0].What, want) {
 						t.Errorf("%s: got %s, want %q", when, fmt.Sprint(got), want)
 					}
 				}
-				pending("at the start", "")
+
+				expectPending("at the start", "")
+
 				write("k.yaml", strings.Replace(file, tt.old, tt.instead, 1))
 				write("s.json", tt.settings)
 				if _, err := w.Reload(t.Context(), api.Reload{SHA256: "00"}); err == nil || applied != "" {
 					t.Errorf("got %v and applied %q, want another file's checksum refused", err, applied)
 				}
-				pending("after the edit", tt.before)
+				expectPending("after the edit", tt.before)
+
 				hangups <- syscall.SIGHUP
 				hangups <- syscall.SIGHUP // applies nothing twice
 				result, err := w.Reload(t.Context(), api.Reload{SHA256: reload.Checksum(path)})
-				if got := fmt.Sprint(result.Text, err); (err != nil) != (tt.rejected != "") || !strings.Contains(got, tt.rejected) {
+				got := fmt.Sprint(result.Text, err)
+				if (err != nil) != (tt.rejected != "") || !strings.Contains(got, tt.rejected) {
 					t.Errorf("Reload: got %q, want the rejection %q", got, tt.rejected)
 				}
 				if restart := strings.Contains(result.Text, "pipelines take effect"); restart != (name == "a rule") {
@@ -99,9 +128,10 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 				if len(rejections) != 3 || (rejections[0] != "") != (tt.rejected != "") {
 					t.Errorf("got the outcomes %q, want three, with the rejection %q", rejections, tt.rejected)
 				}
-				pending("after SIGHUP", tt.after)
+
+				expectPending("after SIGHUP", tt.after)
 				if applied != tt.applied {
-					t.Errorf("applied %q, want %q", applied, tt.applied)
+					t.Errorf("got the applied query %q, want %q", applied, tt.applied)
 				}
 			})
 		})

@@ -11,7 +11,9 @@ import (
 )
 
 func TestConsumerGroups_HaveDelayersSessionTimeout(t *testing.T) {
-	cfg := &config.Config{Name: "shop", Kafka: kafka.Config{Properties: map[string]string{"session.timeout.ms": "45000"}}}
+	cfg := &config.Config{
+		Name: "shop", Kafka: kafka.Config{Properties: map[string]string{"session.timeout.ms": "45000"}},
+	}
 
 	got := consumerGroups(cfg, []kafka.Topic{{Name: "products", Delay: time.Second}})
 
@@ -22,7 +24,9 @@ func TestConsumerGroups_HaveDelayersSessionTimeout(t *testing.T) {
 
 func TestDelayerFindings_RepeatEachErrorOnce(t *testing.T) {
 	full := api.LastErrorOf(&kafkasync.Fault{What: "the group is full", Fix: "raise group.max.size"})
-	running := &api.Status{Delays: []api.Delay{{Topic: "a", LastError: full}, {Topic: "b", LastError: full}, {Topic: "c"}}}
+	running := &api.Status{
+		Delays: []api.Delay{{Topic: "a", LastError: full}, {Topic: "b", LastError: full}, {Topic: "c"}},
+	}
 
 	got := delayerFindings(running)
 

@@ -32,6 +32,7 @@ func checkExpression(t *testing.T, source, table, expression string) ([]setup.Fi
 	t.Helper()
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer receiver.Close()
+
 	dir := t.TempDir()
 	text := fmt.Sprintf(`{data_dir: %q, http: {listen: %q, token: t}, kafka: embedded, pipelines: [{name: p, source: {%s}}],
 stores: [{name: s, table: %s, query: %q, http: {url: %q}}]}`, dir, devtest.FreeAddress(t), source, table,
@@ -40,10 +41,12 @@ stores: [{name: s, table: %s, query: %q, http: {url: %q}}]}`, dir, devtest.FreeA
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	cfg, err := config.Load(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found, err := setup.Check(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -75,6 +78,7 @@ func requireOrderAdviceWorks(t *testing.T, source, table, aggregate string) {
 	if !ok {
 		t.Fatalf("got %+v, want a warning of the order", found)
 	}
+
 	found, document := checkExpression(t, source, table, fix)
 	if fixOf(t, found, "S04") != "" || !strings.Contains(document, `"v":["z","a\"",null]`) {
 		t.Errorf("with %s: got %s and %+v, want the ordered names and no warning", fix, document, found)
@@ -100,12 +104,14 @@ func TestCheck_AdviceOnQueryWorksOnMySQLAndMariaDB(t *testing.T) {
 		if err := server.Exec(t.Context(), name, taggedSchema); err != nil {
 			t.Fatal(err)
 		}
-		source := fmt.Sprintf(`%s: {url: "jdbc:mysql://%s/%s?user=root&useUnicode=true"}`, server.Flavour(), server.Addr(), name)
+		source := fmt.Sprintf(`%s: {url: "jdbc:mysql://%s/%s?user=root&useUnicode=true"}`,
+			server.Flavour(), server.Addr(), name)
 		requireOrderAdviceWorks(t, source, "products", "JSON_ARRAYAGG(t.name)")
 
 		const point = "POINT(MAX(t.id), 4)"
 		geoJSON := query.AsGeoJSON("column", server.Flavour())
-		if found, _ := checkExpression(t, source, "products", point); !strings.Contains(fixOf(t, found, "S22"), geoJSON) {
+		found, _ := checkExpression(t, source, "products", point)
+		if !strings.Contains(fixOf(t, found, "S22"), geoJSON) {
 			t.Errorf("%s: got %+v, want the advice to select GeoJSON", server.Flavour(), found)
 		}
 		found, document := checkExpression(t, source, "products", strings.Replace(geoJSON, "column", point, 1))
@@ -139,17 +145,22 @@ func TestInit_WarnsOfGeometryWhenAddingStore(t *testing.T) {
 func TestCheck_WarnsOfRedisPrefixesThatCollideForTheirKeys(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	url, prefix := devtest.Database(t), devtest.Topic(t)
-	const schema = "CREATE TABLE numbered (id bigint PRIMARY KEY); CREATE TABLE random (id uuid PRIMARY KEY); CREATE TABLE named (id text PRIMARY KEY)"
+	url := devtest.Database(t)
+	prefix := devtest.Topic(t)
+	const schema = "CREATE TABLE numbered (id bigint PRIMARY KEY); CREATE TABLE random (id uuid PRIMARY KEY); " +
+		"CREATE TABLE named (id text PRIMARY KEY)"
 	if err := devtest.Postgres(t).Exec(t.Context(), path.Base(url), schema); err != nil {
 		t.Fatal(err)
 	}
 
-	text := fmt.Appendf(nil, "data_dir: %q\nhttp: {listen: %q, token: t}\nkafka: embedded\npipelines: [{name: p, source: {postgres: {url: %q}}}]\nstores:\n",
+	text := fmt.Appendf(nil, "data_dir: %q\nhttp: {listen: %q, token: t}\nkafka: embedded\n"+
+		"pipelines: [{name: p, source: {postgres: {url: %q}}}]\nstores:\n",
 		t.TempDir(), devtest.FreeAddress(t), url)
 	for _, table := range []string{"numbered", "random", "named"} {
 		for name, rest := range map[string]string{"": "", "_1": "1", "_tags": "tags:"} {
-			text = fmt.Appendf(text, "- {name: %s%s, table: public.%[1]s, redis: {url: %[3]q, prefix: '%[4]s:%[1]s:%[5]s'}}\n", table, name, devtest.Redis(t).URL(), prefix, rest)
+			text = fmt.Appendf(
+				text, "- {name: %s%s, table: public.%[1]s, redis: {url: %[3]q, prefix: '%[4]s:%[1]s:%[5]s'}}\n",
+				table, name, devtest.Redis(t).URL(), prefix, rest)
 		}
 	}
 	cfg, err := config.Parse("f", text, nil)
@@ -160,7 +171,8 @@ func TestCheck_WarnsOfRedisPrefixesThatCollideForTheirKeys(t *testing.T) {
 	found, err := setup.Check(t.Context(), cfg)
 	var got []string
 	for _, f := range found {
-		if _, stores, ok := strings.Cut(f.What, "the stores "); ok && f.ID == "S19" && f.Severity == kafkasync.SeverityWarning {
+		_, stores, ok := strings.Cut(f.What, "the stores ")
+		if ok && f.ID == "S19" && f.Severity == kafkasync.SeverityWarning {
 			stores, _, _ = strings.Cut(stores, " overlap")
 			got = append(got, stores)
 		}

@@ -22,7 +22,8 @@ func TestCheckUnit_FindsWhatTheServiceLacks(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	unit := systemd.ParseUnit(nodeUnit, "DynamicUser=yes\nProtectSystem=strict\nStateDirectory=k\nWorkingDirectory=/var/lib/k\n"+
+	unit := systemd.ParseUnit(nodeUnit, "DynamicUser=yes\nProtectSystem=strict\nStateDirectory=k\n"+
+		"WorkingDirectory=/var/lib/k\n"+
 		"Environment=OF_THE_UNIT=x\nEnvironmentFiles="+environment+" (ignore_errors=yes)\n")
 	file := func(path string) config.Config {
 		return config.Config{Inputs: config.Inputs{Files: []config.FileInput{{Key: "k", Path: path}}}}
@@ -36,25 +37,30 @@ func TestCheckUnit_FindsWhatTheServiceLacks(t *testing.T) {
 		environment string
 		want        string // in the only warning; "" for none
 	}{
-		"a relative path":      {file("q.sql"), "", "relative paths start at /var/lib/k"},
-		"a word":               {file("system"), "", ""},
-		"a private file":       {file(filepath.Join(dir, "q.sql")), "", "its user has no access"},
-		"another data_dir":     {config.Config{DataDir: "/srv/k"}, "", "cannot write to data_dir /srv/k"},
-		"its data_dir":         {config.Config{DataDir: "/var/lib/k"}, "", ""},
-		"the same value":       {variable("OF_THE_SHELL"), "OF_THE_SHELL='hunter2'", ""},
-		"another value":        {variable("OF_THE_SHELL"), "OF_THE_SHELL=hunter3", "another value for OF_THE_SHELL"},
-		"only in the shell":    {variable("OF_THE_SHELL"), "", "lacks the environment variable OF_THE_SHELL"},
-		"in the unit":          {variable("OF_THE_UNIT"), "", ""},
-		"export":               {config.Config{}, "\nexport A=hunter2", "ignores line 2"},
-		"a comment":            {config.Config{}, "A=hunter2 # old", "follows the value of A"},
-		"no node in a cluster": {config.Config{Cluster: config.Cluster{Nodes: make([]config.Node, 3)}}, "", "KAFKASYNC_NODE"},
+		"a relative path":   {file("q.sql"), "", "relative paths start at /var/lib/k"},
+		"a word":            {file("system"), "", ""},
+		"a private file":    {file(filepath.Join(dir, "q.sql")), "", "its user has no access"},
+		"another data_dir":  {config.Config{DataDir: "/srv/k"}, "", "cannot write to data_dir /srv/k"},
+		"its data_dir":      {config.Config{DataDir: "/var/lib/k"}, "", ""},
+		"the same value":    {variable("OF_THE_SHELL"), "OF_THE_SHELL='hunter2'", ""},
+		"another value":     {variable("OF_THE_SHELL"), "OF_THE_SHELL=hunter3", "another value for OF_THE_SHELL"},
+		"only in the shell": {variable("OF_THE_SHELL"), "", "lacks the environment variable OF_THE_SHELL"},
+		"in the unit":       {variable("OF_THE_UNIT"), "", ""},
+		"export":            {config.Config{}, "\nexport A=hunter2", "ignores line 2"},
+		"a comment":         {config.Config{}, "A=hunter2 # old", "follows the value of A"},
+		"no node in a cluster": {
+			config.Config{Cluster: config.Cluster{Nodes: make([]config.Node, 3)}},
+			"", "KAFKASYNC_NODE",
+		},
 	}
 	for name, tt := range tests {
 		if err := os.WriteFile(environment, []byte(tt.environment), 0o600); err != nil {
 			t.Fatal(err)
 		}
 
-		got := slices.DeleteFunc(checkUnit(unit, &tt.cfg), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+		got := slices.DeleteFunc(checkUnit(unit, &tt.cfg), func(f kafkasync.Finding) bool {
+			return f.Severity == kafkasync.SeverityOK
+		})
 
 		switch {
 		case tt.want == "" && len(got) == 0:

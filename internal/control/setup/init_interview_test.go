@@ -27,7 +27,8 @@ func converse(t *testing.T, i *Init, dialogue []exchange, run func(context.Conte
 	ask := &scriptedAsker{}
 	var questions, rejections []string
 	for _, e := range dialogue {
-		ask.answers, questions = append(ask.answers, e.answer), append(questions, e.question)
+		ask.answers = append(ask.answers, e.answer)
+		questions = append(questions, e.question)
 		if e.rejection != "" {
 			rejections = append(rejections, e.rejection)
 		}
@@ -60,7 +61,8 @@ func unsetenv(t *testing.T, name string) {
 func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	unsetenv(t, "PGPASSWORD")
-	url, nobody := devtest.Database(t), devtest.FreeAddress(t)
+	url := devtest.Database(t)
+	unusedAddress := devtest.FreeAddress(t)
 	err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), `
 		CREATE TABLE authors (id int PRIMARY KEY);
 		CREATE TABLE books (id int PRIMARY KEY, title text)`)
@@ -69,7 +71,10 @@ func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 	}
 
 	t.Chdir(t.TempDir())
-	for file, query := range map[string]string{"wrong.sql": "SELECT id, titel FROM books", "books.sql": "SELECT id, title FROM books"} {
+	for file, query := range map[string]string{
+		"wrong.sql": "SELECT id, titel FROM books",
+		"books.sql": "SELECT id, title FROM books",
+	} {
 		if err := os.WriteFile(file, []byte(query), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -85,16 +90,16 @@ func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 
 	i = &Init{File: LocalFile, Listen: devtest.FreeAddress(t), Brokers: embeddedKafka}
 	converse(t, i, []exchange{
-		{"Database URL", "postgers://cdc@" + nobody, "starts with postgres://"},
+		{"Database URL", "postgers://cdc@" + unusedAddress, "starts with postgres://"},
 		{"Database URL", url + "x", ""},
 		{"Database password", "", "does not exist"},
 		{"Database URL", url, ""},
 		{"Database password", "hunter2", ""},
 		{"What should be kept in sync", "reddis", "did you mean redis?"},
 		{"Your choice", "redis", ""},
-		{"URL of the target", "http://" + nobody, "redis://"},
-		{"URL of the target", "redis://:hunter2@" + nobody, "contains a password"},
-		{"URL of the target", "redis://" + nobody, ""},
+		{"URL of the target", "http://" + unusedAddress, "redis://"},
+		{"URL of the target", "redis://:hunter2@" + unusedAddress, "contains a password"},
+		{"URL of the target", "redis://" + unusedAddress, ""},
 		{tables, "boks", "did you mean public.books?"},
 		{"Table with one row", "books", ""},
 		{"File with the SELECT", "book.sql", "book.sql cannot be used: no such file"},
@@ -107,7 +112,8 @@ func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(cfg.Stores) != 1 || cfg.Stores[0].Table != "public.books" || !strings.Contains(cfg.Stores[0].Query, "title") {
+	if len(cfg.Stores) != 1 || cfg.Stores[0].Table != "public.books" ||
+		!strings.Contains(cfg.Stores[0].Query, "title") {
 		t.Errorf("got the stores %+v, want one with the accepted answers", cfg.Stores)
 	}
 	if !strings.Contains(result.Next, "export PGPASSWORD") {
@@ -115,7 +121,7 @@ func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 	}
 
 	// The file now exists, and names the database.
-	i = &Init{File: LocalFile, Store: "redis=redis://" + nobody}
+	i = &Init{File: LocalFile, Store: "redis=redis://" + unusedAddress}
 	converse(t, i, []exchange{
 		{tables, "autors", "did you mean public.authors?"},
 		{"Table with one row", "authors", ""},
@@ -159,7 +165,8 @@ func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
 	server := devtest.MariaDB(t)
 	name := devtest.DatabaseOnMySQL(t, server)
 	err := server.Exec(t.Context(), name, "CREATE TABLE authors (id int PRIMARY KEY); "+
-		"CREATE TABLE books (id int PRIMARY KEY, author int, FOREIGN KEY (author) REFERENCES authors (id) ON DELETE CASCADE)")
+		"CREATE TABLE books (id int PRIMARY KEY, author int, "+
+		"FOREIGN KEY (author) REFERENCES authors (id) ON DELETE CASCADE)")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +178,11 @@ func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
 		}
 
 		var result *Result
-		dialogue := []exchange{{"Database password", "", ""}, {"Follow cascades", "maybe", "yes or no"}, {"Follow cascades", answer, ""}}
+		dialogue := []exchange{
+			{"Database password", "", ""},
+			{"Follow cascades", "maybe", "yes or no"},
+			{"Follow cascades", answer, ""},
+		}
 		converse(t, i, dialogue, func(ctx context.Context) (err error) {
 			result, err = i.Run(ctx)
 			return err
@@ -181,7 +192,8 @@ func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
 		if err != nil || strings.Contains(string(text), "cascades: follow") != follows {
 			t.Errorf("%q: got %v and\n%s\nwant the key: %t", answer, err, text, follows)
 		}
-		if warns := slices.ContainsFunc(result.Problems, func(f Finding) bool { return f.ID == "R09" }); warns == follows {
+		warns := slices.ContainsFunc(result.Problems, func(f Finding) bool { return f.ID == "R09" })
+		if warns == follows {
 			t.Errorf("%q: got %+v, want a warning only without the key", answer, result.Problems)
 		}
 	}
@@ -210,16 +222,16 @@ func TestInit_AsksAgainIfNoBrokerListens(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kafka.Close()
-	nobody := devtest.FreeAddress(t)
-	want := nobody + "," + kafka.Addr().String()
+	unusedAddress := devtest.FreeAddress(t)
+	want := unusedAddress + "," + kafka.Addr().String()
 
 	var i Init
 	converse(t, &i, []exchange{
 		{"Kafka", "embdded", "did you mean embedded?"},
-		{"Kafka", nobody, "no broker accepts connections"},
+		{"Kafka", unusedAddress, "no broker accepts connections"},
 		{"Kafka", want, ""},
 	}, func(ctx context.Context) error {
-		return i.chooseKafkaBrokers(ctx, &draftStore{Target: "redis"}, nobody)
+		return i.chooseKafkaBrokers(ctx, &draftStore{Target: "redis"}, unusedAddress)
 	})
 
 	if i.Brokers != want {
@@ -268,7 +280,8 @@ func TestInit_AcceptsTableAfterGrant(t *testing.T) {
 
 	i := &Init{
 		File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
-		Brokers: embeddedKafka, Store: "redis=redis://" + devtest.FreeAddress(t), URL: "mariadb://" + user + "@" + server.Addr() + "/" + name,
+		Brokers: embeddedKafka, Store: "redis=redis://" + devtest.FreeAddress(t),
+		URL: "mariadb://" + user + "@" + server.Addr() + "/" + name,
 	}
 	converse(t, i, []exchange{
 		{"Table with one row", "books", "GRANT SELECT"},
@@ -319,7 +332,8 @@ func TestInit_AsksForPasswordIfEnvironmentHasNoneThatWorks(t *testing.T) {
 	server := devtest.MariaDB(t)
 	name := devtest.DatabaseOnMySQL(t, server)
 	user := fmt.Sprint("password", os.Getpid(), "_", rand.Uint32())
-	err := server.Exec(t.Context(), name, "CREATE USER "+user+" IDENTIFIED BY 'hunter2'; GRANT SELECT ON "+name+".* TO "+user)
+	err := server.Exec(t.Context(), name,
+		"CREATE USER "+user+" IDENTIFIED BY 'hunter2'; GRANT SELECT ON "+name+".* TO "+user)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,7 +354,10 @@ func TestInit_AsksForPasswordIfEnvironmentHasNoneThatWorks(t *testing.T) {
 		"wrong --password-env": {"", "OTHER_PASSWORD", retry(url, "Enter for the one in OTHER_PASSWORD")},
 		"reference without it": {"", "", retry("${BARE_URL}", "Database password, if any")},
 		"reference with it":    {"wrong", "", []exchange{{"Database URL", "${FULL_URL}", ""}}},
-		"empty variable":       {"", "", []exchange{{"Database URL", url, ""}, {"Database password, if any", "hunter2", ""}}},
+		"empty variable": {
+			"", "",
+			[]exchange{{"Database URL", url, ""}, {"Database password, if any", "hunter2", ""}},
+		},
 		"right variable after a typo": {"hunter2", "", []exchange{
 			{"Database URL", strings.Replace(url, "@", "x@", 1), "Access denied"},
 			{"Database URL", url, ""},
@@ -375,11 +392,13 @@ func TestInit_FailsWithoutQuestionIfFlagNamesNoPassword(t *testing.T) {
 func TestInit_StopsIfAnswersCannotHelp(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Setenv("PGPASSWORD", "hunter2")
-	url, nobody := devtest.Database(t), devtest.FreeAddress(t)
-	if err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), "CREATE TABLE books (id int PRIMARY KEY)"); err != nil {
+	url := devtest.Database(t)
+	unusedAddress := devtest.FreeAddress(t)
+	const schema = "CREATE TABLE books (id int PRIMARY KEY)"
+	if err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), schema); err != nil {
 		t.Fatal(err)
 	}
-	unreachable := "postgres://cdc:hunter2@" + nobody + "/shop"
+	unreachable := "postgres://cdc:hunter2@" + unusedAddress + "/shop"
 
 	for name, tt := range map[string]struct {
 		flags      Init
@@ -387,7 +406,7 @@ func TestInit_StopsIfAnswersCannotHelp(t *testing.T) {
 		questions  int
 		err, rerun string
 	}{
-		"database is down": {Init{}, unreachable, 3, "refused", "--database postgres://cdc@" + nobody},
+		"database is down": {Init{}, unreachable, 3, "refused", "--database postgres://cdc@" + unusedAddress},
 		"no such table":    {Init{URL: url}, "films", 3, "public.films does not exist", "--table films"},
 		"no such file":     {Init{URL: url}, "books", 4, "cannot be used", "--table books --query books"},
 		"no tenant":        {Init{Tenants: "t_*"}, url, 1, "no schema that matches --tenants t_*", "--database " + url},
@@ -396,7 +415,7 @@ func TestInit_StopsIfAnswersCannotHelp(t *testing.T) {
 			ask := &scriptedAsker{answers: slices.Repeat([]string{tt.answer}, 10)}
 			i := tt.flags
 			i.File = filepath.Join(t.TempDir(), LocalFile)
-			i.Store = "redis=redis://" + nobody
+			i.Store = "redis=redis://" + unusedAddress
 			i.Ask = ask
 
 			_, err := i.Run(t.Context())

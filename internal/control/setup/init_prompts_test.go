@@ -23,7 +23,8 @@ func (s *scriptedAsker) Text(_ context.Context, question, defaultValue string) (
 		return "", io.EOF
 	}
 	answer := s.answers[0]
-	s.answers, s.asked = s.answers[1:], append(s.asked, question)
+	s.answers = s.answers[1:]
+	s.asked = append(s.asked, question)
 	return cmp.Or(answer, defaultValue), nil
 }
 
@@ -36,12 +37,22 @@ func (s *scriptedAsker) Reject(problem error) {
 }
 
 func TestInit_ErrorIncludesCommandToRetry(t *testing.T) {
-	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
+	unusedAddress := devtest.FreeAddress(t)
+	file := filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
-	ask := &scriptedAsker{answers: []string{"mysql://cdc:hunter2@" + nobody + "/shop"}}
-	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Store: "redis=redis://" + nobody, Table: "products", Ask: ask}
+	ask := &scriptedAsker{answers: []string{"mysql://cdc:hunter2@" + unusedAddress + "/shop"}}
+	i := Init{
+		File:    file,
+		Listen:  DefaultListen,
+		Brokers: embeddedKafka,
+		Store:   "redis=redis://" + unusedAddress,
+		Table:   "products",
+		Ask:     ask,
+	}
+
 	_, err := i.Run(t.Context())
-	want := "kafkasync init --store redis=redis://" + nobody + " --table products --database mysql://cdc@" + nobody +
+	want := "kafkasync init --store redis=redis://" + unusedAddress +
+		" --table products --database mysql://cdc@" + unusedAddress +
 		"/shop --brokers embedded --config '" + file + "'"
 	if kept := new(AnswersError); !errors.As(err, &kept) || kept.Command != want {
 		t.Errorf("got %#v, want the command %s", err, want)
@@ -54,20 +65,23 @@ func TestInit_DefaultsToEmbeddedBrokerIfNoKafkaIsRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kafka.Close()
-	there, nobody, cache := kafka.Addr().String(), devtest.FreeAddress(t), &draftStore{Target: "redis"}
+
+	listening, unusedAddress := kafka.Addr().String(), devtest.FreeAddress(t)
+	cache := &draftStore{Target: "redis"}
 	for name, tt := range map[string]struct {
 		flags       Init
 		store       *draftStore
 		local, want string
 	}{
-		"a store":              {Init{}, cache, nobody, embeddedKafka},
-		"on a terminal":        {Init{Ask: &scriptedAsker{answers: []string{""}}}, cache, nobody, embeddedKafka},
-		"beside a local Kafka": {Init{}, cache, there, there},
-		"only topics":          {Init{}, nil, nobody, nobody},
-		"redstream":            {Init{}, &draftStore{Target: "redstream"}, nobody, nobody},
-		"with --kafka-config":  {Init{Properties: []string{"a=b"}}, cache, nobody, nobody},
+		"a store":              {Init{}, cache, unusedAddress, embeddedKafka},
+		"on a terminal":        {Init{Ask: &scriptedAsker{answers: []string{""}}}, cache, unusedAddress, embeddedKafka},
+		"beside a local Kafka": {Init{}, cache, listening, listening},
+		"only topics":          {Init{}, nil, unusedAddress, unusedAddress},
+		"redstream":            {Init{}, &draftStore{Target: "redstream"}, unusedAddress, unusedAddress},
+		"with --kafka-config":  {Init{Properties: []string{"a=b"}}, cache, unusedAddress, unusedAddress},
 	} {
-		if err := tt.flags.chooseKafkaBrokers(t.Context(), tt.store, tt.local); err != nil || tt.flags.Brokers != tt.want {
+		err := tt.flags.chooseKafkaBrokers(t.Context(), tt.store, tt.local)
+		if err != nil || tt.flags.Brokers != tt.want {
 			t.Errorf("%s: got %q, %v, want %q", name, tt.flags.Brokers, err, tt.want)
 		}
 	}
@@ -75,18 +89,25 @@ func TestInit_DefaultsToEmbeddedBrokerIfNoKafkaIsRunning(t *testing.T) {
 
 func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	for _, kind := range targets.All() {
-		url := cmp.Or(kind.LocalURL, map[string]string{"postgres": "postgres://writer@db/shop"}[kind.Name], "http://shop/documents")
+		url := cmp.Or(kind.LocalURL,
+			map[string]string{"postgres": "postgres://writer@db/shop"}[kind.Name], "http://shop/documents")
 		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: url}
-		d := configDraft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
+		d := configDraft{
+			DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka},
+			Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop",
+		}
+
 		var err error
-		if d.Store, err = s.renderYAML(); err != nil {
+		d.Store, err = s.renderYAML()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := d.parse("f"); err != nil {
 			t.Errorf("%s: %v", kind.Name, err)
 		}
 		if where, err := renderTemplate(kind.Destination, s); err != nil || where == "" || kind.Purpose == "" {
-			t.Errorf("%s: got the destination %q, %v, and the purpose %q", kind.Name, where, err, kind.Purpose)
+			t.Errorf("%s: got the destination %q, %v, and the purpose %q, want both",
+				kind.Name, where, err, kind.Purpose)
 		}
 	}
 }
@@ -102,10 +123,13 @@ func TestCollectSQLToRun_ListsRequiredStatementsBeforeOptionalOnes(t *testing.T)
 		finding(kafkasync.SeverityError, "GRANT a TO cdc; GRANT b TO cdc;"),
 		{Finding: kafkasync.Finding{Severity: kafkasync.SeverityError, Fix: "GRANT only_in_the_text TO cdc;"}},
 	})
+
 	required, optional, _ := strings.Cut(got, "  Optional")
-	if want := ":\n    GRANT SELECT ON v TO cdc;\n    CREATE INDEX ON a (b);\n    GRANT a TO cdc;\n    GRANT b TO cdc;\n"; !strings.HasSuffix(required, want) ||
-		!strings.HasSuffix(optional, ":\n    ALTER TABLE v REPLICA IDENTITY FULL;\n") {
-		t.Errorf("got\n%s", got)
+	const wantRequired = ":\n    GRANT SELECT ON v TO cdc;\n    CREATE INDEX ON a (b);\n" +
+		"    GRANT a TO cdc;\n    GRANT b TO cdc;\n"
+	const wantOptional = ":\n    ALTER TABLE v REPLICA IDENTITY FULL;\n"
+	if !strings.HasSuffix(required, wantRequired) || !strings.HasSuffix(optional, wantOptional) {
+		t.Errorf("got\n%s\nwant the required %q and the optional %q", got, wantRequired, wantOptional)
 	}
 }
 
@@ -118,7 +142,8 @@ func TestCollectSQLToRun_OmitsRedundantTablesFromGrantStatements(t *testing.T) {
 		`BEGIN; A "COMMIT;"; COMMIT; BEGIN; B; COMMIT;`:                               `BEGIN; A "COMMIT;"; COMMIT;|BEGIN; B; COMMIT;`,
 		`GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`:                              `GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`,
 	} {
-		steps := strings.Split(strings.TrimSpace(collectSQLToRun([]Finding{{Finding: kafkasync.Finding{SQL: fix}}})), "\n    ")
+		steps := strings.Split(strings.TrimSpace(collectSQLToRun([]Finding{{Finding: kafkasync.Finding{SQL: fix}}})),
+			"\n    ")
 		if got := strings.Join(steps[1:], "|"); got != want {
 			t.Errorf("%s: got %s, want %s", fix, got, want)
 		}
@@ -153,8 +178,9 @@ func TestInit_IndexFlagIsAcceptedForOpenSearchAndRejectedForRedis(t *testing.T) 
 	if text, err := s.renderYAML(); err != nil || !strings.Contains(text, "index: catalog\n") {
 		t.Errorf("got %v and\n%s\nwant the index catalog", err, text)
 	}
+
 	_, err = (&Init{Store: "redis=redis://cache", Table: "products", Index: "catalog"}).parseStoreFlags()
 	if !errors.As(err, new(UsageError)) || !strings.Contains(err.Error(), "--index") {
-		t.Errorf("got %v, want that Redis takes no --index", err)
+		t.Errorf("got %v, want --index refused for Redis", err)
 	}
 }

@@ -67,7 +67,14 @@ func parseEntry(t *testing.T, s *draftStore) config.Store {
 		t.Fatal(err)
 	}
 
-	d := configDraft{DataDir: ".", Listen: DefaultListen, Pipeline: "shop", Kind: "postgres", URL: "postgres://cdc@db/shop", Store: entry}
+	d := configDraft{
+		DataDir:  ".",
+		Listen:   DefaultListen,
+		Pipeline: "shop",
+		Kind:     "postgres",
+		URL:      "postgres://cdc@db/shop",
+		Store:    entry,
+	}
 	d.setAdminToken()
 	cfg, err := d.parse(LocalFile)
 	if err != nil {

@@ -11,21 +11,41 @@ import (
 
 func TestCheck_WarnsOfTopicsThatMixPipelines(t *testing.T) {
 	const brokers = `{brokers: ["127.0.0.1:9092"]}`
-	const all, named, shared = "match: public.*", "match: public.products, topic: goods", "match: public.*, shared: true"
-	tables := map[string][]string{"eu": {"public.orders", "public.products"}, "us": {"public.products", "public.staff"}, "asia": {"public.products"}}
+	const (
+		all    = "match: public.*"
+		named  = "match: public.products, topic: goods"
+		shared = "match: public.*, shared: true"
+	)
+	tables := map[string][]string{
+		"eu":   {"public.orders", "public.products"},
+		"us":   {"public.products", "public.staff"},
+		"asia": {"public.products"},
+	}
 
 	for name, tt := range map[string]struct{ kafka, eu, us, asia, want string }{
-		"wildcards":                  {brokers, all, all, all, "pipelines eu, us and asia share 1 topic: products"},
-		"all name the topic":         {brokers, named, named, named, "pipelines eu, us and asia share 1 topic: goods"},
-		"truncates are skipped":      {brokers, named + ", truncate: skip", named + ", truncate: skip", all, "pipelines eu and us share 1 topic: goods"},
-		"one names it by accident":   {brokers, "match: public.orders, topic: staff", "match: public.s*", all, "pipelines eu and us share 1 topic: staff"},
-		"only some say it is shared": {brokers, shared, shared, all, "pipelines eu, us and asia share 1 topic: products"},
+		"wildcards":          {brokers, all, all, all, "pipelines eu, us and asia share 1 topic: products"},
+		"all name the topic": {brokers, named, named, named, "pipelines eu, us and asia share 1 topic: goods"},
+		"truncates are skipped": {
+			brokers, named + ", truncate: skip", named + ", truncate: skip",
+			all, "pipelines eu and us share 1 topic: goods",
+		},
+		"one names it by accident": {
+			brokers, "match: public.orders, topic: staff", "match: public.s*",
+			all, "pipelines eu and us share 1 topic: staff",
+		},
+		"only some say it is shared": {
+			brokers, shared, shared, all, "pipelines eu, us and asia share 1 topic: products",
+		},
 
-		"all say it is shared":      {brokers, shared, shared, shared, ""},
-		"named for distinct tables": {brokers, "match: public.orders, topic: both", "match: public.staff, topic: both", all, ""},
-		"topics of their own":       {brokers, all, all + `, topic: "{pipeline}.{table}"`, named, ""},
-		"the topic of stores":       {brokers, "match: public.orders", "match: public.staff", "match: public.other", ""},
-		"the embedded broker":       {"embedded", all, all, all, ""},
+		"all say it is shared": {brokers, shared, shared, shared, ""},
+		"named for distinct tables": {
+			brokers, "match: public.orders, topic: both", "match: public.staff, topic: both", all, "",
+		},
+		"topics of their own": {brokers, all, all + `, topic: "{pipeline}.{table}"`, named, ""},
+		"the topic of stores": {
+			brokers, "match: public.orders", "match: public.staff", "match: public.other", "",
+		},
+		"the embedded broker": {"embedded", all, all, all, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, err := config.Parse("f", []byte(`
@@ -44,7 +64,8 @@ pipelines:
 			case err != nil:
 				t.Fatal(err)
 			case tt.want == "" && len(got) == 0:
-			case len(got) != 1 || got[0].ID != "K09" || got[0].Severity != kafkasync.SeverityWarning || got[0].What != tt.want:
+			case len(got) != 1 || got[0].ID != "K09" || got[0].Severity != kafkasync.SeverityWarning ||
+				got[0].What != tt.want:
 				t.Errorf("got %+v, want K09 with %q", got, tt.want)
 			}
 		})

@@ -19,25 +19,42 @@ func TestCountBackfills_GroupsByState(t *testing.T) {
 	for i, data := range []string{
 		`{"why":"gap","state":"running"}`, `{"why":"order","state":"running"}`, `{"why":"refresh","state":"running"}`,
 		`{"why":"gap","state":"running","error":"GRANT"}`, `{"why":"refresh","state":"running","error":"GRANT"}`,
-		`{"why":"order","state":"paused","error":"GRANT"}`, `{"why":"order","state":"done"}`, `{"why":"order","state":"failed","error":"syntax"}`, `{"why":"gap","state":"canceled"}`,
+		`{"why":"order","state":"paused","error":"GRANT"}`, `{"why":"order","state":"done"}`,
+		`{"why":"order","state":"failed","error":"syntax"}`, `{"why":"gap","state":"canceled"}`,
 	} {
 		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
 	}
-	if got, want := countBackfills((&raftstore.Repository{}).Decode(fills)), (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
+
+	got := countBackfills((&raftstore.Repository{}).Decode(fills))
+	if want := (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
-	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
-		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.GapRepair, State: state, Gaps: []source.Gap{gap}})
+	for state, want := range map[backfill.State]string{
+		backfill.Canceled: "kafkasync backfill start shop --table public.items",
+		backfill.Running:  "wait: backfill 7 is resending the table (0 rows so far)",
+	} {
+		data, err := json.Marshal(backfill.Backfill{
+			Table: gap.Table, Why: backfill.GapRepair, State: state, Gaps: []source.Gap{gap},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var status api.Status
-		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}}})
-		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		r := New(Config{
+			Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}},
+		})
+		r.addBackfills(&status, raftstate.Status{
+			Pipelines: []raftstate.Pipeline{{
+				Name:      "shop",
+				Gaps:      []source.Gap{gap},
+				Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}},
+			}},
+		})
 		if len(status.Gaps) != 1 || status.Gaps[0].Fix != want {
 			t.Errorf("%s: got the gaps %+v, want one with %q", state, status.Gaps, want)
 		}
@@ -46,7 +63,10 @@ func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing
 
 func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
-	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.CauseInitialSnapshot}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
+	gaps := []source.Gap{
+		{Table: "public.items", To: "1", Cause: source.CauseInitialSnapshot},
+		{Table: "public.items", To: "2", Cause: "a lost slot"},
+	}
 	for name, tt := range map[string]struct {
 		ended, read time.Time
 		want        string
@@ -56,14 +76,23 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), api.Healed},
 		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
 	} {
-		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.GapRepair, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
+		data, err := json.Marshal(backfill.Backfill{
+			Table: "public.items", Why: backfill.GapRepair, State: backfill.Done,
+			Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := &Collector{consumers: &consumerMonitor{}}
 		r.consumers.read.Store(&consumerProgress{"items": {read: tt.read}})
 		var status api.Status
-		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		r.addBackfills(&status, raftstate.Status{
+			Pipelines: []raftstate.Pipeline{{
+				Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}},
+			}},
+		})
+
 		got := ""
 		if len(status.Repairs) > 0 {
 			got = status.Repairs[0].State
@@ -76,18 +105,32 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 
 func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
-	cooling := backfill.Backfill{Table: gap.Table, Why: backfill.GapRepair, State: backfill.Done, Gaps: []source.Gap{gap}, Sent: time.Now(), Took: time.Hour}
+	cooling := backfill.Backfill{
+		Table: gap.Table,
+		Why:   backfill.GapRepair,
+		State: backfill.Done,
+		Gaps:  []source.Gap{gap},
+		Sent:  time.Now(),
+		Took:  time.Hour,
+	}
 	for _, tt := range []struct {
 		horizon       source.Horizon
 		since, rows   int64
 		fix, progress string
 	}{
-		{"5", 0, 0, "wait: backfill 7 is sending the recently changed rows (12 so far)", "recently changed rows first (12 so far)"},
+		{
+			"5", 0, 0, "wait: backfill 7 is sending the recently changed rows (12 so far)",
+			"recently changed rows first (12 so far)",
+		},
 		{"", 0, 0, "wait: a backfill will resend the table in ", "0 of about 500 rows, after 12 recently changed"},
-		{"", 1, 120, "wait: backfill 7 is resending the table (120 of", "120 of about 500 rows, after 12 recently changed"},
+		{
+			"", 1, 120, "wait: backfill 7 is resending the table (120 of",
+			"120 of about 500 rows, after 12 recently changed",
+		},
 	} {
 		repair := backfill.Backfill{
-			Table: gap.Table, Why: backfill.GapRepair, State: backfill.Running, Gaps: []source.Gap{gap}, Since: tt.since, Rows: tt.rows, Total: 500,
+			Table: gap.Table, Why: backfill.GapRepair, State: backfill.Running,
+			Gaps: []source.Gap{gap}, Since: tt.since, Rows: tt.rows, Total: 500,
 			Recent: backfill.RecentStage{To: gap.To, Since: tt.horizon, Rows: 12},
 		}
 		p := raftstate.Pipeline{Name: "shop", Gaps: []source.Gap{gap}}
@@ -98,10 +141,14 @@ func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
 			}
 			p.Backfills = append(p.Backfills, raftstate.Backfill{ID: uint64(6 + i), Revision: 1, Data: string(data)})
 		}
+
 		var status api.Status
-		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}}})
+		r := New(Config{
+			Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}},
+		})
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{p}})
-		if fix, progress := status.Gaps[0].Fix, status.Backfills[0].Progress(); !strings.HasPrefix(fix, tt.fix) || progress != tt.progress {
+		fix, progress := status.Gaps[0].Fix, status.Backfills[0].Progress()
+		if !strings.HasPrefix(fix, tt.fix) || progress != tt.progress {
 			t.Errorf("got %q and %q, want %q and %q", fix, progress, tt.fix, tt.progress)
 		}
 	}

@@ -28,27 +28,36 @@ import (
 func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
 	r, _ := newLeader("public.products", "public.categories")
 	router, err := route.New("shop", []route.Rule{
-		{Match: "public.categories", Unpublished: true, Touches: []route.TouchRule{{Table: "public.products", Where: "category_id = $id"}}},
+		{
+			Match:       "public.categories",
+			Unpublished: true,
+			Touches:     []route.TouchRule{{Table: "public.products", Where: "category_id = $id"}},
+		},
 		{Match: "public.*", Topic: "goods"},
 	}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Pipelines[0].Router = router
+
 	got := r.Status(t.Context()).Pipelines[0]
 	if !maps.Equal(got.Topics, map[string]string{"public.products": "goods"}) ||
 		!maps.EqualFunc(got.TouchesOnly, map[string][]string{"public.categories": {"public.products"}}, slices.Equal) {
-		t.Errorf("got the topics %v and the touches %v, want products published to goods, and touched by categories", got.Topics, got.TouchesOnly)
+		t.Errorf("got the topics %v and the touches %v, want products published to goods, and touched by categories",
+			got.Topics, got.TouchesOnly)
 	}
 }
 
 func TestStatus_ReportsTopicThatMixesPipelines(t *testing.T) {
 	for _, tt := range []struct{ shared, embedded, want bool }{{want: true}, {shared: true}, {embedded: true}} {
 		r, _ := newLeader("public.products")
-		r.Embedded, r.Pipelines = tt.embedded, append(r.Pipelines, r.Pipelines[0])
-		r.Pipelines[1].Name, r.Pipelines[1].Status = "outlet", pipeline.NewStatus("outlet")
+		r.Embedded = tt.embedded
+		r.Pipelines = append(r.Pipelines, r.Pipelines[0])
+		r.Pipelines[1].Name = "outlet"
+		r.Pipelines[1].Status = pipeline.NewStatus("outlet")
 		for i := range r.Pipelines {
-			router, err := route.New(r.Pipelines[i].Name, []route.Rule{{Match: "public.products", Topic: "goods", Shared: tt.shared}}, route.Encoding{})
+			router, err := route.New(r.Pipelines[i].Name,
+				[]route.Rule{{Match: "public.products", Topic: "goods", Shared: tt.shared}}, route.Encoding{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -60,7 +69,7 @@ func TestStatus_ReportsTopicThatMixesPipelines(t *testing.T) {
 			return strings.HasSuffix(p.What, "pipelines shop and outlet share 1 topic: goods")
 		})
 		if got != tt.want {
-			t.Errorf("%+v: got the problems %+v", tt, problems)
+			t.Errorf("%+v: got the problems %+v, want the shared topic among them: %t", tt, problems, tt.want)
 		}
 	}
 }
@@ -69,12 +78,14 @@ func TestStatus_SaysWhetherConsumerListIsKnown(t *testing.T) {
 	r, _ := newLeader("t")
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
-		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) { return kafka.GroupListing{}, away }
+		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+			return kafka.GroupListing{}, away
+		}
 		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, away) {
 			t.Fatalf("got %v, want %v", err, away)
 		}
 		if got := r.Status(t.Context()).ConsumersKnown; got != (away == nil) {
-			t.Errorf("after the error %v: got consumers_known %t", away, got)
+			t.Errorf("after the error %v: got consumers_known %t, want %t", away, got, away == nil)
 		}
 	}
 }
@@ -106,11 +117,13 @@ func (*singleNode) AddStoresToStatus(*api.Status)     {}
 func newLeader(covered ...string) (*Collector, *singleNode) {
 	a := &singleNode{covered: covered}
 	shop := supervisor.Pipeline{
-		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Repository{},
+		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a,
+		Router: &route.Router{}, Backfills: &raftstore.Repository{},
 		Unmentioned: func([]string) []string { return nil },
 	}
 	return New(Config{
-		Peers: a, Pipelines: supervisor.Pipelines{shop}, Stores: a, Delays: &delays.Runner{}, Logger: slog.New(slog.NewTextHandler(&a.log, nil)),
+		Peers: a, Pipelines: supervisor.Pipelines{shop}, Stores: a,
+		Delays: &delays.Runner{}, Logger: slog.New(slog.NewTextHandler(&a.log, nil)),
 	}), a
 }
 

@@ -12,7 +12,9 @@ import (
 
 // Partition 1 keeps advancing throughout.
 func TestConsumers_DetectStallInOnePartition(t *testing.T) {
-	c, start := &consumerMonitor{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	c := &consumerMonitor{}
+	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+
 	for _, tt := range []struct {
 		name         string
 		at           int // seconds
@@ -30,14 +32,21 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 		{"something is written", 80, 1290, 10, 0, -1},
 	} {
 		c.update([]kafka.Group{{Name: "indexer", Topics: []kafka.GroupTopic{
-			{Topic: "a", Behind: tt.behind, Next: map[int32]int64{0: tt.done, 1: int64(tt.at)}, Ends: map[int32]int64{0: tt.done + tt.behind, 1: int64(tt.at)}},
+			{
+				Topic:  "a",
+				Behind: tt.behind,
+				Next:   map[int32]int64{0: tt.done, 1: int64(tt.at)},
+				Ends:   map[int32]int64{0: tt.done + tt.behind, 1: int64(tt.at)},
+			},
 		}}}, start.Add(time.Duration(tt.at)*time.Second))
+
 		got, left := c.status()[0], -1.0
 		if got.CatchUpSeconds != nil {
 			left = *got.CatchUpSeconds
 		}
 		if got.Behind != tt.behind || got.IdleSeconds != tt.idle || left != tt.left {
-			t.Errorf("%s: got %d behind, idle for %v s, %v s left; want %d, %v, %v", tt.name, got.Behind, got.IdleSeconds, left, tt.behind, tt.idle, tt.left)
+			t.Errorf("%s: got %d behind, idle for %v s, %v s left; want %d, %v, %v",
+				tt.name, got.Behind, got.IdleSeconds, left, tt.behind, tt.idle, tt.left)
 		}
 	}
 }
@@ -46,6 +55,7 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 func TestConsumerProgress_FollowsSlowestGroupInEveryPartition(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
+
 	var known consumerProgress
 	for minute, tt := range []struct {
 		end, fast, slow int64 // offsets in partition 0; in partition 1, all are at the end
@@ -59,10 +69,16 @@ func TestConsumerProgress_FollowsSlowestGroupInEveryPartition(t *testing.T) {
 	} {
 		var groups []kafka.Group
 		for _, next := range []int64{tt.fast, tt.slow} {
-			groups = append(groups, kafka.Group{Topics: []kafka.GroupTopic{{Topic: "a", Next: map[int32]int64{0: next, 1: 9000}, Ends: map[int32]int64{0: tt.end, 1: 9000}}}})
+			groups = append(groups, kafka.Group{
+				Topics: []kafka.GroupTopic{{
+					Topic: "a", Next: map[int32]int64{0: next, 1: 9000}, Ends: map[int32]int64{0: tt.end, 1: 9000},
+				}},
+			})
 		}
-		if known = known.update(groups, at(minute)); !known["a"].read.Equal(tt.read) {
-			t.Errorf("minute %d: got that all have read what came before %s, want %s", minute, known["a"].read, tt.read)
+
+		known = known.update(groups, at(minute))
+		if !known["a"].read.Equal(tt.read) {
+			t.Errorf("minute %d: got everything read up to %s, want %s", minute, known["a"].read, tt.read)
 		}
 	}
 }
@@ -87,11 +103,13 @@ func TestConsumers_SayThatListingIsIncomplete(t *testing.T) {
 		t.Fatalf("got %+v, want 7 unchecked groups", first)
 	}
 
-	if got := poll(kafka.GroupListing{}, errors.New("too slow")); got == nil || got.Error != "too slow" || !got.Since.Equal(first.Since) {
+	got := poll(kafka.GroupListing{}, errors.New("too slow"))
+	if got == nil || got.Error != "too slow" || !got.Since.Equal(first.Since) {
 		t.Errorf("got %+v, want the error, since %s", got, first.Since)
 	}
 
-	if got := poll(kafka.GroupListing{Unanswered: []string{"indexer"}}, nil); got == nil || got.Groups != 1 || len(passedOn) != 1 {
+	got = poll(kafka.GroupListing{Unanswered: []string{"indexer"}}, nil)
+	if got == nil || got.Groups != 1 || len(passedOn) != 1 {
 		t.Errorf("got %+v and the groups %+v, want one unchecked group, with its last offsets", got, passedOn)
 	}
 

@@ -10,11 +10,11 @@ import (
 
 func TestChartHistory_SurvivesLeaderChange(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
-	pulse := pipeline.MetricsSample{LagSeconds: -1}
+	sample := pipeline.MetricsSample{LagSeconds: -1}
 	node := func() *chartHistory {
 		return &chartHistory{
 			takeSamples: func(time.Time) map[string]pipeline.MetricsSample {
-				return map[string]pipeline.MetricsSample{"shop": pulse}
+				return map[string]pipeline.MetricsSample{"shop": sample}
 			},
 			minutes: map[string][]api.Minute{}, recent: map[string][]timedSample{},
 		}
@@ -22,25 +22,31 @@ func TestChartHistory_SurvivesLeaderChange(t *testing.T) {
 	old, next := node(), node()
 
 	old.recordSample(start) // it does not run the pipeline yet
-	if rate, left := old.rateAndTimeLeft("shop"); rate != nil || left != nil || len(old.perMinuteStatsOfLastHour()) != 0 {
+	rate, left := old.rateAndTimeLeft("shop")
+	if rate != nil || left != nil || len(old.perMinuteStatsOfLastHour()) != 0 {
 		t.Errorf("got %v, %v and %v, want nothing before the first run", rate, left, old.perMinuteStatsOfLastHour())
 	}
+
 	// 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
 	for s := range 120 {
-		pulse = pipeline.MetricsSample{Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60)}
+		sample = pipeline.MetricsSample{
+			Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60),
+		}
 		old.recordSample(start.Add(time.Duration(s) * time.Second))
 	}
-	rate, left := old.rateAndTimeLeft("shop")
+	rate, left = old.rateAndTimeLeft("shop")
 	if rate == nil || *rate != 100 || left == nil || *left != 881 {
 		t.Errorf("got %v and %v, want 100 messages a second and 8810 bytes at 10 a second", rate, left)
 	}
+
 	end := start.Add(2 * time.Minute)
 	next.mergeSamplesFromLeader(old.perMinuteStatsOfLastHour(), end)
 
-	pulse = pipeline.MetricsSample{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
+	sample = pipeline.MetricsSample{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
 	next.recordSample(end)
-	pulse.Messages += 50
+	sample.Messages += 50
 	next.recordSample(end.Add(time.Second))
+
 	got := next.perMinuteStatsOfLastHour()["shop"]
 	want := []api.Minute{
 		{Start: start, Messages: 5900, Seconds: 59, Lag: 59},
@@ -62,6 +68,7 @@ func TestChartHistory_SurvivesLeaderChange(t *testing.T) {
 	if got := next.perMinuteStatsOfLastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
 		t.Errorf("got %v, want the two older minutes, and the last one as the leader has it", got)
 	}
+
 	next.mergeSamplesFromLeader(nil, end.Add(62*time.Minute))
 	if got := next.perMinuteStatsOfLastHour(); len(got) != 0 {
 		t.Errorf("got %v, want nothing that is older than the charts", got)
@@ -78,6 +85,7 @@ func TestHistory_IsBounded(t *testing.T) {
 		h.recordSample(start.Add(time.Duration(i) * 10 * time.Second))
 	}
 	if minutes, recent := len(h.minutes["shop"]), len(h.recent["shop"]); minutes > api.ChartMinutes+1 || recent > 4 {
-		t.Errorf("got %d minutes and %d pulses after a day, want %d and 4 at most", minutes, recent, api.ChartMinutes+1)
+		t.Errorf("got %d minutes and %d samples after a day, want %d and 4 at most",
+			minutes, recent, api.ChartMinutes+1)
 	}
 }

@@ -17,16 +17,21 @@ func TestWatchKafkaCluster_ReportsOnlyAnotherCluster(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
-			n, began := -1, time.Now()
-			r := &Collector{Config: Config{Logger: slog.New(slog.DiscardHandler), KafkaClusterID: func(context.Context) (string, error) {
-				if n++; clusters[n%len(clusters)] == '-' {
+			n := -1
+			began := time.Now()
+			clusterID := func(context.Context) (string, error) {
+				n++
+				if clusters[n%len(clusters)] == '-' {
 					return "", errors.New("unreachable")
 				}
 				return string(clusters[n%len(clusters)]), nil
-			}}}
+			}
+			r := &Collector{Config: Config{Logger: slog.New(slog.DiscardHandler), KafkaClusterID: clusterID}}
+
 			r.watchKafkaCluster(ctx)
 			if got := r.kafkaMoved.Load(); time.Since(began) != want || (got != nil) != (want < time.Hour) {
-				t.Errorf("%s: got %v after %s, want a report after %s (an hour: none)", clusters, got, time.Since(began), want)
+				t.Errorf("%s: got %v after %s, want a report after %s (an hour: none)",
+					clusters, got, time.Since(began), want)
 			}
 		})
 	}

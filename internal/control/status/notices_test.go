@@ -19,10 +19,18 @@ func TestOpenNotices_OnlyLaterBackfillOfWholeTableEndsNotice(t *testing.T) {
 		want     int
 	}{
 		{"a later one", backfill.Backfill{Table: table, State: backfill.Done, Began: later}, 0},
-		{"one that began earlier", backfill.Backfill{Table: table, State: backfill.Done, Began: earlier, Ended: later}, 1},
+		{
+			"one that began earlier",
+			backfill.Backfill{Table: table, State: backfill.Done, Began: earlier, Ended: later},
+			1,
+		},
 		{"a running one", backfill.Backfill{Table: table, State: backfill.Running, Began: later}, 1},
 		{"one of some rows", backfill.Backfill{Table: table, State: backfill.Done, Began: later, Where: "id < 9"}, 1},
-		{"one for one consumer", backfill.Backfill{Table: table, State: backfill.Done, Began: later, For: "indexer"}, 1},
+		{
+			"one for one consumer",
+			backfill.Backfill{Table: table, State: backfill.Done, Began: later, For: "indexer"},
+			1,
+		},
 		{"one of another table", backfill.Backfill{Table: "public.visits", State: backfill.Done, Began: later}, 1},
 	}
 

@@ -16,9 +16,9 @@ const noCommit = -1
 // offsets is a partition of the topic b.
 type offsets struct{ start, committed, end int64 }
 
-// reader returns the group indexer. It keeps up with the topic a, and has offsets for the topic b
+// indexerGroup returns the group indexer. It keeps up with the topic a, and has offsets for the topic b
 // if there are partitions.
-func reader(running bool, partitions ...offsets) kafka.Group {
+func indexerGroup(running bool, partitions ...offsets) kafka.Group {
 	g := groupOf("indexer", fromEarliest, running)
 	if len(partitions) == 0 {
 		g.Topics = g.Topics[:1]
@@ -44,7 +44,9 @@ func reader(running bool, partitions ...offsets) kafka.Group {
 func (f *rosterFixture) resend(group string, topics ...string) {
 	f.t.Helper()
 	for _, topic := range topics {
-		f.backfills = append(f.backfills, backfill.Backfill{Topic: topic, For: group, State: backfill.Done, Began: time.Now()})
+		f.backfills = append(f.backfills, backfill.Backfill{
+			Topic: topic, For: group, State: backfill.Done, Began: time.Now(),
+		})
 	}
 	f.poll(time.Minute, f.listed...)
 }
@@ -52,7 +54,7 @@ func (f *rosterFixture) resend(group string, topics ...string) {
 func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 	type polls = []kafka.Group
 	well := offsets{0, 5, 5}
-	leaderless := reader(false, offsets{0, 5, 0})
+	leaderless := indexerGroup(false, offsets{0, 5, 0})
 	leaderless.Topics[1].Outdated = true
 
 	for _, c := range []struct {
@@ -60,37 +62,75 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 		polls polls
 		want  api.LossCause
 	}{
-		{"one topic's offsets expire", polls{reader(true, offsets{0, 5, 9}), reader(true)}, api.OffsetsGone},
 		{
-			"one partition's offset expires",
-			polls{reader(false, well, offsets{0, 5, 9}), reader(false, well, offsets{0, noCommit, 9})},
+			"one topic's offsets expire",
+			polls{indexerGroup(true, offsets{0, 5, 9}), indexerGroup(true)},
 			api.OffsetsGone,
 		},
-		{"retention passes a stopped group", polls{reader(false, offsets{0, 5, 9}), reader(false, offsets{6, 5, 9})}, api.MessagesDeleted},
-		{"retention has passed it before the first poll", polls{reader(false, offsets{6, 5, 9})}, api.MessagesDeleted},
-		{"the client skips ahead between two polls", polls{reader(true, offsets{0, 5, 9}), reader(true, offsets{6, 9, 9})}, api.MessagesDeleted},
+		{
+			"one partition's offset expires",
+			polls{indexerGroup(false, well, offsets{0, 5, 9}), indexerGroup(false, well, offsets{0, noCommit, 9})},
+			api.OffsetsGone,
+		},
+		{
+			"retention passes a stopped group",
+			polls{indexerGroup(false, offsets{0, 5, 9}), indexerGroup(false, offsets{6, 5, 9})},
+			api.MessagesDeleted,
+		},
+		{
+			"retention has passed it before the first poll",
+			polls{indexerGroup(false, offsets{6, 5, 9})},
+			api.MessagesDeleted,
+		},
+		{
+			"the client skips ahead between two polls",
+			polls{indexerGroup(true, offsets{0, 5, 9}), indexerGroup(true, offsets{6, 9, 9})},
+			api.MessagesDeleted,
+		},
 		{
 			"retention passes a partition without a commit",
-			polls{reader(false, well, offsets{0, noCommit, 3}), reader(false, well, offsets{4, noCommit, 9})},
+			polls{
+				indexerGroup(false, well, offsets{0, noCommit, 3}),
+				indexerGroup(false, well, offsets{4, noCommit, 9}),
+			},
 			api.MessagesDeleted,
 		},
 		{
 			"retention passes a new partition",
-			polls{reader(false, well), reader(false, well, offsets{0, noCommit, 3}), reader(false, well, offsets{1, noCommit, 3})},
+			polls{
+				indexerGroup(false, well), indexerGroup(false, well, offsets{0, noCommit, 3}),
+				indexerGroup(false, well, offsets{1, noCommit, 3}),
+			},
 			api.MessagesDeleted,
 		},
-		{"a stopped group's partition is truncated", polls{reader(false, well), reader(false, offsets{0, 5, 3})}, api.PartitionTruncated},
-
-		{"a running group's partition is truncated", polls{reader(true, well), reader(true, offsets{0, 5, 3})}, ""},
-		{"retention deletes what was read", polls{reader(false, offsets{0, 5, 9}), reader(false, offsets{5, 5, 9})}, ""},
 		{
-			"retention deletes what preceded the group",
-			polls{reader(true, well, offsets{0, noCommit, 3}), reader(true, well, offsets{3, noCommit, 3})},
+			"a stopped group's partition is truncated",
+			polls{indexerGroup(false, well), indexerGroup(false, offsets{0, 5, 3})},
+			api.PartitionTruncated,
+		},
+
+		{
+			"a running group's partition is truncated",
+			polls{indexerGroup(true, well), indexerGroup(true, offsets{0, 5, 3})},
 			"",
 		},
-		{"an idle partition's offset expires", polls{reader(false, well, well), reader(false, well, offsets{0, noCommit, 5})}, ""},
-		{"the group is reset", polls{reader(false, offsets{2, 5, 9}), reader(false, offsets{2, 2, 9})}, ""},
-		{"a partition has no leader", polls{reader(false, well), leaderless, reader(false, well)}, ""},
+		{
+			"retention deletes what was read",
+			polls{indexerGroup(false, offsets{0, 5, 9}), indexerGroup(false, offsets{5, 5, 9})},
+			"",
+		},
+		{
+			"retention deletes what preceded the group",
+			polls{indexerGroup(true, well, offsets{0, noCommit, 3}), indexerGroup(true, well, offsets{3, noCommit, 3})},
+			"",
+		},
+		{
+			"an idle partition's offset expires",
+			polls{indexerGroup(false, well, well), indexerGroup(false, well, offsets{0, noCommit, 5})},
+			"",
+		},
+		{"the group is reset", polls{indexerGroup(false, offsets{2, 5, 9}), indexerGroup(false, offsets{2, 2, 9})}, ""},
+		{"a partition has no leader", polls{indexerGroup(false, well), leaderless, indexerGroup(false, well)}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withRoster(t, func(f *rosterFixture) {
@@ -102,7 +142,8 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 				switch {
 				case c.want == "" && len(got) > 0:
 					t.Errorf("got %+v, want no report", got)
-				case c.want != "" && (len(got) != 1 || got[0].Cause != c.want || !slices.Equal(got[0].Topics, []string{"b"})):
+				case c.want != "" &&
+					(len(got) != 1 || got[0].Cause != c.want || !slices.Equal(got[0].Topics, []string{"b"})):
 					t.Errorf("got %+v, want %s for the topic b", got, c.want)
 				}
 			})
@@ -112,18 +153,18 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 
 func TestRoster_ReportsTopicUntilItIsReadAndResent(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, reader(true, offsets{0, 5, 9}))
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 		f.changeLeader()
-		f.poll(time.Minute, reader(true))
+		f.poll(time.Minute, indexerGroup(true))
 		f.resend("indexer", "a", "b")
-		f.poll(time.Hour, reader(true))
-		f.reports("indexer")
+		f.poll(time.Hour, indexerGroup(true))
+		f.expectReport("indexer")
 
-		f.poll(time.Minute, reader(true, offsets{9, 9, 9}))
-		f.reports("indexer returned")
+		f.poll(time.Minute, indexerGroup(true, offsets{9, 9, 9}))
+		f.expectReport("indexer returned")
 
 		f.resend("indexer", "b")
-		f.reports("")
+		f.expectReport("")
 	})
 }
 
@@ -133,7 +174,7 @@ func TestRoster_ReportsGroupThatIsLeftWithForeignTopics(t *testing.T) {
 
 		f.others.Missing = map[string]bool{"indexer": true}
 		f.poll(time.Minute)
-		f.reports("indexer")
+		f.expectReport("indexer")
 	})
 }
 
@@ -142,19 +183,19 @@ func TestRoster_IgnoresTopicThatIsNoLongerPublished(t *testing.T) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 
 		delete(f.published, "b")
-		f.poll(time.Minute, reader(true))
-		f.reports("")
+		f.poll(time.Minute, indexerGroup(true))
+		f.expectReport("")
 	})
 }
 
 func TestRoster_ForgetsDroppedTopicOfRunningGroup(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
-		f.poll(time.Minute, reader(true))
+		f.poll(time.Minute, indexerGroup(true))
 
 		f.forgetIndexer()
-		f.poll(time.Hour, reader(true))
-		f.reports("")
+		f.poll(time.Hour, indexerGroup(true))
+		f.expectReport("")
 	})
 }
 
@@ -163,72 +204,74 @@ func TestRoster_ReportsDeletedMessagesOnce(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		stale := offsets{7, 5, 7}
 
-		f.poll(time.Minute, reader(true, stale, stale)) // its members read only the topic a
+		f.poll(time.Minute, indexerGroup(true, stale, stale)) // its members read only the topic a
 		f.resend("indexer", "b")
-		f.poll(time.Hour, reader(true, stale, stale))
-		f.reports("indexer")
+		f.poll(time.Hour, indexerGroup(true, stale, stale))
+		f.expectReport("indexer")
 
-		f.poll(time.Minute, reader(true, stale, offsets{7, 8, 8}))
+		f.poll(time.Minute, indexerGroup(true, stale, offsets{7, 8, 8}))
 		f.resend("indexer", "b")
 		f.changeLeader()
-		f.poll(time.Hour, reader(true, stale, offsets{7, 8, 8}))
-		f.reports("")
+		f.poll(time.Hour, indexerGroup(true, stale, offsets{7, 8, 8}))
+		f.expectReport("")
 
 		f.changeLeader()
-		f.poll(time.Minute, reader(true, offsets{8, 5, 8}, offsets{7, 8, 8}))
-		f.reports("indexer")
+		f.poll(time.Minute, indexerGroup(true, offsets{8, 5, 8}, offsets{7, 8, 8}))
+		f.expectReport("indexer")
 	})
 }
 
 func TestRoster_IgnoresResendThatPrecedesSkip(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, reader(true, offsets{0, 5, 9}))
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 		f.resend("indexer", "b")
 
-		f.poll(time.Minute, reader(true, offsets{6, 20, 20}))
-		f.reports("indexer returned")
+		f.poll(time.Minute, indexerGroup(true, offsets{6, 20, 20}))
+		f.expectReport("indexer returned")
 	})
 }
 
 func TestRoster_TakesRepairOfRecreatedTopicForRebuild(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, reader(true, offsets{0, 5, 5}))
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 5}))
 
 		gaps := []source.Gap{{Table: "public.b", Cause: "topic b was deleted and recreated"}}
-		f.backfills = []backfill.Backfill{{Topic: "b", Why: backfill.GapRepair, Gaps: gaps, State: backfill.Done, Began: time.Now()}}
-		f.poll(consumersEvery, reader(true))
-		f.poll(consumersEvery, reader(true, offsets{0, 3, 3}))
-		f.reports("")
+		f.backfills = []backfill.Backfill{{
+			Topic: "b", Why: backfill.GapRepair, Gaps: gaps, State: backfill.Done, Began: time.Now(),
+		}}
+		f.poll(consumersEvery, indexerGroup(true))
+		f.poll(consumersEvery, indexerGroup(true, offsets{0, 3, 3}))
+		f.expectReport("")
 	})
 }
 
 func TestRoster_KeepsPositionsOfUnansweredGroup(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, reader(true, offsets{0, 5, 9}))
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 
 		f.others.Unanswered = []string{"indexer"}
 		f.poll(time.Minute)
 
 		f.others.Unanswered = nil
-		f.poll(time.Minute, reader(true, offsets{6, 9, 9}))
-		f.reports("indexer returned")
+		f.poll(time.Minute, indexerGroup(true, offsets{6, 9, 9}))
+		f.expectReport("indexer returned")
 	})
 }
 
 func TestRoster_IgnoresLossesOfThrowawayGroup(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
-		g := reader(false, offsets{6, 5, 9})
+		g := indexerGroup(false, offsets{6, 5, 9})
 		g.Name = "console-consumer-4711"
 
 		f.poll(2*lastingAfter, g)
-		f.reports("")
+		f.expectReport("")
 	})
 }
 
 func TestRoster_IsNotWrittenWhileGroupReads(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		for at := range int64(100) {
-			f.poll(consumersEvery, reader(true, offsets{at, at + 5, at + 9}))
+			f.poll(consumersEvery, indexerGroup(true, offsets{at, at + 5, at + 9}))
 		}
 
 		if f.writes != 1 {

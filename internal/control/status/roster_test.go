@@ -58,7 +58,11 @@ func (f *rosterFixture) SaveConsumers(_ context.Context, encoded string) error {
 }
 
 func groupOf(name, metadata string, running bool) kafka.Group {
-	return kafka.Group{Name: name, Running: running, Topics: []kafka.GroupTopic{{Topic: "a", Metadata: metadata}, {Topic: "b", Metadata: metadata}}}
+	return kafka.Group{
+		Name:    name,
+		Running: running,
+		Topics:  []kafka.GroupTopic{{Topic: "a", Metadata: metadata}, {Topic: "b", Metadata: metadata}},
+	}
 }
 
 // poll lets Kafka list the groups for a time.
@@ -70,7 +74,8 @@ func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
 		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}}
 
 		var err error
-		if f.unwatched, err = f.roster.update(f.t.Context(), poll); err != nil {
+		f.unwatched, err = f.roster.update(f.t.Context(), poll)
+		if err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -105,7 +110,7 @@ func (f *rosterFixture) forgetIndexer() {
 	}
 }
 
-func (f *rosterFixture) reports(want string) {
+func (f *rosterFixture) expectReport(want string) {
 	f.t.Helper()
 
 	var got []string
@@ -141,7 +146,7 @@ func TestRoster_ReportsOnlyLastingGroups(t *testing.T) {
 	} {
 		withRoster(t, func(f *rosterFixture) {
 			f.expire(c.name, c.metadata, c.runs)
-			f.reports(map[bool]string{true: c.name}[c.reported])
+			f.expectReport(map[bool]string{true: c.name}[c.reported])
 		})
 	}
 }
@@ -155,7 +160,7 @@ func TestRoster_RemembersGroupThatCommitsWithoutMembers(t *testing.T) {
 		}
 
 		f.poll(time.Minute)
-		f.reports("nightly")
+		f.expectReport("nightly")
 	})
 }
 
@@ -163,7 +168,9 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		running := groupOf("indexer", fromEarliest, true)
 		resend := func(topic string, edit func(*backfill.Backfill)) {
-			b := backfill.Backfill{Topic: topic, For: "indexer", Why: backfill.Requested, State: backfill.Done, Began: time.Now()}
+			b := backfill.Backfill{
+				Topic: topic, For: "indexer", Why: backfill.Requested, State: backfill.Done, Began: time.Now(),
+			}
 			edit(&b)
 			f.backfills = append(f.backfills, b)
 			f.poll(time.Minute, f.listed...)
@@ -174,12 +181,12 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 		resend("b", unchanged) // could expire before the consumer starts
 		f.changeLeader()
 		f.poll(time.Hour)
-		f.reports("indexer")
+		f.expectReport("indexer")
 
 		f.poll(time.Minute, running)
 		f.changeLeader()
 		resend("a", unchanged)
-		f.reports("indexer returned")
+		f.expectReport("indexer returned")
 
 		for _, edit := range []func(*backfill.Backfill){
 			func(b *backfill.Backfill) { b.Where = "id < 5" },
@@ -189,16 +196,16 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 			unchanged,
 		} {
 			resend("b", edit)
-			f.reports("indexer returned")
+			f.expectReport("indexer returned")
 		}
 
 		f.backfills = nil // ended and pruned
 		f.poll(time.Minute, running)
-		f.reports("")
+		f.expectReport("")
 
 		f.expire("indexer", fromEarliest, time.Minute)
 		f.poll(time.Minute, running)
-		f.reports("indexer returned")
+		f.expectReport("indexer returned")
 	})
 }
 
@@ -210,21 +217,21 @@ func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
 		f.poll(time.Minute, running)
 		f.forgetIndexer()
 		f.poll(time.Hour, running)
-		f.reports("")
+		f.expectReport("")
 
 		f.expire("indexer", fromEarliest, time.Minute)
-		f.reports("indexer")
+		f.expectReport("indexer")
 		f.forgetIndexer()
-		f.reports("")
+		f.expectReport("")
 
 		f.poll(time.Hour, running)
 		f.forgetIndexer()
 		f.expire("indexer", fromEarliest, time.Minute) // until its session times out
-		f.reports("")
+		f.expectReport("")
 
 		_, err := f.roster.Forget(t.Context(), "indexer")
 		if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.NotFound {
-			t.Errorf("got %v, want that nothing is left of the group", err)
+			t.Errorf("got %v, want the group not found", err)
 		}
 	})
 }
@@ -235,15 +242,15 @@ func TestRoster_TakesUnlistedGroupForExpiredOnlyWithProof(t *testing.T) {
 
 		f.others = kafka.GroupListing{Unanswered: []string{"indexer"}}
 		f.poll(time.Minute)
-		f.reports("")
+		f.expectReport("")
 
 		f.others = kafka.GroupListing{Denied: []string{"indexer"}}
 		f.poll(time.Minute)
-		f.reports("")
+		f.expectReport("")
 
 		f.others = kafka.GroupListing{}
 		f.poll(time.Minute)
-		f.reports("indexer")
+		f.expectReport("indexer")
 	})
 }
 
@@ -271,12 +278,12 @@ func TestRoster_IgnoresGroupThatIsDeletedAsItStops(t *testing.T) {
 
 		f.poll(time.Minute, running)
 		f.poll(time.Minute)
-		f.reports("")
+		f.expectReport("")
 
 		f.poll(time.Minute, running)
 		<-time.After(8 * 24 * time.Hour) // in which Kafka is unreachable
 		f.poll(time.Minute)
-		f.reports("indexer")
+		f.expectReport("indexer")
 	})
 }
 
@@ -310,7 +317,8 @@ func TestRoster_BoundsItsTopics(t *testing.T) {
 		f.poll(consumersEvery, wide)
 
 		if got := len(f.roster.load()["indexer"].Topics); got != maxRosterTopics || f.unwatched.unremembered != 1 {
-			t.Errorf("got %d topics, and %d groups that did not fit, want %d and 1", got, f.unwatched.unremembered, maxRosterTopics)
+			t.Errorf("got %d topics, and %d groups that did not fit, want %d and 1",
+				got, f.unwatched.unremembered, maxRosterTopics)
 		}
 	})
 }
@@ -323,10 +331,10 @@ func TestRoster_ContinuesEntriesOfV0_10(t *testing.T) {
 		groups := []kafka.Group{groupOf("back", "", true), groupOf("well", "", true)}
 
 		f.poll(time.Minute, groups...)
-		f.reports("away, back returned, gone")
+		f.expectReport("away, back returned, gone")
 
 		f.resend("back", "a", "b")
-		f.reports("away, gone")
+		f.expectReport("away, gone")
 		if got, want := f.roster.names(), []string{"away", "back", "gone", "well"}; !slices.Equal(got, want) {
 			t.Errorf("got the groups %q, want %q", got, want)
 		}
@@ -336,7 +344,7 @@ func TestRoster_ContinuesEntriesOfV0_10(t *testing.T) {
 func TestRoster_StoresTopicsLossWhereV0_10FindsIt(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
-		f.poll(time.Minute, reader(true))
+		f.poll(time.Minute, indexerGroup(true))
 
 		var released map[string]struct {
 			Expired time.Time `json:"expired"`

@@ -7,7 +7,8 @@ import (
 )
 
 func TestTableRates_CountRecentChanges(t *testing.T) {
-	history, now := tableHistory{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	history := tableHistory{}
+	now := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	changes := map[string]map[string]uint64{"shop": {"brands": 7}}
 
 	sample := func() map[string]float64 {

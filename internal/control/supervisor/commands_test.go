@@ -28,8 +28,8 @@ func (tr *supervisorFixture) startSupervisor(t *testing.T) (stop func()) {
 	}
 }
 
-// untilInterrupted makes each run last until it is interrupted.
-func (tr *supervisorFixture) untilInterrupted() {
+// runUntilInterrupted makes each run last until it is interrupted.
+func (tr *supervisorFixture) runUntilInterrupted() {
 	tr.run = func(ctx context.Context, _ pipeline.Lease) error {
 		tr.runs = append(tr.runs, time.Now())
 		tr.status.SetState(pipeline.Streaming, nil)
@@ -43,23 +43,27 @@ func noOpCommand(context.Context, *raftstate.Lease) error { return nil }
 func TestAdminCommand_InterruptsRunningPipelineWhichThenRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
-		tr.untilInterrupted()
+		tr.runUntilInterrupted()
 		defer tr.startSupervisor(t)()
 		synctest.Wait()
-		var while int
+
+		var runsSoFar int
 		err := tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
-			while = len(tr.runs)
+			runsSoFar = len(tr.runs)
 			return errors.New("it went wrong")
 		})
-		if err == nil || err.Error() != "it went wrong" || while != 1 {
-			t.Errorf("got %v after %d runs, want the order's own error after one", err, while)
+		if err == nil || err.Error() != "it went wrong" || runsSoFar != 1 {
+			t.Errorf("got %v after %d runs, want the command's own error after one", err, runsSoFar)
 		}
+
 		synctest.Wait()
-		if got := tr.status.Snapshot(time.Now()); len(tr.runs) != 2 || got.State != pipeline.Streaming || len(got.Restarts) != 0 {
-			t.Errorf("got %d runs, %s, restarts %v, want a second one at once, and no restart counted", len(tr.runs), got.State, got.Restarts)
+		got := tr.status.Snapshot(time.Now())
+		if len(tr.runs) != 2 || got.State != pipeline.Streaming || len(got.Restarts) != 0 {
+			t.Errorf("got %d runs, %s, restarts %v, want a second one at once, and no restart counted",
+				len(tr.runs), got.State, got.Restarts)
 		}
-		if tr.said.String() != "" {
-			t.Errorf("got %q, want nothing to be said of the interruption", tr.said.String())
+		if tr.logged.String() != "" {
+			t.Errorf("got the log %q, want no mention of the interruption", tr.logged.String())
 		}
 	})
 }
@@ -67,15 +71,18 @@ func TestAdminCommand_InterruptsRunningPipelineWhichThenRestarts(t *testing.T) {
 func TestAdminCommand_ImmediatelyRestartsPipelineThatIsStoppedOrInBackoff(t *testing.T) {
 	for name, class := range map[string]kafkasync.Class{"a pause": kafkasync.Wait, "a stop": kafkasync.Stop} {
 		synctest.Test(t, func(t *testing.T) {
-			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "the slot is gone"} })
+			tr := newSupervisorFixture(func(int) error {
+				return &kafkasync.Fault{Class: class, What: "the slot is gone"}
+			})
 			defer tr.startSupervisor(t)()
 			synctest.Wait()
 			if len(tr.runs) != 1 {
 				t.Fatalf("%s: got %d runs, want 1", name, len(tr.runs))
 			}
-			tr.untilInterrupted()
+
+			tr.runUntilInterrupted()
 			if err := tr.commandQueue.submit(t.Context(), noOpCommand); err != nil {
-				t.Errorf("%s: got %v", name, err)
+				t.Errorf("%s: got %v, want no error", name, err)
 			}
 			synctest.Wait()
 			if len(tr.runs) != 2 || !tr.runs[1].Equal(tr.runs[0]) {
@@ -88,8 +95,9 @@ func TestAdminCommand_ImmediatelyRestartsPipelineThatIsStoppedOrInBackoff(t *tes
 func TestSubmit_RunsOneCommandAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
-		tr.untilInterrupted()
+		tr.runUntilInterrupted()
 		defer tr.startSupervisor(t)()
+
 		release, first := make(chan struct{}), make(chan error, 1)
 		go func() {
 			first <- tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
@@ -98,15 +106,17 @@ func TestSubmit_RunsOneCommandAtATime(t *testing.T) {
 			})
 		}()
 		synctest.Wait()
+
 		if err := tr.commandQueue.submit(t.Context(), noOpCommand); !errors.Is(err, ErrBusy) {
-			t.Errorf("got %v for a second order, want errBusy", err)
+			t.Errorf("got %v for a second command, want ErrBusy", err)
 		}
+
 		close(release)
 		if err := <-first; err != nil {
-			t.Errorf("got %v for the first order", err)
+			t.Errorf("got %v for the first command, want no error", err)
 		}
 		if err := tr.commandQueue.submit(t.Context(), noOpCommand); err != nil {
-			t.Errorf("got %v for an order after it", err)
+			t.Errorf("got %v for a later command, want no error", err)
 		}
 	})
 }
@@ -114,15 +124,16 @@ func TestSubmit_RunsOneCommandAtATime(t *testing.T) {
 func TestAdminCommand_IsCanceledAfterCommandTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
-		tr.untilInterrupted()
+		tr.runUntilInterrupted()
 		defer tr.startSupervisor(t)()
+
 		began := time.Now()
 		err := tr.commandQueue.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
 			<-ctx.Done()
 			return ctx.Err()
 		})
 		if !errors.Is(err, cluster.ErrTimeout) || time.Since(began) != cluster.CommandTimeout {
-			t.Errorf("got %v after %s, want errLate after %s", err, time.Since(began), cluster.CommandTimeout)
+			t.Errorf("got %v after %s, want ErrTimeout after %s", err, time.Since(began), cluster.CommandTimeout)
 		}
 	})
 }
@@ -130,8 +141,9 @@ func TestAdminCommand_IsCanceledAfterCommandTimeout(t *testing.T) {
 func TestAdminCommand_CompletesAfterCallerCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
-		tr.untilInterrupted()
+		tr.runUntilInterrupted()
 		defer tr.startSupervisor(t)()
+
 		ctx, leave := context.WithCancel(t.Context())
 		err := tr.commandQueue.submit(ctx, func(ctx context.Context, _ *raftstate.Lease) error {
 			leave()
@@ -139,7 +151,7 @@ func TestAdminCommand_CompletesAfterCallerCancels(t *testing.T) {
 			return ctx.Err()
 		})
 		if err != nil {
-			t.Errorf("got %v, want the order to be carried out", err)
+			t.Errorf("got %v, want the command completed", err)
 		}
 	})
 }
@@ -147,24 +159,26 @@ func TestAdminCommand_CompletesAfterCallerCancels(t *testing.T) {
 func TestAdminCommand_FailsWithErrStoppedDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
-		tr.untilInterrupted()
+		tr.runUntilInterrupted()
 		stop := tr.startSupervisor(t)
-		under := make(chan struct{})
+
+		started := make(chan struct{})
 		answered := make(chan error, 1)
 		go func() {
 			answered <- tr.commandQueue.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
-				close(under)
+				close(started)
 				<-ctx.Done()
 				return ctx.Err()
 			})
 		}()
-		<-under
+		<-started
+
 		stop()
 		if err := <-answered; !errors.Is(err, raftstate.ErrStopped) {
-			t.Errorf("got %v for an order under way, want ErrStopped", err)
+			t.Errorf("got %v for a running command, want ErrStopped", err)
 		}
 		if err := tr.commandQueue.submit(t.Context(), noOpCommand); !errors.Is(err, raftstate.ErrStopped) {
-			t.Errorf("got %v for one after the end, want ErrStopped", err)
+			t.Errorf("got %v for a command after the shutdown, want ErrStopped", err)
 		}
 	})
 }

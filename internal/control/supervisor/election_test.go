@@ -26,14 +26,19 @@ func (deposedRaft) HoldLease(ctx context.Context, _ string, _ func(context.Conte
 // The node accepts the command as the leader, and is deposed while the pipeline stops.
 func TestAdminCommand_IsHandedBackIfLeadershipIsLostBeforeItBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{Name: "shop", Raft: deposedRaft{}, Status: pipeline.NewStatus("shop"), Logger: slog.New(slog.DiscardHandler)})
+		s := New(Config{
+			Name:   "shop",
+			Raft:   deposedRaft{},
+			Status: pipeline.NewStatus("shop"),
+			Logger: slog.New(slog.DiscardHandler),
+		})
 		go s.Run(t.Context())
 
 		began := time.Now()
 		err := s.Submit(t.Context(), noOpCommand)
 
 		if took := time.Since(began); !errors.Is(err, cluster.ErrRepeatable) || took > time.Second {
-			t.Errorf("got %v after %s, want at once that the command may be repeated", err, took)
+			t.Errorf("got %v after %s, want ErrRepeatable at once", err, took)
 		}
 	})
 }

@@ -20,7 +20,8 @@ func (s fakeState) ServerSetupStarted() bool { return s.declared }
 func TestSupervisor_DoesNotRecreateDroppedPipeline(t *testing.T) {
 	var s Supervisor
 	s.MarkPipelineDropped()
-	if err := s.dropped.requireNotDropped("shop", fakeState{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
+	err := s.dropped.requireNotDropped("shop", fakeState{})
+	if err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
 		t.Errorf("got %v, want the node not to run it", err)
 	}
 	if err := s.dropped.requireNotDropped("shop", fakeState{declared: true}); err != nil {

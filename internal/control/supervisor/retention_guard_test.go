@@ -16,24 +16,31 @@ import (
 
 func TestStoppedPipeline_ReportsMissingWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
+		tr := newSupervisorFixture(func(int) error {
+			return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"}
+		})
 		server := &losingServer{}
 		tr.source = server
 		var lost pipeline.Snapshot
-		time.AfterFunc(time.Hour, func() { server.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"}) })
+		time.AfterFunc(time.Hour, func() {
+			server.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
+		})
 		time.AfterFunc(2*time.Hour, func() {
 			lost = tr.status.Snapshot(time.Now())
 			server.gone.Store(nil) // it was missing during a switchover
 		})
+
 		tr.superviseFor(t, 3*time.Hour)
 		if lost.State != pipeline.Stopped || fmt.Sprint(lost.Err) != "the slot does not exist" {
 			t.Errorf("got %s %q, want stopped for the lost log", lost.State, fmt.Sprint(lost.Err))
 		}
-		if got := tr.status.Snapshot(time.Now()); got.State != pipeline.Stopped || fmt.Sprint(got.Err) != "a message is too large" {
+		got := tr.status.Snapshot(time.Now())
+		if got.State != pipeline.Stopped || fmt.Sprint(got.Err) != "a message is too large" {
 			t.Errorf("got %s %q once the log is there, want the first reason again", got.State, fmt.Sprint(got.Err))
 		}
-		if got := tr.said.String(); strings.Count(got, "the pipeline has stopped") != 3 || strings.Count(got, "retained_bytes=4096") != 1 {
-			t.Errorf("got the log %q, want each reason when it is shown, and the size of the log once", got)
+		log := tr.logged.String()
+		if strings.Count(log, "the pipeline has stopped") != 3 || strings.Count(log, "retained_bytes=4096") != 1 {
+			t.Errorf("got the log %q, want each reason when it is shown, and the size of the log once", log)
 		}
 	})
 }

@@ -21,8 +21,8 @@ import (
 type supervisorFixture struct {
 	Supervisor
 
-	runs []time.Time
-	said strings.Builder
+	runs   []time.Time
+	logged strings.Builder
 }
 
 // healthyServer is a database that reports no retention problems.
@@ -49,7 +49,7 @@ func newSupervisorFixture(run func(n int) error) *supervisorFixture {
 		},
 		source:       healthyServer{},
 		status:       pipeline.NewStatus("shop"),
-		log:          slog.New(slog.NewTextHandler(&t.said, nil)),
+		log:          slog.New(slog.NewTextHandler(&t.logged, nil)),
 		commandQueue: newCommandQueue(),
 	}
 	t.holdForCommand = t.hold
@@ -68,14 +68,16 @@ func TestSupervisor_RestartsWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return errors.New("connection reset") })
 		tr.superviseFor(t, 5*time.Minute)
+
 		for i := 1; i < len(tr.runs); i++ {
 			pause := tr.runs[i].Sub(tr.runs[i-1])
 			if limit := min(wait.FirstPause<<(min(i, 10)-1), wait.MaxPause); pause > limit || pause < limit/2 {
 				t.Errorf("got a pause of %v before run %d, want %v to %v", pause, i+1, limit/2, limit)
 			}
 		}
-		if got := strings.Count(tr.said.String(), "connection reset"); got != 1 {
-			t.Errorf("the same error was logged %d times, want once", got)
+
+		if got := strings.Count(tr.logged.String(), "connection reset"); got != 1 {
+			t.Errorf("got the same error logged %d times, want once", got)
 		}
 		if got := tr.status.Snapshot(time.Now()); got.State != pipeline.Waiting || got.Restarts["retry"] == 0 {
 			t.Errorf("got state %s with restarts %v, want waiting and retries counted", got.State, got.Restarts)
@@ -86,11 +88,12 @@ func TestSupervisor_RestartsWithBackoff(t *testing.T) {
 func TestSupervisor_LogsRepeatedErrorOnceEvenIfDurationInItsTextChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(n int) error {
-			return fmt.Errorf("publishing: %w", &kafkasync.Fault{Class: kafkasync.Wait, What: "TLS fails", Err: fmt.Errorf("refused (after %dms in state SSL_HANDSHAKE)", n)})
+			cause := fmt.Errorf("refused (after %dms in state SSL_HANDSHAKE)", n)
+			return fmt.Errorf("publishing: %w", &kafkasync.Fault{Class: kafkasync.Wait, What: "TLS fails", Err: cause})
 		})
 		tr.superviseFor(t, time.Minute)
-		if got := strings.Count(tr.said.String(), "TLS fails"); got != 1 {
-			t.Errorf("the same error was logged %d times, want once", got)
+		if got := strings.Count(tr.logged.String(), "TLS fails"); got != 1 {
+			t.Errorf("got the same error logged %d times, want once", got)
 		}
 	})
 }
@@ -99,7 +102,8 @@ func TestSupervisor_ResetsBackoffAfterHealthyRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(n int) error {
 			if n == 8 {
-				time.Sleep(wait.BackoffResetAfter + time.Second) //nolint:forbidigo // the bubble's time: it has run well for so long
+				//nolint:forbidigo // the bubble's time: it has run well for so long
+				time.Sleep(wait.BackoffResetAfter + time.Second)
 			}
 			return errors.New("connection reset")
 		})
@@ -140,11 +144,13 @@ func TestSupervisor_RestartsStoppedPipelineOnReelection(t *testing.T) {
 			defer cancel()
 			return fn(ctx, &raftstate.Lease{})
 		}
+
 		tr.superviseFor(t, 2*time.Minute)
 		if len(tr.runs) < 2 || tr.runs[1].Sub(tr.runs[0]) < time.Minute {
 			t.Errorf("got runs at %v, want the second one after the lease was lost", tr.runs)
 		}
-		if got := tr.status.Snapshot(time.Now()); got.State != pipeline.Waiting || strings.Contains(fmt.Sprint(got.Err), "slot") {
+		got := tr.status.Snapshot(time.Now())
+		if got.State != pipeline.Waiting || strings.Contains(fmt.Sprint(got.Err), "slot") {
 			t.Errorf("got %s %q, want what the last run said", got.State, fmt.Sprint(got.Err))
 		}
 	})
@@ -170,7 +176,8 @@ func TestSupervisor_ClearsStatusAfterLosingLeadership(t *testing.T) {
 			return err
 		}
 		tr.superviseFor(t, time.Minute)
-		if got := tr.status.Snapshot(time.Now()); got.State != pipeline.Starting || got.Err != nil || got.LagSeconds != -1 || got.Restarts["lease"] == 0 {
+		got := tr.status.Snapshot(time.Now())
+		if got.State != pipeline.Starting || got.Err != nil || got.LagSeconds != -1 || got.Restarts["lease"] == 0 {
 			t.Errorf("got %+v, want it to wait for the next lease, no lag, and the restart counted", got)
 		}
 	})
@@ -185,7 +192,7 @@ func TestSupervisor_LogLevelAndMessageDependOnErrorClass(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "it is so"} })
 			tr.superviseFor(t, time.Minute)
-			if got := tr.said.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, want) {
+			if got := tr.logged.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, want) {
 				t.Errorf("class %s: got %q, want one line with %q", class, got, want)
 			}
 		})

@@ -32,47 +32,67 @@ func TestPage_WorksInBrowser(t *testing.T) {
 	if err := os.MkdirAll(screenshotDir, 0o750); err != nil {
 		t.Fatal(err)
 	}
+
 	hour := map[string][]api.Minute{}
 	for ago := 59; ago >= 0; ago-- {
 		at := time.Now().UTC().Truncate(time.Minute).Add(-time.Duration(ago) * time.Minute)
 		for _, name := range []string{"shop", "billing"} {
-			hour[name] = append(hour[name], api.Minute{Start: at, Messages: uint64(6000 * (60 + ago%17*ago%23)), Seconds: 60, Lag: float64(ago * ago % 90)})
+			hour[name] = append(hour[name], api.Minute{
+				Start: at, Messages: uint64(6000 * (60 + ago%17*ago%23)), Seconds: 60, Lag: float64(ago * ago % 90),
+			})
 		}
 	}
+
 	well := exampleStatus()
 	well.Pipelines = well.Pipelines[:1]
-	well.Pipelines[0].Uncovered, well.Gaps, well.Backfills, well.Consumers = nil, nil, well.Backfills[:1], well.Consumers[:1]
-	well.Delays, well.Cluster.Nodes = well.Delays[:2], well.Cluster.Nodes[:2]
-	well.Stores = withButtons().Stores[:1]
-	well.Stores[0].Refused, well.Stores[0].Warnings, well.Stores[0].Verification.Missing = nil, nil, 0
+	well.Pipelines[0].Uncovered = nil
+	well.Gaps = nil
+	well.Backfills = well.Backfills[:1]
+	well.Consumers = well.Consumers[:1]
+	well.Delays = well.Delays[:2]
+	well.Cluster.Nodes = well.Cluster.Nodes[:2]
+	well.Stores = statusWithButtons().Stores[:1]
+	well.Stores[0].Refused, well.Stores[0].Warnings = nil, nil
+	well.Stores[0].Verification.Missing = 0
 	well.Pipelines[0].Topics = map[string]string{"public.order_lines": "orders"}
+
 	many := exampleStatus()
 	for i := range 10_000 {
-		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables, fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
-		many.Delays = append(many.Delays, api.Delay{Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000})
+		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables,
+			fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
+		many.Delays = append(many.Delays, api.Delay{
+			Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000,
+		})
 	}
+
 	charted := func(s api.Status) *reporter { return &reporter{status: s, hours: hour} }
 	for _, view := range []struct {
 		name, path string
 		node       *reporter
 	}{
-		{"well", "/", charted(well)}, {"first", "/", charted(firstStart())}, {"away", "/", charted(kafkaAway())}, {"trouble", "/", charted(withButtons())},
+		{"well", "/", charted(well)},
+		{"first", "/", charted(firstStartStatus())},
+		{"away", "/", charted(kafkaDownStatus())},
+		{"trouble", "/", charted(statusWithButtons())},
 		{"many", "/", charted(many)}, {"tables", "/tables", charted(many)},
 		{"1-store", "/", healthyStores(1)}, {"1-store-trouble", "/", troubledStores(1)},
 		{"40-stores", "/", healthyStores(40)}, {"40-stores-trouble", "/", troubledStores(40)},
-		{"store-well", "/store?name=products", healthyStores(1)}, {"store-trouble", "/store?name=products", troubledStores(40)},
+		{"store-well", "/store?name=products", healthyStores(1)},
+		{"store-trouble", "/store?name=products", troubledStores(40)},
 		{"events", "/events", troubledStores(40)}, {"rates", "/tables?sort=rate", healthyStores(40)},
 	} {
-		site := framed(t, start(t, web.Config{Token: "s3cret"}, view.node, prometheus.NewRegistry()))
+		site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, view.node, prometheus.NewRegistry()))
 		for _, scheme := range []string{"dark", "light"} {
 			t.Run(view.name+"-"+scheme, func(t *testing.T) {
-				got := show(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
+				got := openInBrowser(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
 				if got != fitsAndRuns {
-					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", got, fitsAndRuns)
+					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs",
+						got, fitsAndRuns)
 				}
 			})
 		}
 	}
+
 	t.Run("twenty stores", fitTwentyStores)
 	t.Run("login", logInOnStorePage)
 	t.Run("buttons", pressButtons)
@@ -84,9 +104,9 @@ const fitsAndRuns = "width 390, As of; width 1200, As of; "
 
 // fitTwentyStores counts the stores that a small laptop shows without scrolling.
 func fitTwentyStores(t *testing.T) {
-	site := framed(t, start(t, web.Config{Token: "s3cret"}, healthyStores(20), prometheus.NewRegistry()))
+	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, healthyStores(20), prometheus.NewRegistry()))
 
-	got := show(t, site+"/frame?path=/&screen=720", "20-stores", "light")
+	got := openInBrowser(t, site+"/frame?path=/&screen=720", "20-stores", "light")
 	if want := fitsAndRuns + "20 stores on the screen; "; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -95,9 +115,10 @@ func fitTwentyStores(t *testing.T) {
 // logInOnStorePage answers the login's request for a password. The browser must then send the
 // password by itself, although the page does not demand one.
 func logInOnStorePage(t *testing.T) {
-	site := framed(t, start(t, web.Config{Token: "s3cret"}, troubledStores(1), prometheus.NewRegistry()))
+	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, troubledStores(1), prometheus.NewRegistry()))
 
-	got := show(t, site+"/frame?password=s3cret&path="+url.QueryEscape("/store?name=products"), "login", "light")
+	got := openInBrowser(t,
+		site+"/frame?password=s3cret&path="+url.QueryEscape("/store?name=products"), "login", "light")
 	if want := fitsAndRuns + "no query; SELECT; "; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -106,7 +127,8 @@ func logInOnStorePage(t *testing.T) {
 // useStorePage explains a document whose values must stay as they are, and presses every button.
 func useStorePage(t *testing.T, hour []api.Minute) {
 	found := &record.Explanation{
-		Query: []byte(`{"name":"<b>cup</b>","id":9007199254740993}`), Stored: []byte(`{"id":9007199254740993,"name":"mug"}`),
+		Query:    []byte(`{"name":"<b>cup</b>","id":9007199254740993}`),
+		Stored:   []byte(`{"id":9007199254740993,"name":"mug"}`),
 		Compared: true, Differs: true, Fields: []string{"name"},
 	}
 	r := &reporter{
@@ -114,24 +136,27 @@ func useStorePage(t *testing.T, hour []api.Minute) {
 		result: api.Result{Done: true, Text: "Done.", Explanation: found},
 	}
 	r.status.Stores[0].BehindSeconds, r.status.Stores[0].WaitingFor = 75, record.OnTarget
-	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
-	got := show(t, site+"/frame?token=s3cret&path="+url.QueryEscape("/store?name=search"), "store", "light")
+	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+
+	got := openInBrowser(t, site+"/frame?token=s3cret&path="+url.QueryEscape("/store?name=search"), "store", "light")
 	want := `width 390, As of; width 1200, As of; Done. Fields that differ: name; { "id": 9007199254740993, "name": "&lt;b&gt;cup&lt;/b&gt;" }; ` +
 		"Verify: Invalid token.; Verify: Done.; Rebuild: Done.; Pause: Done.;"
-	if got = strings.Join(strings.Fields(got), " "); got != want || r.commands[0] != (api.ExplainDocument{Store: "search", ID: "42"}) {
-		t.Errorf("got %q and the orders %v, want %q", got, r.commands, want)
+	got = strings.Join(strings.Fields(got), " ")
+	if got != want || r.commands[0] != (api.ExplainDocument{Store: "search", ID: "42"}) {
+		t.Errorf("got %q and the commands %v, want %q", got, r.commands, want)
 	}
 }
 
 // pressButtons presses every button on a phone, the first one also with a wrong token.
 func pressButtons(t *testing.T) {
-	r := &reporter{status: withButtons(), result: api.Result{Done: true, Text: "Done."}}
-	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
-	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
-	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
+	r := &reporter{status: statusWithButtons(), result: api.Result{Done: true, Text: "Done."}}
+	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+	got := openInBrowser(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
+	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; " +
+		"Retry: Done.; Repair: Done.; " +
 		"Acknowledge: Done.; Resume: Done.; Rebuild: Done.; "
 	if got != want || len(r.commands) != 6 {
-		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.commands, want)
+		t.Errorf("got %q and the commands %v, want %q and one command for each button", got, r.commands, want)
 	}
 }
 
@@ -186,24 +211,27 @@ Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, 
 }).catch(note).finally(() => fetch("/finished"));
 `
 
-// framed serves a node's pages together with /frame, which embeds one of them at phone and desktop
+// serveFramed serves a node's pages together with /frame, which embeds one of them at phone and desktop
 // width and records its measurements. The proxy allows framing for this purpose.
-func framed(t *testing.T, node string) string {
+func serveFramed(t *testing.T, node string) string {
 	t.Helper()
 	to, err := url.Parse(node)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(to) },
 		ModifyResponse: func(r *http.Response) error {
 			policy := r.Header.Get("Content-Security-Policy")
-			r.Header.Set("Content-Security-Policy", strings.Replace(policy, "frame-ancestors 'none'", "frame-ancestors 'self'", 1))
+			r.Header.Set("Content-Security-Policy",
+				strings.Replace(policy, "frame-ancestors 'none'", "frame-ancestors 'self'", 1))
 			return nil
 		},
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", proxy)
+
 	// Chromium exits once everything has loaded, so an image keeps loading until the script has
 	// finished.
 	finished := make(chan struct{}, 1)
@@ -218,22 +246,25 @@ func framed(t *testing.T, node string) string {
 		fmt.Fprintf(w, `<!doctype html><style>body { margin: 0 } iframe { border: 0 }</style><link rel="icon" href="data:,">
 <iframe width="390" height="2600"></iframe><iframe width="1200" height="2600"></iframe><pre></pre><img src="/held"><script>%s</script>`, frameScript)
 	})
+
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL
 }
 
-// show opens a URL in Chromium, takes a screenshot, and returns what /frame has recorded.
-func show(t *testing.T, address, name, scheme string) string {
+// openInBrowser opens a URL in Chromium, takes a screenshot, and returns what /frame has recorded.
+func openInBrowser(t *testing.T, address, name, scheme string) string {
 	t.Helper()
 	picture, err := filepath.Abs(filepath.Join(screenshotDir, name+"-"+scheme+".png"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	preferred := map[string]string{"dark": "0", "light": "1"}[scheme]
 	args := []string{
 		// Chromium contacts update servers unless all other host names are made unresolvable.
-		"--disable-background-networking", "--disable-component-update", "--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		"--disable-background-networking", "--disable-component-update",
+		"--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 		"--headless", "--disable-gpu", "--hide-scrollbars", "--enable-logging=stderr", "--user-data-dir=" + t.TempDir(),
 		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,2600",
 		"--screenshot=" + picture, "--dump-dom", address,
@@ -241,6 +272,7 @@ func show(t *testing.T, address, name, scheme string) string {
 	if os.Getuid() == 0 {
 		args = append([]string{"--no-sandbox"}, args...)
 	}
+
 	var said strings.Builder
 	browser := exec.CommandContext(t.Context(), "chromium", args...)
 	browser.Stderr = &said
@@ -248,9 +280,10 @@ func show(t *testing.T, address, name, scheme string) string {
 	if err != nil {
 		t.Fatalf("running chromium, which Debian has as a package: %v\n%s", err, said.String())
 	}
+
 	for line := range strings.Lines(said.String()) {
 		if strings.Contains(line, "CONSOLE") {
-			t.Errorf("the browser complains: %s", line)
+			t.Errorf("got the console message %s, want none", line)
 		}
 	}
 	return between(t, string(dom), "<pre>", "</pre>")

@@ -31,16 +31,32 @@ func exampleStatus() api.Status {
 			ID: "6c1e", Leader: "a",
 			Nodes: []api.Node{
 				{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
-				{ID: "b", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true},
-				{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", LastError: lastError("the node does not answer: connection refused", "")},
+				{
+					ID:        "b",
+					Address:   "10.0.0.2:7480",
+					Raft:      "10.0.0.2:7400",
+					Role:      "follower",
+					Behind:    3,
+					Reachable: true,
+				},
+				{
+					ID:        "c",
+					Raft:      "10.0.0.3:7400",
+					Role:      "follower",
+					LastError: lastError("the node does not answer: connection refused", ""),
+				},
 			},
 		},
 		Pipelines: []api.Pipeline{
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered:         []api.UncapturedTable{api.NewUncapturedTable("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
-				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5), Transaction: &api.Transaction{Rows: 250000, Committed: due},
+				Uncovered: []api.UncapturedTable{
+					api.NewUncapturedTable("public.notes",
+						errors.New("public.notes cannot be published: it has no primary key")),
+				},
+				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5),
+				Transaction: &api.Transaction{Rows: 250000, Committed: due},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LastError: api.LastErrorOf(fault)},
 		},
@@ -49,7 +65,8 @@ func exampleStatus() api.Status {
 			{Topic: "orders", DelayMS: 60000},
 			{
 				Topic: "invoices", DelayMS: 3600000, Waiting: -1, Lost: 1200,
-				LastError: lastError("the consumer group kafkasync-delayer-3600000 may not be used", "allow READ on it"),
+				LastError: lastError("the consumer group kafkasync-delayer-3600000 may not be used",
+					"allow READ on it"),
 			},
 		},
 		Gaps: []api.Gap{{
@@ -57,31 +74,52 @@ func exampleStatus() api.Status {
 			Cause: "the slot was lost", Fix: "kafkasync backfill start billing --table public.invoices",
 		}},
 		Notices: []api.Notice{{
-			Pipeline: "shop", Table: "public.visits", Cause: "a partition with rows was detached or dropped", Since: due,
+			Pipeline: "shop", Table: "public.visits",
+			Cause: "a partition with rows was detached or dropped", Since: due,
 			Fix: "kafkasync backfill start shop --table public.visits",
 		}},
 		Repairs: []api.Repair{
-			{Pipeline: "shop", Table: "public.orders", To: "7301/1/0/20A0000", Cause: "the slot was lost", Rows: 1200, Began: due, Ended: due.Add(time.Minute), State: api.Healed},
+			{
+				Pipeline: "shop", Table: "public.orders", To: "7301/1/0/20A0000", Cause: "the slot was lost",
+				Rows: 1200, Began: due, Ended: due.Add(time.Minute), State: api.Healed,
+			},
 		},
 		Backfills: []api.Backfill{
-			{ID: 3, Pipeline: "shop", Table: "public.products", Why: "gap", State: "running", Rows: 1500, Total: 20000, Began: &due},
 			{
-				ID: 4, Pipeline: "shop", Table: "public.order_lines", Where: "shop_id = 7", For: "search", Rate: 500, Why: "order",
+				ID: 3, Pipeline: "shop", Table: "public.products", Why: "gap",
+				State: "running", Rows: 1500, Total: 20000, Began: &due,
+			},
+			{
+				ID: 4, Pipeline: "shop", Table: "public.order_lines",
+				Where: "shop_id = 7", For: "search", Rate: 500, Why: "order",
 				State: "failed", LastError: lastError("column \"shop_id\" does not exist", ""), Total: -1, Ended: &due,
 			},
 		},
 		Consumers: []api.Consumer{
 			{Group: "cache", Running: true, Topics: []api.ConsumerTopic{{Topic: "orders"}}},
-			{Group: "indexer", Behind: 1250, IdleSeconds: 600, Topics: []api.ConsumerTopic{{Topic: "orders", Behind: 50}, {Topic: "products", Behind: 1200}}},
+			{
+				Group:       "indexer",
+				Behind:      1250,
+				IdleSeconds: 600,
+				Topics:      []api.ConsumerTopic{{Topic: "orders", Behind: 50}, {Topic: "products", Behind: 1200}},
+			},
 		},
 	}
 }
 
-// withRemoved returns the example status with a removed pipeline, and with stores.
-func withRemoved() api.Status {
+// statusWithRemoved returns the example status with a removed pipeline, and with stores.
+func statusWithRemoved() api.Status {
 	s := exampleStatus()
-	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []api.UncapturedTable{}, Removed: true})
-	s.Stores, s.ConsumersKnown = exampleStores(), true
+	s.Pipelines = append(s.Pipelines, api.Pipeline{
+		Name:      "store",
+		State:     "stopped",
+		Epoch:     1,
+		Tables:    []string{"public.products"},
+		Uncovered: []api.UncapturedTable{},
+		Removed:   true,
+	})
+	s.Stores = exampleStores()
+	s.ConsumersKnown = true
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products"}
 	s.Pipelines[0].TouchesOnly = map[string][]string{"public.order_lines": {"public.products"}}
 	return s
@@ -93,33 +131,41 @@ func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 		status api.Status
 		file   string
 	}{
-		{"a cluster with everything", withRemoved(), "status.json"},
-		{"a node that has just started has lists, not nulls", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting"}}}, "status_empty.json"},
+		{"a cluster with everything", statusWithRemoved(), "status.json"},
+		{
+			"a node that has just started has lists, not nulls",
+			api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting"}}},
+			"status_empty.json",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := ask(t, http.MethodGet, start(t, web.Config{Token: "s3cret"}, &reporter{status: tt.status}, prometheus.NewRegistry())+"/api/status", "Bearer s3cret")
+			url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: tt.status}, prometheus.NewRegistry())
+
+			got := request(t, http.MethodGet, url+"/api/status", "Bearer s3cret")
 			if got.code != http.StatusOK || got.header.Get("Content-Type") != "application/json" {
 				t.Errorf("got %d %s, want 200 application/json", got.code, got.header.Get("Content-Type"))
 			}
-			golden(t, tt.file, got.body)
+			checkGolden(t, tt.file, got.body)
 		})
 	}
 }
 
 func TestStatusJSON_RoundTrips(t *testing.T) {
-	want := withRemoved()
+	want := statusWithRemoved()
 	text, err := json.Marshal(want)
 	if err != nil {
 		t.Fatalf("encoding: %v", err)
 	}
 	if want.Pipelines[1].Tables != nil {
-		t.Error("encoding changed the caller's status")
+		t.Error("got the caller's status changed by encoding, want it unchanged")
 	}
+
 	var got api.Status
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatalf("decoding: %v", err)
 	}
+
 	// a nil list is written as []
 	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.UncapturedTable{}
 	if !reflect.DeepEqual(got, want) {
@@ -127,8 +173,8 @@ func TestStatusJSON_RoundTrips(t *testing.T) {
 	}
 }
 
-// password is the header that a browser sends after it has asked for a name and a password.
-func password(text string) string {
+// basicAuth is the header that a browser sends after it has asked for a name and a password.
+func basicAuth(text string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte("me:"+text))
 }
 
@@ -138,6 +184,7 @@ func TestTokens_GuardReadsAndWrites(t *testing.T) {
 	writing := web.Config{Token: "write-token"}
 	both := web.Config{Token: "write-token", ReadToken: "read-token"}
 	readOnly := web.Config{ReadToken: "read-token"}
+
 	tests := []struct {
 		name   string
 		cfg    web.Config
@@ -168,11 +215,14 @@ func TestTokens_GuardReadsAndWrites(t *testing.T) {
 		{"the read token opens the page", both, "GET", "/", read, 200},
 		{"the read token opens metrics", both, "GET", "/metrics", read, 200},
 		{"a read token guards the tables", both, "GET", "/tables", "", 401},
-		{"the read token as the password in a browser", both, "GET", "/", password("read-token"), 200},
-		{"the other token as the password", both, "GET", "/", password("write-token"), 200},
-		{"a wrong password", both, "GET", "/", password("other"), 401},
-		{"an empty password where no token for changes is set", readOnly, "GET", "/", password(""), 401},
-		{"a change with the token as the password, as a foreign page could send it", both, "POST", "/api/transfer", password("write-token"), 401},
+		{"the read token as the password in a browser", both, "GET", "/", basicAuth("read-token"), 200},
+		{"the other token as the password", both, "GET", "/", basicAuth("write-token"), 200},
+		{"a wrong password", both, "GET", "/", basicAuth("other"), 401},
+		{"an empty password where no token for changes is set", readOnly, "GET", "/", basicAuth(""), 401},
+		{
+			"a change with the token as the password, as a foreign page could send it",
+			both, "POST", "/api/transfer", basicAuth("write-token"), 401,
+		},
 		{"the scheme in lower case", both, "GET", "/api/status", "bearer read-token", 200},
 		{"who may change may read", both, "GET", "/api/status", write, 200},
 		{"health stays open", both, "GET", "/healthz", "", 200},
@@ -196,13 +246,16 @@ func TestTokens_GuardReadsAndWrites(t *testing.T) {
 		{"an order as a read", both, "GET", "/api/tables/forget", write, 404},
 		{"other methods are changes too", open, "DELETE", "/api/status", "", 403},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := ask(t, tt.method, start(t, tt.cfg, &reporter{}, prometheus.NewRegistry())+tt.path, tt.auth)
+			got := request(t, tt.method, startServer(t, tt.cfg, &reporter{}, prometheus.NewRegistry())+tt.path, tt.auth)
 			if got.code != tt.want {
-				t.Errorf("%s %s with %q: got %d (%s), want %d", tt.method, tt.path, tt.auth, got.code, got.body, tt.want)
+				t.Errorf("%s %s with %q: got %d (%s), want %d",
+					tt.method, tt.path, tt.auth, got.code, got.body, tt.want)
 			}
-			if challenge := got.header.Get("WWW-Authenticate"); (got.code == 401) != strings.HasPrefix(challenge, "Bearer") {
+			challenge := got.header.Get("WWW-Authenticate")
+			if (got.code == 401) != strings.HasPrefix(challenge, "Bearer") {
 				t.Errorf("got the challenge %q with %d, want Bearer with 401 only", challenge, got.code)
 			}
 			if strings.Contains(got.body, "read-token") || strings.Contains(got.body, "write-token") {
@@ -213,18 +266,21 @@ func TestTokens_GuardReadsAndWrites(t *testing.T) {
 }
 
 func TestReadyz_ReportsReason(t *testing.T) {
-	url := start(t, web.Config{}, &reporter{ready: errors.New("this node is 12 entries behind the leader")}, prometheus.NewRegistry())
-	got := ask(t, http.MethodGet, url+"/readyz", "")
+	url := startServer(t, web.Config{},
+		&reporter{ready: errors.New("this node is 12 entries behind the leader")}, prometheus.NewRegistry())
+	got := request(t, http.MethodGet, url+"/readyz", "")
 	if got.code != http.StatusServiceUnavailable || !strings.Contains(got.body, "12 entries behind") {
 		t.Errorf("got %d %q, want 503 and the reason", got.code, got.body)
 	}
-	if got := ask(t, http.MethodGet, url+"/healthz", ""); got.code != http.StatusOK {
+	if got := request(t, http.MethodGet, url+"/healthz", ""); got.code != http.StatusOK {
 		t.Errorf("healthz: got %d, want 200: the process lives", got.code)
 	}
 }
 
 func TestReadyz_IgnoresStoppedPipeline(t *testing.T) {
-	got := ask(t, http.MethodGet, start(t, web.Config{}, &reporter{status: exampleStatus()}, prometheus.NewRegistry())+"/readyz", "")
+	url := startServer(t, web.Config{}, &reporter{status: exampleStatus()}, prometheus.NewRegistry())
+
+	got := request(t, http.MethodGet, url+"/readyz", "")
 	if got.code != http.StatusOK || got.body != "ready\n" {
 		t.Errorf("got %d %q, want 200 ready", got.code, got.body)
 	}
@@ -236,7 +292,7 @@ func lastError(what, fix string) api.LastError {
 
 func TestResponses_ForbidCachingAndSniffing(t *testing.T) {
 	cfg := web.Config{Token: "write", ReadToken: "read"}
-	node := start(t, cfg, &reporter{ready: errors.New("no leader")}, prometheus.NewRegistry())
+	node := startServer(t, cfg, &reporter{ready: errors.New("no leader")}, prometheus.NewRegistry())
 
 	for _, c := range []struct {
 		method, path, authorization string
@@ -251,9 +307,11 @@ func TestResponses_ForbidCachingAndSniffing(t *testing.T) {
 		{http.MethodPost, "/api/reload", "", http.StatusUnauthorized},
 		{http.MethodPost, "/api/reload", "Bearer write", http.StatusBadRequest},
 	} {
-		got := ask(t, c.method, node+c.path, c.authorization)
-		if got.code != c.code || got.header.Get("Cache-Control") != "no-store" || got.header.Get("X-Content-Type-Options") != "nosniff" {
-			t.Errorf("%s %s: got %d with %v, want %d with no-store and nosniff", c.method, c.path, got.code, got.header, c.code)
+		got := request(t, c.method, node+c.path, c.authorization)
+		if got.code != c.code || got.header.Get("Cache-Control") != "no-store" ||
+			got.header.Get("X-Content-Type-Options") != "nosniff" {
+			t.Errorf("%s %s: got %d with %v, want %d with no-store and nosniff",
+				c.method, c.path, got.code, got.header, c.code)
 		}
 	}
 }

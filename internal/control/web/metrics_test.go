@@ -22,10 +22,10 @@ func scrape(t *testing.T, m *web.Metrics) answer {
 	if err := registry.Register(m); err != nil {
 		t.Fatalf("registering: %v", err)
 	}
-	return ask(t, http.MethodGet, start(t, web.Config{}, &reporter{}, registry)+"/metrics", "")
+	return request(t, http.MethodGet, startServer(t, web.Config{}, &reporter{}, registry)+"/metrics", "")
 }
 
-func nothingElse() map[string]api.PipelineMetrics { return nil }
+func noPipelineMetrics() map[string]api.PipelineMetrics { return nil }
 
 func noDelays() []api.DelayMetrics { return nil }
 
@@ -37,10 +37,14 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 				{Table: "public.products", Op: kafkasync.Updated}: 12,
 				{Table: "public.products", Op: kafkasync.Deleted}: 1,
 			},
-			Published:              map[string]uint64{"products": 13},
-			Restarts:               map[string]uint64{"source": 2},
-			PublishSeconds:         histogram.Histogram{Bounds: []float64{0.01, 0.1}, Counts: []uint64{3, 2, 1}, Sum: 0.75, Count: 6},
-			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{13, 0}, Sum: 1.5, Count: 13},
+			Published: map[string]uint64{"products": 13},
+			Restarts:  map[string]uint64{"source": 2},
+			PublishSeconds: histogram.Histogram{
+				Bounds: []float64{0.01, 0.1}, Counts: []uint64{3, 2, 1}, Sum: 0.75, Count: 6,
+			},
+			CommitToPublishSeconds: histogram.Histogram{
+				Bounds: []float64{1}, Counts: []uint64{13, 0}, Sum: 1.5, Count: 13,
+			},
 		},
 		{
 			// its stream is not open
@@ -49,6 +53,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{0, 0}},
 		},
 	}
+
 	delays := []api.DelayMetrics{
 		{
 			Topic: "products", Delay: 5 * time.Minute, Resent: 40, Collapsed: 3, Lost: 2, Waiting: 12,
@@ -58,6 +63,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 		// yet.
 		{Topic: "products", Delay: 1500 * time.Millisecond, Waiting: -1, Late: histogram.New(1)},
 	}
+
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },
 		func() map[string]api.PipelineMetrics {
 			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {
@@ -70,24 +76,28 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 	m.Members = func() []api.Node { return []api.Node{{ID: "a", Reachable: true}, {ID: "b"}} }
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
+
 	got := scrape(t, m)
 	if got.code != http.StatusOK {
 		t.Fatalf("got %d %s, want 200", got.code, got.body)
 	}
-	golden(t, "metrics.txt", got.body)
+	checkGolden(t, "metrics.txt", got.body)
 }
 
 func TestMetrics_IncludePipelineBeforeFirstRun(t *testing.T) {
 	fresh := []pipeline.Snapshot{pipeline.NewStatus("shop").Snapshot(time.Now())}
-	got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return fresh }, nothingElse, noDelays))
-	if got.code != http.StatusOK || !strings.Contains(got.body, "\nkafkasync_pipeline_streaming{pipeline=\"shop\"} 0\n") ||
+	got := scrape(t, web.NewMetrics(func() bool { return true },
+		func() []pipeline.Snapshot { return fresh }, noPipelineMetrics, noDelays))
+	if got.code != http.StatusOK ||
+		!strings.Contains(got.body, "\nkafkasync_pipeline_streaming{pipeline=\"shop\"} 0\n") ||
 		strings.Contains(got.body, "\nkafkasync_pipeline_lag") {
-		t.Errorf("got %d %s, want 200 and a pipeline that does not stream, of which it is not known how far it is", got.code, got.body)
+		t.Errorf("got %d %s, want 200 and a pipeline that does not stream, without a lag", got.code, got.body)
 	}
 }
 
 func TestMetrics_LeaderGaugeIsZeroOnFollower(t *testing.T) {
-	got := scrape(t, web.NewMetrics(func() bool { return false }, func() []pipeline.Snapshot { return nil }, nothingElse, noDelays))
+	got := scrape(t, web.NewMetrics(func() bool { return false },
+		func() []pipeline.Snapshot { return nil }, noPipelineMetrics, noDelays))
 	if got.code != http.StatusOK || !strings.Contains(got.body, "\nkafkasync_leader 0\n") {
 		t.Errorf("got %d %s, want kafkasync_leader 0", got.code, got.body)
 	}
@@ -103,15 +113,21 @@ func TestMetrics_ScrapeFailsOnInvalidMetric(t *testing.T) {
 		change func(*pipeline.Snapshot)
 	}{
 		{"a label that is not UTF-8", func(s *pipeline.Snapshot) { s.Published = map[string]uint64{"\xff": 1} }},
-		{"a histogram without a count for each bound", func(s *pipeline.Snapshot) { s.PublishSeconds.Counts = s.PublishSeconds.Counts[:1] }},
+		{
+			"a histogram without a count for each bound",
+			func(s *pipeline.Snapshot) { s.PublishSeconds.Counts = s.PublishSeconds.Counts[:1] },
+		},
 		{"two pipelines of one name", func(s *pipeline.Snapshot) { s.Name = "twice" }},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			broken, twice := status, status
 			tt.change(&broken)
 			twice.Name = "twice"
-			got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return []pipeline.Snapshot{broken, twice} }, nothingElse, noDelays))
+			snapshots := func() []pipeline.Snapshot { return []pipeline.Snapshot{broken, twice} }
+
+			got := scrape(t, web.NewMetrics(func() bool { return true }, snapshots, noPipelineMetrics, noDelays))
 			if got.code != http.StatusInternalServerError {
 				t.Errorf("got %d, want 500: an answer with holes looks like good news", got.code)
 			}
@@ -124,7 +140,8 @@ func TestMetrics_ScrapeFailsIfDelayMetricsHaveDuplicateLabels(t *testing.T) {
 		one := api.DelayMetrics{Topic: "products", Delay: time.Minute, Late: histogram.New()}
 		return []api.DelayMetrics{one, one}
 	}
-	got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return nil }, nothingElse, twice))
+	got := scrape(t, web.NewMetrics(func() bool { return true },
+		func() []pipeline.Snapshot { return nil }, noPipelineMetrics, twice))
 	if got.code != http.StatusInternalServerError {
 		t.Errorf("got %d, want 500: one of the two would hide the other", got.code)
 	}

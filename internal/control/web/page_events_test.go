@@ -14,7 +14,12 @@ func TestPages_ShowTheNewestEventsFirst(t *testing.T) {
 	r := healthyStores(2)
 	r.events = nil
 	for i := range 10 {
-		e := api.Event{Time: time.Now().Add(time.Duration(i-10) * time.Minute), Kind: api.EventProblem, Store: "orders", Text: fmt.Sprint("event", i)}
+		e := api.Event{
+			Time:  time.Now().Add(time.Duration(i-10) * time.Minute),
+			Kind:  api.EventProblem,
+			Store: "orders",
+			Text:  fmt.Sprint("event", i),
+		}
 		if i%4 == 1 {
 			e.OtherStores = []string{"products"}
 		}

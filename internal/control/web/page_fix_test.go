@@ -15,28 +15,49 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
-const touchLines = "- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
+const touchLines = "- match: public.brands\n  publish: false\n  touches:\n" +
+	"    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
 
 func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 	// In the expected text, | ends a line of prose, «» enclose a block to paste, and ‹› an inline
 	// command.
-	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»", "<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")
+	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»",
+		"<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")
+
 	for _, tt := range []struct{ fix, want string }{
 		{"start Kafka, or correct kafka.brokers", "start Kafka, or correct kafka.brokers|"},
 		{"kafkasync recover shop --new-slot", "«kafkasync recover shop --new-slot»"},
 		{"kafkasync check # says the cause", "«kafkasync check # says the cause»"},
 		{"kafkasync check names the tables", "kafkasync check names the tables|"},
 		{"put it back; or: kafkasync store drop a", "put it back|or:|«kafkasync store drop a»"},
-		{"start it: kafkasync run --node b; if it runs, see why", "start it:|«kafkasync run --node b»if it runs, see why|"},
+		{
+			"start it: kafkasync run --node b; if it runs, see why",
+			"start it:|«kafkasync run --node b»if it runs, see why|",
+		},
 		{"end it: kafkasync table forget a b (or skip it)", "end it:|«kafkasync table forget a b»(or skip it)|"},
 		{"start one with 'kafkasync stores' now", "start one with ‹kafkasync stores› now|"},
-		{"kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'", "«kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'»"},
-		{"GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more", "«GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more»"},
-		{"set the password, or ALTER ROLE cdc PASSWORD '...';", "set the password, or|«ALTER ROLE cdc PASSWORD '...';»"},
-		{"add to the tables of the pipeline:\n" + touchLines, "add to the tables of the pipeline:|«" + touchLines + "»"},
+		{
+			"kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'",
+			"«kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'»",
+		},
+		{
+			"GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more",
+			"«GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more»",
+		},
+		{
+			"set the password, or ALTER ROLE cdc PASSWORD '...';",
+			"set the password, or|«ALTER ROLE cdc PASSWORD '...';»",
+		},
+		{
+			"add to the tables of the pipeline:\n" + touchLines,
+			"add to the tables of the pipeline:|«" + touchLines + "»",
+		},
 		{"add to its rule:\n  touches:\n    - {table: a}", "add to its rule:|«  touches:\n    - {table: a}»"},
 	} {
-		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", tt.fix)}}}
+		s := api.Status{
+			Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", tt.fix)}},
+		}
+
 		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
 		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
@@ -44,41 +65,52 @@ func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 	}
 }
 
-// withButtons is a status for which the page has every kind of button.
-func withButtons() api.Status {
+// statusWithButtons is a status for which the page has every kind of button.
+func statusWithButtons() api.Status {
 	s := exampleStatus()
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products", "public.order_lines": "lines"}
-	s.Pipelines[1].LastError = lastError("the column name of public.categories is gone", "correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
+	s.Pipelines[1].LastError = lastError("the column name of public.categories is gone",
+		"correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
-	s.Stores[0].State, s.Stores[0].Filling, s.Stores[0].Verification.Examples = api.StoreFollowing, nil, []string{"8"}
+	s.Stores[0].State = api.StoreFollowing
+	s.Stores[0].Filling = nil
+	s.Stores[0].Verification.Examples = []string{"8"}
 	s.Stores[0].Warnings[0].Fix = "add to the tables of the pipeline:\n" + touchLines
 	return s
 }
 
 func TestPage_ButtonsSendTheirCommands(t *testing.T) {
-	r := &reporter{status: withButtons()}
-	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
+	r := &reporter{status: statusWithButtons()}
+	url := startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
+
 	var shown []string
 	buttons := regexp.MustCompile(`data-path="(.*?)" data-bodies="(.*?)" data-command="(.*?)"`)
-	pages := ask(t, http.MethodGet, url+"/", "").body + ask(t, http.MethodGet, url+"/store?name=search", "").body
+	pages := request(t, http.MethodGet, url+"/", "").body + request(t,
+		http.MethodGet, url+"/store?name=search", "").body
 	for _, b := range buttons.FindAllStringSubmatch(pages, -1) {
 		var bodies []json.RawMessage
 		if err := json.Unmarshal([]byte(html.UnescapeString(b[2])), &bodies); err != nil || len(bodies) != 1 {
 			t.Fatalf("got %s (%v), want one body", b[2], err)
 		}
-		for authorization, want := range map[string]int{"Bearer s3cret": http.StatusOK, password("s3cret"): http.StatusUnauthorized} {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+"/"+b[1], strings.NewReader(string(bodies[0])))
+
+		for authorization, want := range map[string]int{
+			"Bearer s3cret":     http.StatusOK,
+			basicAuth("s3cret"): http.StatusUnauthorized,
+		} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+"/"+b[1],
+				strings.NewReader(string(bodies[0])))
 			if err != nil {
 				t.Fatal(err)
 			}
 			req.Header.Set("Authorization", authorization)
-			if got := do(t, http.DefaultClient, req); got.code != want {
+			if got := send(t, http.DefaultClient, req); got.code != want {
 				t.Errorf("%s with %s: got %d %s, want %d", b[1], authorization, got.code, got.body, want)
 			}
 		}
 		shown = append(shown, strings.TrimPrefix(b[3], "kafkasync "))
 	}
+
 	want := []string{
 		"pipeline resume billing", "store retry search", "store verify search --repair", "acknowledge",
 		"backfill resume 3", "consumer rebuild indexer",
@@ -87,18 +119,21 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	if !slices.Equal(shown, want) {
 		t.Errorf("got the buttons %q, want %q", shown, want)
 	}
+
 	var given []string
 	for _, o := range r.commands {
 		given = append(given, strings.TrimPrefix(o.CommandLine(), "kafkasync "))
 	}
-	if want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer"; !slices.Equal(given, want) {
-		t.Errorf("got the orders %q, want %q", given, want)
+	want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer"
+	if !slices.Equal(given, want) {
+		t.Errorf("got the commands %q, want %q", given, want)
 	}
 }
 
 func TestPage_AsksForTokenOnlyIfConfigured(t *testing.T) {
 	for token, want := range map[string]string{"": "This node accepts no admin commands", "s3cret": `name="token"`} {
-		body := ask(t, http.MethodGet, start(t, web.Config{Token: token}, &reporter{}, prometheus.NewRegistry())+"/", "").body
+		url := startServer(t, web.Config{Token: token}, &reporter{}, prometheus.NewRegistry())
+		body := request(t, http.MethodGet, url+"/", "").body
 		if !strings.Contains(body, want) || strings.Contains(body, "s3cret") {
 			t.Errorf("got %s, want %q in it, and no token", between(t, body, "<dialog", "</dialog>"), want)
 		}

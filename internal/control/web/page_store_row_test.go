@@ -18,42 +18,65 @@ import (
 
 // healthyStores returns a node with n stores that are in sync, an hour of history and some events.
 func healthyStores(n int) *reporter {
-	subjects := []string{"products", "orders", "customers", "articles", "invoices", "reviews", "sellers", "shipments", "tickets", "users"}
+	subjects := []string{
+		"products", "orders", "customers", "articles", "invoices",
+		"reviews", "sellers", "shipments", "tickets", "users",
+	}
 	kinds := []string{"opensearch", "redis", "postgres", "http"}
 	now := time.Now().UTC()
 
-	shop := api.Pipeline{Name: "shop", State: "streaming", MessagesPerSecond: new(310.0), ChangesPerSecond: map[string]float64{}}
+	shop := api.Pipeline{
+		Name: "shop", State: "streaming", MessagesPerSecond: new(310.0), ChangesPerSecond: map[string]float64{},
+	}
 	r := &reporter{hours: map[string][]api.Minute{"shop": hourOfWrites(3)}}
 
 	for i := range n {
 		subject, kind := subjects[i%len(subjects)], kinds[i/len(subjects)]
 		s := api.Store{
-			Name: subject + []string{"", "_cache", "_report", "_hook"}[i/len(subjects)], Pipeline: "shop", Table: "public." + subject,
-			Kind: kind, Target: subject, Generation: "20261121-103000", State: api.StoreFollowing, Updates: record.UpdatesContinue, Processes: 1,
-			Documents: int64(1200 + 97_531*i*i), WritesPerSecond: new(float64(i*37%90) + 0.5), StaleSeconds: 0.2, StaleBoundSeconds: 60,
-			Query: "SELECT t.id, t.name, b.name AS brand\nFROM " + subject + " t\nJOIN brands b ON b.id = t.brand_id\nWHERE t.tenant <> 'confidential'",
-			Cost:  exampleStores()[0].Cost, SpotChecks: &api.SpotChecks{AgeSeconds: 4, Sampled: 64},
+			Name:     subject + []string{"", "_cache", "_report", "_hook"}[i/len(subjects)],
+			Pipeline: "shop", Table: "public." + subject,
+			Kind: kind, Target: subject, Generation: "20261121-103000",
+			State: api.StoreFollowing, Updates: record.UpdatesContinue, Processes: 1,
+			Documents: int64(1200 + 97_531*i*i), WritesPerSecond: new(float64(i*37%90) + 0.5),
+			StaleSeconds: 0.2, StaleBoundSeconds: 60,
+			Query: "SELECT t.id, t.name, b.name AS brand\nFROM " + subject +
+				" t\nJOIN brands b ON b.id = t.brand_id\nWHERE t.tenant <> 'confidential'",
+			Cost: exampleStores()[0].Cost, SpotChecks: &api.SpotChecks{AgeSeconds: 4, Sampled: 64},
 			Tables: []api.StoreTable{
 				{Name: "public." + subject, Mode: api.TableTraced, Updates: 900, DelaySeconds: new(0.2)},
 				{Name: "public.brands", Mode: api.TableTraced, Updates: 100, DelaySeconds: new(0.4)},
 			},
 			Reconciliation: &api.Reconciliation{AgeSeconds: 1400, DurationSeconds: 310, Checked: 1200},
 		}
-		r.status.Stores, r.hours[api.ChartKeyForStore(s.Name)] = append(r.status.Stores, s), hourOfWrites(i)
+		r.status.Stores = append(r.status.Stores, s)
+		r.hours[api.ChartKeyForStore(s.Name)] = hourOfWrites(i)
 
 		if i < len(subjects) {
-			shop.Tables, shop.ChangesPerSecond[s.Table] = append(shop.Tables, s.Table), *s.WritesPerSecond
+			shop.Tables = append(shop.Tables, s.Table)
+			shop.ChangesPerSecond[s.Table] = *s.WritesPerSecond
 		}
 	}
 
 	slices.SortFunc(r.status.Stores, func(a, b api.Store) int { return strings.Compare(a.Name, b.Name) })
 	shop.Tables = append(shop.Tables, "public.brands")
-	r.status.Pipelines, r.status.Cluster, r.status.ConsumersKnown = []api.Pipeline{shop}, firstStart().Cluster, true
+	r.status.Pipelines = []api.Pipeline{shop}
+	r.status.Cluster = firstStartStatus().Cluster
+	r.status.ConsumersKnown = true
 
 	r.events = []api.Event{
 		{Time: now.Add(-30 * time.Hour), Kind: api.EventLeader, Text: "Node a became the leader"},
-		{Time: now.Add(-50 * time.Minute), Kind: api.EventCommand, Store: "products", Text: "An operator ran: kafkasync store rebuild products"},
-		{Time: now.Add(-41 * time.Minute), Kind: api.EventLoad, Store: "products", Text: "Store products has finished its reindex"},
+		{
+			Time:  now.Add(-50 * time.Minute),
+			Kind:  api.EventCommand,
+			Store: "products",
+			Text:  "An operator ran: kafkasync store rebuild products",
+		},
+		{
+			Time:  now.Add(-41 * time.Minute),
+			Kind:  api.EventLoad,
+			Store: "products",
+			Text:  "Store products has finished its reindex",
+		},
 	}
 	return r
 }
@@ -73,7 +96,8 @@ func hourOfWrites(seed int) (minutes []api.Minute) {
 
 // troubledStores is healthyStores with every kind of trouble for which there are enough stores.
 func troubledStores(n int) *reporter {
-	r, began := healthyStores(n), time.Now().UTC().Add(-12*time.Minute)
+	r := healthyStores(n)
+	began := time.Now().UTC().Add(-12 * time.Minute)
 
 	const doing = "writing to Redis at cache.internal:6379"
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
@@ -85,22 +109,31 @@ func troubledStores(n int) *reporter {
 			Err:       refused,
 			Fix:       "start Redis, or correct the store's url in the config file",
 		}))
-		s.State, s.Updates, s.StaleSeconds, s.StaleStage, s.WritesPerSecond = api.StoreWaiting, record.UpdatesStopped, 720, api.StageBacklog, new(0.0)
+		s.State, s.Updates = api.StoreWaiting, record.UpdatesStopped
+		s.StaleSeconds, s.StaleStage = 720, api.StageBacklog
+		s.WritesPerSecond = new(0.0)
 	}
 
 	troubles := map[string]func(*api.Store){
 		"orders_cache": away, "users_cache": away,
 		"products": func(s *api.Store) {
-			s.Damage = &api.Damage{Since: began, Missing: 13, Sampled: 64, State: api.DamageRepairing, Examples: []string{"7", "81"}}
-			s.Refused = []record.Rejection{{ID: "12", Why: "12.50 is out of range"}, {ID: "14", Why: "the field tags is too long"}}
+			s.Damage = &api.Damage{
+				Since: began, Missing: 13, Sampled: 64, State: api.DamageRepairing, Examples: []string{"7", "81"},
+			}
+			s.Refused = []record.Rejection{
+				{ID: "12", Why: "12.50 is out of range"},
+				{ID: "14", Why: "the field tags is too long"},
+			}
 		},
 		"reviews": func(s *api.Store) { s.StaleSeconds, s.StaleBoundSeconds, s.StaleStage = 46, 200, api.StagePass },
 		"sellers": func(s *api.Store) { s.StaleSeconds, s.StaleStage = 95, api.StageLookup },
 		"tickets": func(s *api.Store) {
-			s.State, s.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: "its query has changed", Documents: 5000, Total: 20000}
+			s.State = api.StoreFilling
+			s.Filling = &api.StoreLoadProgress{Why: "its query has changed", Documents: 5000, Total: 20000}
 		},
 		"users": func(s *api.Store) {
-			s.State, s.Updates, s.LastError = api.StoreWaiting, record.UpdatesAsBefore, lastError("the query cannot be used: no column nickname", "correct the query")
+			s.State, s.Updates = api.StoreWaiting, record.UpdatesAsBefore
+			s.LastError = lastError("the query cannot be used: no column nickname", "correct the query")
 		},
 	}
 	for i := range r.status.Stores {
@@ -109,12 +142,25 @@ func troubledStores(n int) *reporter {
 		}
 	}
 
-	for _, id := range []string{"orders_cache/error", "users/error", "sellers/lag", "products/damage", "products/rejected"} {
+	for _, id := range []string{
+		"orders_cache/error", "users/error", "sellers/lag", "products/damage", "products/rejected",
+	} {
 		r.status.Problems = append(r.status.Problems, api.Problem{ID: "store/" + id, Since: began})
 	}
 	r.events = append(r.events,
-		api.Event{Time: began, Kind: api.EventProblem, Store: "products", Text: "Store products has rejected 2 documents", Detail: "12.50 is out of range"},
-		api.Event{Time: began.Add(time.Minute), Kind: api.EventResolved, Store: "articles", Text: "Store articles is no longer waiting"},
+		api.Event{
+			Time:   began,
+			Kind:   api.EventProblem,
+			Store:  "products",
+			Text:   "Store products has rejected 2 documents",
+			Detail: "12.50 is out of range",
+		},
+		api.Event{
+			Time:  began.Add(time.Minute),
+			Kind:  api.EventResolved,
+			Store: "articles",
+			Text:  "Store articles is no longer waiting",
+		},
 	)
 	return r
 }
@@ -169,12 +215,18 @@ func TestOverview_DoesNotCallAStoreOfUnknownStalenessInSync(t *testing.T) {
 func TestOverview_ChartsWritesAndShadesMinutesWithLag(t *testing.T) {
 	r := healthyStores(1)
 	minute := func(ago int, messages uint64, lag float64) api.Minute {
-		return api.Minute{Start: time.Now().Add(-time.Duration(ago) * time.Minute).Truncate(time.Minute), Messages: messages, Seconds: 60, Lag: lag}
+		return api.Minute{
+			Start:    time.Now().Add(-time.Duration(ago) * time.Minute).Truncate(time.Minute),
+			Messages: messages,
+			Seconds:  60,
+			Lag:      lag,
+		}
 	}
 	r.hours[api.ChartKeyForStore("products")] = []api.Minute{minute(20, 6000, 45), minute(10, 3000, 2)}
 
 	got := regexp.MustCompile(`M\d+ `).ReplaceAllString(between(t, pageAt(t, "/", r).body, "<svg", "</svg>"), "")
-	const want = `the peak rate was 100 documents/s, and the peak lag 45 s</title><path class="behind" d="30v-30"/><path d="30v-3030v-15"/>`
+	const want = `the peak rate was 100 documents/s, and the peak lag 45 s</title>` +
+		`<path class="behind" d="30v-30"/><path d="30v-3030v-15"/>`
 	if !strings.HasSuffix(got, want) {
 		t.Errorf("got %s, want it to end with %s", got, want)
 	}

@@ -18,7 +18,8 @@ import (
 // busyStore returns a status with one healthy store that reads three tables.
 func busyStore() api.Status {
 	return api.Status{Stores: []api.Store{{
-		Name: "search", Table: "public.products", State: api.StoreFollowing, Processes: 1, Documents: 20000, Generation: "20261121-103000",
+		Name: "search", Table: "public.products", State: api.StoreFollowing,
+		Processes: 1, Documents: 20000, Generation: "20261121-103000",
 		Cost: exampleStores()[0].Cost, Tables: []api.StoreTable{
 			{Name: "public.products", Mode: api.TableTraced, Updates: 100},
 			{Name: "public.sellers", Mode: api.TableTraced, Updates: 300},
@@ -28,8 +29,8 @@ func busyStore() api.Status {
 }
 
 func TestStorePage_ShowsTablesAndCost(t *testing.T) {
-	url := start(t, web.Config{}, &reporter{status: busyStore()}, prometheus.NewRegistry())
-	got := textOf(between(t, ask(t, http.MethodGet, url+"/store?name=search", "").body, "<main>", "</main>"))
+	url := startServer(t, web.Config{}, &reporter{status: busyStore()}, prometheus.NewRegistry())
+	got := textOf(between(t, request(t, http.MethodGet, url+"/store?name=search", "").body, "<main>", "</main>"))
 	for _, want := range []string{
 		"public.products traced not known 25%", "public.sellers traced not known 75%",
 		"Database: loads 75.0% of a connection 400.0 s", "Target 1.3 connections 700.0 s",
@@ -38,13 +39,15 @@ func TestStorePage_ShowsTablesAndCost(t *testing.T) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
-	if code := ask(t, http.MethodGet, url+"/store?name=other", "").code; code != http.StatusNotFound {
+
+	if code := request(t, http.MethodGet, url+"/store?name=other", "").code; code != http.StatusNotFound {
 		t.Errorf("got %d for an unknown store, want 404", code)
 	}
 }
 
 func TestStorePage_LabelsItsDetails(t *testing.T) {
-	examples, troubled := &reporter{status: api.Status{Stores: exampleStores()}}, troubledStores(10)
+	examples := &reporter{status: api.Status{Stores: exampleStores()}}
+	troubled := troubledStores(10)
 
 	for _, test := range []struct {
 		of          *reporter
@@ -54,10 +57,17 @@ func TestStorePage_LabelsItsDetails(t *testing.T) {
 		{examples, "search", "19,999 documents checked: 1 missing, 0 different, 0 extra (examples: 7)"},
 		{examples, "search", "Pending vectors 4 Embedded texts 300 1 were cut Tokens 9,000 Reused vectors 20"},
 		{troubled, "reviews", "Staleness 46 s healthy up to 3.3 min Oldest change waits for a pass"},
-		{troubled, "products", "Last spot check 4.0 s ago of 64 documents Damage 13 of 64 sampled documents were missing found at "},
-		{troubled, "products", "Target opensearch products Table public.products Pipeline shop Processes 1 Fill 20261121-103000"},
+		{
+			troubled, "products",
+			"Last spot check 4.0 s ago of 64 documents Damage 13 of 64 sampled documents were missing found at ",
+		},
+		{
+			troubled, "products",
+			"Target opensearch products Table public.products Pipeline shop Processes 1 Fill 20261121-103000",
+		},
 	} {
-		got := textOf(between(t, pageAt(t, "/store?name="+test.store, test.of).body, `<section id="fields">`, "</section>"))
+		got := textOf(between(t, pageAt(t, "/store?name="+test.store, test.of).body,
+			`<section id="fields">`, "</section>"))
 		if !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q, want %q in it", test.store, got, test.want)
 		}
@@ -65,7 +75,8 @@ func TestStorePage_LabelsItsDetails(t *testing.T) {
 }
 
 func TestStorePage_ShowsAProblemThatItSharesWithOtherStores(t *testing.T) {
-	got := textOf(between(t, pageAt(t, "/store?name=users_cache", troubledStores(20)).body, `<section id="problems"`, "</section>"))
+	got := textOf(between(t, pageAt(t, "/store?name=users_cache", troubledStores(20)).body,
+		`<section id="problems"`, "</section>"))
 
 	if !strings.Contains(got, "connection refused") || strings.Contains(got, "nickname") {
 		t.Errorf("got %q, want the outage of its target, and no problem of another store", got)
@@ -85,18 +96,24 @@ func TestStorePage_IsGreenOnlyIfHealthyAndOffersOnlyPossibleActions(t *testing.T
 		"throttled":  {func(s *api.Store) { s.Throttle = &api.Throttle{Why: "lag"} }, false, "verify rebuild pause"},
 		"rejecting":  {func(s *api.Store) { s.Refused = rejected }, false, "verify rebuild pause retry"},
 		"paused": {func(s *api.Store) {
-			s.PausedSince, s.LastError, s.Refused = &time.Time{}, lastError("paused", "resume"), rejected
+			s.PausedSince = &time.Time{}
+			s.LastError = lastError("paused", "resume")
+			s.Refused = rejected
 		}, false, "resume"},
 		"removed": {func(s *api.Store) { s.Removed, s.LastError = true, lastError("removed", "drop") }, false, ""},
 	} {
 		status := busyStore()
 		test.edit(&status.Stores[0])
 		page := pageAt(t, "/store?name=search", &reporter{status: status}).body
+
 		var actions []string
-		for _, found := range regexp.MustCompile(`data-path="api/stores/search/(\w+)"`).FindAllStringSubmatch(page, -1) {
+		button := regexp.MustCompile(`data-path="api/stores/search/(\w+)"`)
+		for _, found := range button.FindAllStringSubmatch(page, -1) {
 			actions = append(actions, found[1])
 		}
-		if got, green := strings.Join(slices.Compact(actions), " "), strings.Contains(page, `"state good"`); got != test.actions || green != test.green {
+		got := strings.Join(slices.Compact(actions), " ")
+		green := strings.Contains(page, `"state good"`)
+		if got != test.actions || green != test.green {
 			t.Errorf("%s: got %q and green: %t, want %q and %t", name, got, green, test.actions, test.green)
 		}
 	}

@@ -35,7 +35,8 @@ func TestTablesPage_SummarizesTenantsAndLinksToTheirTables(t *testing.T) {
 	rows := between(t, pageAt(t, "/tables", manyTenants()).body, "<tbody>", "</tbody>")
 
 	for _, want := range []string{
-		"tenant_*.products (30 tables) shop", "for example, tenant_0.products: changes from", "tenant_*.orders (90 tables) shop", "tenant_*.products (60 tables) shop",
+		"tenant_*.products (30 tables) shop", "for example, tenant_0.products: changes from",
+		"tenant_*.orders (90 tables) shop", "tenant_*.products (60 tables) shop",
 	} {
 		if got := textOf(rows); !strings.Contains(got, want) || strings.Count(rows, "<tr>") != 3 {
 			t.Errorf("got %q, want three rows, and %q", got, want)
@@ -50,16 +51,17 @@ func TestTablesPage_SummarizesTenantsAndLinksToTheirTables(t *testing.T) {
 }
 
 func TestStatus_ListsEveryTableUnlessAskedForSummary(t *testing.T) {
-	url := start(t, web.Config{}, manyTenants(), prometheus.NewRegistry())
+	url := startServer(t, web.Config{}, manyTenants(), prometheus.NewRegistry())
 
 	for query, listed := range map[string]bool{"": true, "?tables=summary": false} {
-		body := ask(t, http.MethodGet, url+"/api/status"+query, "").body
-		if strings.Contains(body, "tenant_77.orders") != listed || strings.Contains(body, `"tenant_*.orders": 90`) == listed {
+		body := request(t, http.MethodGet, url+"/api/status"+query, "").body
+		if strings.Contains(body, "tenant_77.orders") != listed ||
+			strings.Contains(body, `"tenant_*.orders": 90`) == listed {
 			t.Errorf("%q: got %s, want the tables listed: %t", query, body, listed)
 		}
 	}
 
-	if body := ask(t, http.MethodGet, url+"/", "").body; !strings.Contains(body, ">180 tables</a>") {
+	if body := request(t, http.MethodGet, url+"/", "").body; !strings.Contains(body, ">180 tables</a>") {
 		t.Errorf("got %s, want the overview to count every table", textOf(body))
 	}
 }

@@ -21,7 +21,7 @@ import (
 // pageAt returns a page of a node with this state.
 func pageAt(t *testing.T, path string, r *reporter) answer {
 	t.Helper()
-	got := ask(t, http.MethodGet, start(t, web.Config{}, r, prometheus.NewRegistry())+path, "")
+	got := request(t, http.MethodGet, startServer(t, web.Config{}, r, prometheus.NewRegistry())+path, "")
 	if got.code != http.StatusOK || got.header.Get("Content-Type") != "text/html; charset=utf-8" {
 		t.Fatalf("%s: got %d %s, want 200 text/html", path, got.code, got.header.Get("Content-Type"))
 	}
@@ -45,17 +45,20 @@ func between(t *testing.T, text, start, end string) string {
 // textOf returns the visible text of an HTML fragment.
 func textOf(html string) string {
 	html = regexp.MustCompile(`<[^>]*>`).ReplaceAllString(html, " ")
-	return strings.NewReplacer("&#34;", `"`, "&#39;", "'", "&lt;", "<", "&gt;", ">", "&#43;", "+").Replace(strings.Join(strings.Fields(html), " "))
+	unescape := strings.NewReplacer("&#34;", `"`, "&#39;", "'", "&lt;", "<", "&gt;", ">", "&#43;", "+")
+	return unescape.Replace(strings.Join(strings.Fields(html), " "))
 }
 
 func TestPage_ShowsTopProblemFirst(t *testing.T) {
 	body := pageAt(t, "/", &reporter{status: exampleStatus()}).body
 	_, main, _ := strings.Cut(body, "<main>")
-	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
+	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist ` +
+		`ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
 		` At risk changes since 0/16B3748 To fix kafkasync recover shop --new-slot --accept-gap`
 	if got := textOf(main); !strings.HasPrefix(got, want) {
 		t.Errorf("got the text %q, want it to begin with %q", got, want)
 	}
+
 	for _, section := range []struct{ id, want string }{
 		{"problems", "Node c: the node does not answer: connection refused"},
 		{"pipelines", "streaming on node a"},
@@ -65,18 +68,24 @@ func TestPage_ShowsTopProblemFirst(t *testing.T) {
 		{"delays", "5m 12"},
 		{"nodes", "b follower 10.0.0.2:7480 3"},
 	} {
-		if got := textOf(between(t, body, `<section id="`+section.id+`"`, "</section>")); !strings.Contains(got, section.want) {
+		got := textOf(between(t, body, `<section id="`+section.id+`"`, "</section>"))
+		if !strings.Contains(got, section.want) {
 			t.Errorf("%s: got %q, want %q in it", section.id, got, section.want)
 		}
 	}
 }
 
-// firstStart is the status of a healthy single node during the initial snapshot.
-func firstStart() api.Status {
+// firstStartStatus is the status of a healthy single node during the initial snapshot.
+func firstStartStatus() api.Status {
 	return api.Status{
-		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Cluster: api.Cluster{
+			ID:     "6c1e",
+			Leader: "a",
+			Nodes:  []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}},
+		},
 		Pipelines: []api.Pipeline{{
-			Name: "shop", State: "streaming", Position: "7301/1/0/16B3748", Tables: []string{"public.categories", "public.orders", "public.products"},
+			Name: "shop", State: "streaming", Position: "7301/1/0/16B3748",
+			Tables:      []string{"public.categories", "public.orders", "public.products"},
 			Topics:      map[string]string{"public.orders": "orders", "public.products": "products"},
 			TouchesOnly: map[string][]string{"public.categories": {"public.products"}},
 		}},
@@ -84,31 +93,45 @@ func firstStart() api.Status {
 			{Pipeline: "shop", Table: "public.orders", Cause: source.CauseInitialSnapshot, Closing: true},
 			{Pipeline: "shop", Table: "public.products", Cause: source.CauseInitialSnapshot, Closing: true},
 		},
-		Backfills:      []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
+		Backfills: []api.Backfill{{
+			ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap",
+			FirstFill: true, State: "running", Rows: 5, Total: 20,
+		}},
 		ConsumersKnown: true,
 	}
 }
 
 func TestPage_ShowsInitialLoadAsProgressAndHidesRaftDetailsWhileHealthy(t *testing.T) {
-	silent := firstStart()
+	silent := firstStartStatus()
 	silent.Cluster.Nodes = append(silent.Cluster.Nodes, api.Node{ID: "b"})
+
 	for name, tt := range map[string]struct {
 		status     api.Status
 		path       string
 		has, lacks []string
 	}{
 		"a first start": {
-			firstStart(), "/",
-			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has started"},
+			firstStartStatus(), "/",
+			[]string{
+				"public.products: 5 of about 20 rows",
+				"will publish the rows of public.orders", "No consumer group has started",
+			},
 			[]string{source.CauseInitialSnapshot, "16B3748", "6c1e", "Raft entries behind"},
 		},
 		"its tables": {
-			firstStart(), "/tables",
-			[]string{"public.categories shop not known each change publishes the ids of related rows in public.products", "public.orders shop not known published to orders"},
+			firstStartStatus(), "/tables",
+			[]string{
+				"public.categories shop not known each change publishes the ids of related rows in public.products",
+				"public.orders shop not known published to orders",
+			},
 			[]string{"were not published"},
 		},
 		"a silent node": {silent, "/", []string{"6c1e", "Raft entries behind"}, nil},
-		"Kafka is away": {kafkaAway(), "/", []string{"Consumers Unknown", "Also affects pipeline billing"}, []string{"No consumer group"}},
+		"Kafka is away": {
+			kafkaDownStatus(), "/",
+			[]string{"Consumers Unknown", "Also affects pipeline billing"},
+			[]string{"No consumer group"},
+		},
 	} {
 		got := textOf(between(t, pageAt(t, tt.path, &reporter{status: tt.status}).body, "<main>", "</main>"))
 		for _, part := range append(tt.has, tt.lacks...) {
@@ -120,10 +143,13 @@ func TestPage_ShowsInitialLoadAsProgressAndHidesRaftDetailsWhileHealthy(t *testi
 }
 
 func TestPage_CountsTableWithSeveralGapsOnce(t *testing.T) {
-	status := firstStart()
+	status := firstStartStatus()
 	for i := range 40 {
-		status.Gaps = append(status.Gaps, api.Gap{Pipeline: "shop", Table: fmt.Sprint("public.t", i%20), Cause: "the slot was lost", Closing: true})
+		status.Gaps = append(status.Gaps, api.Gap{
+			Pipeline: "shop", Table: fmt.Sprint("public.t", i%20), Cause: "the slot was lost", Closing: true,
+		})
 	}
+
 	got := textOf(pageAt(t, "/", &reporter{status: status}).body)
 	if want := "public.t2 and 17 more of pipeline shop"; !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q in it", got, want)
@@ -133,8 +159,9 @@ func TestPage_CountsTableWithSeveralGapsOnce(t *testing.T) {
 func TestPage_LoadsNoExternalResources(t *testing.T) {
 	for _, path := range []string{"/", "/tables", "/events"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
-		if found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body); found != "" {
-			t.Errorf("%s refers to something outside itself, or not relative to itself: %q", path, found)
+		found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body)
+		if found != "" {
+			t.Errorf("%s: got the reference %q, want only relative ones", path, found)
 		}
 	}
 }
@@ -145,6 +172,7 @@ func TestPage_CSPAllowsOnlyOwnScriptAndStyle(t *testing.T) {
 	if !strings.HasPrefix(policy, "default-src 'none';") || strings.Contains(policy, "unsafe") {
 		t.Errorf("got the policy %q, want everything closed by default", policy)
 	}
+
 	// A hash of anything but the exact text would leave the page without its style or its script.
 	for directive, text := range map[string]string{
 		"style-src":  between(t, got.body, "<style>", "</style>"),
@@ -166,10 +194,13 @@ func TestPage_EscapesMarkupInNames(t *testing.T) {
 		Stores:    []api.Store{{Name: "search", Kind: evil, Table: evil, StaleStage: evil}},
 	}
 	events := []api.Event{{Kind: evil, Store: "search", Text: evil}}
-	for _, path := range []string{"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)", "/store?name=search", "/events"} {
+
+	for _, path := range []string{
+		"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)", "/store?name=search", "/events",
+	} {
 		body := pageAt(t, path, &reporter{status: s, events: events}).body
 		if strings.Contains(body, "<script>alert") || strings.Contains(body, "<!--") {
-			t.Errorf("%s: a name became HTML", path)
+			t.Errorf("%s: got a name as HTML, want it escaped", path)
 		}
 	}
 }
@@ -180,7 +211,9 @@ func TestCharts_ShowLastHour(t *testing.T) {
 	for now := (time.Time{}); !now.Equal(time.Now().UTC().Truncate(time.Minute)); {
 		now = time.Now().UTC().Truncate(time.Minute)
 		minute := func(ago int, messages uint64, lag float64) api.Minute {
-			return api.Minute{Start: now.Add(-time.Duration(ago) * time.Minute), Messages: messages, Seconds: 60, Lag: lag}
+			return api.Minute{
+				Start: now.Add(-time.Duration(ago) * time.Minute), Messages: messages, Seconds: 60, Lag: lag,
+			}
 		}
 		r := &reporter{status: exampleStatus(), hours: map[string][]api.Minute{"shop": {
 			minute(90, 1e9, 1e9), // older than the chart
@@ -188,9 +221,12 @@ func TestCharts_ShowLastHour(t *testing.T) {
 		}}}
 		shop = between(t, pageAt(t, "/", r).body, "<article>", "</article>")
 	}
+
 	for _, want := range []string{
-		"<title>40 min ago: 100 messages/s</title>", "<title>39 min ago: 2,000 messages/s</title>", "<title>2 min ago: 0 messages/s</title>",
-		"peak 2,000 messages/s", "<title>39 min ago: 1.5 min</title>", "peak 1.5 min", "<span>1 h ago</span><span>30 min</span><span>now</span>",
+		"<title>40 min ago: 100 messages/s</title>",
+		"<title>39 min ago: 2,000 messages/s</title>", "<title>2 min ago: 0 messages/s</title>",
+		"peak 2,000 messages/s", "<title>39 min ago: 1.5 min</title>",
+		"peak 1.5 min", "<span>1 h ago</span><span>30 min</span><span>now</span>",
 	} {
 		if !strings.Contains(shop, want) {
 			t.Errorf("got %s, want %q in it", shop, want)
@@ -202,7 +238,10 @@ func TestCharts_ShowLastHour(t *testing.T) {
 }
 
 func TestCharts_DrawTinyLagAsLowestBar(t *testing.T) {
-	r := &reporter{status: firstStart(), hours: map[string][]api.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
+	r := &reporter{
+		status: firstStartStatus(),
+		hours:  map[string][]api.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}},
+	}
 	if got := between(t, pageAt(t, "/", r).body, "<rect", ">"); !strings.HasSuffix(got, `height="0.5"`) {
 		t.Errorf("got the bar %s, want the lowest", got)
 	}
@@ -213,9 +252,19 @@ func TestPage_StaysCompactWithThousandsOfTables(t *testing.T) {
 	for i := range 10_000 {
 		s.Pipelines[0].Tables = append(s.Pipelines[0].Tables, fmt.Sprintf("app.t%05d", i))
 		s.Delays = append(s.Delays, api.Delay{Topic: fmt.Sprintf("t%05d", i), DelayMS: 300000})
-		s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), Cause: "a lost slot", Closing: true})
-		s.Backfills = append(s.Backfills, api.Backfill{ID: uint64(10 + i), Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), State: "running", Why: "gap", Total: -1})
+		s.Gaps = append(s.Gaps, api.Gap{
+			Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), Cause: "a lost slot", Closing: true,
+		})
+		s.Backfills = append(s.Backfills, api.Backfill{
+			ID:       uint64(10 + i),
+			Pipeline: "shop",
+			Table:    fmt.Sprintf("app.t%05d", i),
+			State:    "running",
+			Why:      "gap",
+			Total:    -1,
+		})
 	}
+
 	r := &reporter{status: s}
 	body := pageAt(t, "/", r).body
 	if len(body) > 64<<10 {
@@ -244,6 +293,7 @@ func TestPage_StaysCompactWithThousandsOfTables(t *testing.T) {
 		if got := textOf(between(t, found, "<p", "</p>")); !strings.HasSuffix(got, tt.found) {
 			t.Errorf("%s: got %q, want %q", tt.query, got, tt.found)
 		}
+
 		rows := strings.Split(found, `<tr><th scope="row" class="code">`)[1:]
 		if tt.first != "" && (len(rows) == 0 || !strings.HasPrefix(rows[0], tt.first+"<")) {
 			t.Errorf("%s: got %d rows, want %s first", tt.query, len(rows), tt.first)
@@ -256,24 +306,33 @@ func TestPage_StaysCompactWithThousandsOfTables(t *testing.T) {
 
 func TestTablesPage_ShowsRatesAndSortsByThem(t *testing.T) {
 	for query, want := range map[string]string{
-		"":           "public.brands shop 0 published public.customers shop 75 published public.orders shop 38 published public.products shop 0.5 published",
-		"?sort=rate": "public.customers shop 75 published public.orders shop 38 published public.products shop 0.5 published public.brands shop 0 published",
+		"": "public.brands shop 0 published public.customers shop 75 published public.orders shop 38 " +
+			"published public.products shop 0.5 published",
+		"?sort=rate": "public.customers shop 75 published public.orders shop 38 published public.products shop 0.5 " +
+			"published public.brands shop 0 published",
 	} {
-		if got := textOf(between(t, pageAt(t, "/tables"+query, healthyStores(3)).body, "<tbody>", "</tbody>")); got != want {
+		got := textOf(between(t, pageAt(t, "/tables"+query, healthyStores(3)).body, "<tbody>", "</tbody>"))
+		if got != want {
 			t.Errorf("%q: got %q, want %q", query, got, want)
 		}
 	}
 }
 
-// kafkaAway is a status in which two pipelines and a store wait for Kafka.
-func kafkaAway() api.Status {
+// kafkaDownStatus is a status in which two pipelines and a store wait for Kafka.
+func kafkaDownStatus() api.Status {
 	away := lastError("Kafka at 127.0.0.1:25036 is unreachable", "start Kafka, or correct kafka.brokers")
 	return api.Status{
-		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Cluster: api.Cluster{
+			ID:     "6c1e",
+			Leader: "a",
+			Nodes:  []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}},
+		},
 		Pipelines: []api.Pipeline{
 			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: away},
 			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: away.WithPrefix("opening the sink: ")},
 		},
-		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away}},
+		Stores: []api.Store{{
+			Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away,
+		}},
 	}
 }

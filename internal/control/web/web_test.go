@@ -67,8 +67,8 @@ func (r *reporter) Events() []api.Event { return r.events }
 
 func (r *reporter) Ready() error { return r.ready }
 
-// start serves until the test ends, and returns the server's URL.
-func start(t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gatherer) string {
+// startServer serves until the test ends, and returns the server's URL.
+func startServer(t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gatherer) string {
 	t.Helper()
 	cfg.Listen = "127.0.0.1:0"
 	server := newServer(t, cfg, r, metrics)
@@ -76,6 +76,7 @@ func start(t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gathere
 	if err != nil {
 		t.Fatalf("listening: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(ctx, ln) }()
@@ -103,7 +104,7 @@ type answer struct {
 	body   string
 }
 
-func ask(t *testing.T, method, url, authorization string) answer {
+func request(t *testing.T, method, url, authorization string) answer {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, http.NoBody)
 	if err != nil {
@@ -112,10 +113,10 @@ func ask(t *testing.T, method, url, authorization string) answer {
 	if authorization != "" {
 		req.Header.Set("Authorization", authorization)
 	}
-	return do(t, http.DefaultClient, req)
+	return send(t, http.DefaultClient, req)
 }
 
-func do(t *testing.T, client *http.Client, req *http.Request) answer {
+func send(t *testing.T, client *http.Client, req *http.Request) answer {
 	t.Helper()
 	resp, err := client.Do(req)
 	if err != nil {
@@ -129,8 +130,8 @@ func do(t *testing.T, client *http.Client, req *http.Request) answer {
 	return answer{resp.StatusCode, resp.Header, string(body)}
 }
 
-// golden compares output with a golden file in testdata, which -update rewrites.
-func golden(t *testing.T, name, got string) {
+// checkGolden compares output with a golden file in testdata, which -update rewrites.
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
 	if *update {
@@ -171,9 +172,11 @@ func TestListen_ReturnsFaultIfAddressIsInUse(t *testing.T) {
 
 func TestListen_FailsIfAddressDoesNotBelongToThisMachine(t *testing.T) {
 	// 192.0.2.0/24 is reserved for documentation, so no machine has this address.
-	_, err := newServer(t, web.Config{Listen: "192.0.2.1:7480"}, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
+	_, err := newServer(t, web.Config{Listen: "192.0.2.1:7480"},
+		&reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "not an address of this machine") {
-		t.Errorf("got %v (class %s), want a stop that says whose address it is not", err, kafkasync.ClassOf(err))
+		t.Errorf("got %v (class %s), want a stop because the address is not of this machine",
+			err, kafkasync.ClassOf(err))
 	}
 }
 
@@ -187,6 +190,7 @@ func TestNew_RejectsInvalidConfig(t *testing.T) {
 		{"certificate without key", web.Config{Listen: "127.0.0.1:0", CertFile: "web.pem"}, "http.tls"},
 		{"key without certificate", web.Config{Listen: "127.0.0.1:0", KeyFile: "web.key"}, "http.tls"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := web.New(tt.cfg, &reporter{}, nil, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
@@ -201,7 +205,10 @@ func TestConfig_PrintsNoTokens(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:7480", Token: "s3cret-write", ReadToken: "s3cret-read"}
 	var logged strings.Builder
 	slog.New(slog.NewJSONHandler(&logged, nil)).Info("config", "http", cfg)
-	for _, text := range []string{fmt.Sprint(cfg), fmt.Sprintf("%+v", cfg), fmt.Sprintf("%#v", cfg), fmt.Sprintf("%+v", &cfg), logged.String()} {
+	for _, text := range []string{
+		fmt.Sprint(cfg), fmt.Sprintf("%+v", cfg), fmt.Sprintf("%#v", cfg),
+		fmt.Sprintf("%+v", &cfg), logged.String(),
+	} {
 		if strings.Contains(text, "s3cret") {
 			t.Errorf("got %q, want no token in it", text)
 		}
@@ -224,10 +231,12 @@ func TestServe_DrainsRequestsOnShutdown(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(ctx, ln) }()
 
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+ln.Addr().String()+"/api/status", http.NoBody)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		"http://"+ln.Addr().String()+"/api/status", http.NoBody)
 	if err != nil {
 		t.Fatalf("making a request: %v", err)
 	}
+
 	body := make(chan string, 1)
 	go func() {
 		defer close(body)
@@ -243,10 +252,12 @@ func TestServe_DrainsRequestsOnShutdown(t *testing.T) {
 		}
 		body <- string(got)
 	}()
+
 	<-r.asked
 	cancel()
 	waitRefused(t, ln.Addr().String())
 	close(r.answer)
+
 	if got := <-body; !strings.Contains(got, `"shop"`) {
 		t.Errorf("got %q, want the whole status", got)
 	}
@@ -271,7 +282,7 @@ func waitRefused(t *testing.T, addr string) {
 func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:0"}
 	var pool *x509.CertPool
-	cfg.CertFile, cfg.KeyFile, pool = certificate(t)
+	cfg.CertFile, cfg.KeyFile, pool = writeCertificate(t)
 	server := newServer(t, cfg, &reporter{}, prometheus.NewRegistry())
 	ln, err := server.Listen(t.Context())
 	if err != nil {
@@ -281,31 +292,42 @@ func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(ctx, ln) }()
 
-	ask := func(trusted *x509.CertPool) {
+	expectTrustedBy := func(trusted *x509.CertPool) {
 		t.Helper()
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS13}, DisableKeepAlives: true}}
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+ln.Addr().String()+"/healthz", http.NoBody)
+		client := &http.Client{
+			Transport: &http.Transport{
+				TLSClientConfig:   &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS13},
+				DisableKeepAlives: true,
+			},
+		}
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			"https://"+ln.Addr().String()+"/healthz", http.NoBody)
 		if err != nil {
 			t.Fatalf("making a request: %v", err)
 		}
-		if got := do(t, client, req); got.code != http.StatusOK {
+		if got := send(t, client, req); got.code != http.StatusOK {
 			t.Errorf("got %d, want 200", got.code)
 		}
 	}
-	ask(pool)
-	renewed, key, renewedPool := certificate(t)
+
+	expectTrustedBy(pool)
+
+	renewed, key, renewedPool := writeCertificate(t)
 	if err := os.Rename(renewed, cfg.CertFile); err != nil {
 		t.Fatal(err)
 	}
-	ask(pool) // the key is still that of the first certificate
+	expectTrustedBy(pool) // the key is still that of the first certificate
+
 	if err := os.Rename(key, cfg.KeyFile); err != nil {
 		t.Fatal(err)
 	}
-	ask(renewedPool)
+	expectTrustedBy(renewedPool)
+
 	if err := os.Remove(cfg.KeyFile); err != nil {
 		t.Fatal(err)
 	}
-	ask(renewedPool) // and not that of the start
+	expectTrustedBy(renewedPool) // and not that of the start
+
 	cancel()
 	if err := <-served; err != nil {
 		t.Errorf("serving: got %v, want nil", err)
@@ -315,18 +337,20 @@ func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {
 func TestListen_ErrorForMissingCertificateIncludesFileName(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:0", CertFile: "no-such.pem", KeyFile: "no-such.key"}
 	_, err := newServer(t, cfg, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no-such.pem") || !strings.Contains(err.Error(), "http.tls.cert") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no-such.pem") ||
+		!strings.Contains(err.Error(), "http.tls.cert") {
 		t.Errorf("got %v, want a stop that names the file and http.tls.cert", err)
 	}
 }
 
-// certificate writes a certificate for 127.0.0.1 and returns a pool that trusts it.
-func certificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
+// writeCertificate writes a certificate for 127.0.0.1 and returns a pool that trusts it.
+func writeCertificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatalf("making a key: %v", err)
 	}
+
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		NotBefore:    time.Now().Add(-time.Hour),
@@ -341,6 +365,7 @@ func certificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
 	if err != nil {
 		t.Fatalf("encoding the key: %v", err)
 	}
+
 	dir := t.TempDir()
 	write := func(name, kind string, der []byte) string {
 		file := filepath.Join(dir, name)
@@ -349,6 +374,7 @@ func certificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
 		}
 		return file
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatalf("parsing the certificate: %v", err)

@@ -34,6 +34,7 @@ func TestStatus_PrefersNodeThatHasJoinedCluster(t *testing.T) {
 		return server.Listener.Addr().String()
 	}
 	member, empty := serve("6c1e"), serve("")
+
 	for _, addresses := range [][]string{{member, empty, empty}, {empty, member, empty}, {empty, empty, member}} {
 		c, err := New(config.HTTP{}, addresses...)
 		if err != nil {

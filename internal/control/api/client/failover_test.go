@@ -34,14 +34,21 @@ func (nodes slowNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestStatus_WaitsForStalledNodeButNotForFrozenNode(t *testing.T) {
-	alone, stalled, frozen := slowNode{}, slowNode{2 * time.Second, "c"}, slowNode{time.Hour, "c"}
+	alone := slowNode{}
+	stalled := slowNode{2 * time.Second, "c"}
+	frozen := slowNode{time.Hour, "c"}
+
 	for _, tt := range []struct {
 		name   string
 		nodes  slowNodes
 		leader string
 		took   time.Duration
 	}{
-		{"only a stalled node knows the leader", slowNodes{"a:1": alone, "b:1": alone, "c:1": stalled}, "c", 2 * time.Second},
+		{
+			"only a stalled node knows the leader",
+			slowNodes{"a:1": alone, "b:1": alone, "c:1": stalled},
+			"c", 2 * time.Second,
+		},
 		{"two nodes are frozen", slowNodes{"a:1": frozen, "b:1": alone, "c:1": frozen}, "", 6500 * time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -55,7 +62,8 @@ func TestStatus_WaitsForStalledNodeButNotForFrozenNode(t *testing.T) {
 			got, err := c.Status(t.Context())
 
 			if took := time.Since(began); err != nil || got.Status.Cluster.Leader != tt.leader || took != tt.took {
-				t.Errorf("%s: got the leader %q, %v after %s, want %q after %s", tt.name, got.Status.Cluster.Leader, err, took, tt.leader, tt.took)
+				t.Errorf("%s: got the leader %q, %v after %s, want %q after %s",
+					tt.name, got.Status.Cluster.Leader, err, took, tt.leader, tt.took)
 			}
 		})
 	}

@@ -30,7 +30,8 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	node := leadertest.Start(t, t.TempDir())
-	stores := registry.New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, node.Raft, node.Pipelines)
+	stores := registry.New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}},
+		node.Raft, node.Pipelines)
 	stores.SetLeaderSince(time.Now().Add(-time.Minute))
 
 	reporter := reporting.New(stores, nil, func(string, *record.Record) bool { return false })
@@ -69,7 +70,8 @@ func TestWaitCommand_FailsOnBadRequestOrTimeout(t *testing.T) {
 		var refusal *api.Refusal
 		if _, err := w.Wait(t.Context(), o); !errors.As(err, &refusal) || refusal.Code != want {
 			t.Errorf("%+v: got %v, want the status %d", o, err, want)
-		} else if want == api.TimedOut && !strings.Contains(err.Error(), "the initial load or reindex to complete: no process is running the store") {
+		} else if want == api.TimedOut && !strings.Contains(err.Error(),
+			"the initial load or reindex to complete: no process is running the store") {
 			t.Errorf("got %v, want the step and the store's error", err)
 		}
 	}
@@ -79,12 +81,17 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	w := newFixture(t)
 	const table = "public.products"
 	err := w.node.Raft.HoldLease(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return l.SaveCapturedTables(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
+		return l.SaveCapturedTables(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{
+			Table: table, To: "p1", Cause: "a lost slot",
+		}})
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.node.Raft}}
+
+	shop := &supervisor.Pipeline{
+		Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.node.Raft},
+	}
 	err = (&call{Waiter: w.Waiter, name: "search", state: &shared{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
@@ -96,29 +103,38 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 	w.sendReport(record.Report{Process: "1", Definition: definition()})
 	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
-		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Rejection{{ID: "7"}}, "now()"
+		r.Served.Stage = record.Sent
+		r.Served.Refused = []record.Rejection{{ID: "7"}}
+		r.Served.Passes.Regular = "now()"
 	})
 
 	state := w.shared.Of("search")
 	state.publishPhaseBegan, state.searchablePhaseBegan = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitForStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
-		t.Error("got no error, want that an earlier wait covers no later call")
+		t.Error("got no error, want a timeout: an earlier wait covers no later call")
 	}
+
 	state.publishPhaseBegan, state.searchablePhaseBegan = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
 	got, err := w.Wait(t.Context(), api.WaitForStore{Store: "search"})
-	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
+	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) ||
+		!strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
 	}
+
 	w.editRecord(func(r *record.Record) { r.Served.Passes.Regular = "" })
 	_, err = w.Wait(t.Context(), api.WaitForStore{Store: "search", Strict: true})
-	if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
+	refusal, ok := errors.AsType[*api.Refusal](err)
+	if !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
 		t.Errorf("got %v from a strict wait, want a conflict that names the document", err)
 	}
 }
 
 func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 	w := newFixture(t)
-	w.sendReport(record.Report{Process: "1", Definition: definition(), Ready: true, Verifiable: true, Analyzed: new(int64)})
+	w.sendReport(record.Report{
+		Process: "1", Definition: definition(), Ready: true, Verifiable: true, Analyzed: new(int64),
+	})
+
 	for name, tt := range map[string]struct {
 		rows       int64
 		load, pass time.Duration
@@ -131,7 +147,10 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 		"a large store never measured": {1e6, 0, 0, false},
 	} {
 		last := &record.ReconciliationRun{PassProgress: record.PassProgress{Work: tt.pass}}
-		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}}}
+		known := &record.Record{
+			Rows:   tt.rows,
+			Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}},
+		}
 		if got := (&call{Waiter: w.Waiter, name: "search"}).expectsQuickReconciliation(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
@@ -181,10 +200,14 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
 			w.sendReport(record.Report{Process: "1", Definition: definition()})
-			report := record.Report{Process: "1", Definition: definition(), Ready: true, Verifiable: true, KnowsTenants: true}
+			report := record.Report{
+				Process: "1", Definition: definition(), Ready: true, Verifiable: true, KnowsTenants: true,
+			}
 			w.sendReport(report)
 
-			startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }
+			startPass := func(r *record.Record) {
+				r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now())
+			}
 			w.editRecord(func(r *record.Record) {
 				r.Served, r.Next = r.Next, nil
 				r.Served.Stage = record.Sent
@@ -193,18 +216,25 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 				test.requested(r.Served)
 			})
 
-			waiter := &call{Waiter: w.Waiter, name: "search", state: w.shared.Of("search"), served: w.sendReport(report).Record.Served}
+			waiter := &call{
+				Waiter: w.Waiter,
+				name:   "search",
+				state:  w.shared.Of("search"),
+				served: w.sendReport(report).Record.Served,
+			}
 			id, err := waiter.requestReconciliation(t.Context(), test.needsNewRun)
 
 			answer := w.sendReport(report)
 			aborted := answer.Record.Served.Passes.Current == nil
 			if err != nil || id != test.wantID || answer.Hurry != id || aborted != test.wantAbort {
-				t.Fatalf("got pass %d, hurry %d, aborted %t and %v, want pass %d hurried, and aborted %t", id, answer.Hurry, aborted, err, test.wantID, test.wantAbort)
+				t.Fatalf("got pass %d, hurry %d, aborted %t and %v, want pass %d hurried, and aborted %t",
+					id, answer.Hurry, aborted, err, test.wantID, test.wantAbort)
 			}
 
 			w.editRecord(startPass)
-			if _, err := waiter.requestReconciliation(t.Context(), true); err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
-				t.Errorf("got %v and an abort, want that a second wait leaves the hurried pass running", err)
+			_, err = waiter.requestReconciliation(t.Context(), true)
+			if err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
+				t.Errorf("got %v and an abort, want the hurried pass left running by a second wait", err)
 			}
 		})
 	}

@@ -25,21 +25,28 @@ func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil)
 		news := s.Revision("search")
-		takes := func(what string, o api.StoreLongPoll, want time.Duration) {
+		expectReturnAfter := func(what string, o api.StoreLongPoll, want time.Duration) {
 			t.Helper()
 			began := time.Now()
 			if _, err := s.LongPollStore(t.Context(), o); err != nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v, want a return after %v", what, err, time.Since(began), want)
 			}
 		}
-		takes("no news", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
+
+		expectReturnAfter("no news",
+			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
 		// The timeout is aligned to the report interval.
-		takes("a long timeout", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
-		takes("the news of a former leader", api.StoreLongPoll{Store: "search", News: news - 1, Timeout: time.Second}, 0)
+		expectReturnAfter("a long timeout",
+			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
+		expectReturnAfter("the news of a former leader",
+			api.StoreLongPoll{Store: "search", News: news - 1, Timeout: time.Second}, 0)
+
 		time.AfterFunc(time.Millisecond, func() { s.Wake("other") })
 		time.AfterFunc(2*time.Millisecond, func() { s.Wake("search") })
-		takes("news", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
-		takes("news before the call", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 0)
+		expectReturnAfter("news",
+			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
+		expectReturnAfter("news before the call",
+			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 0)
 	})
 }
 
@@ -51,8 +58,9 @@ func TestLongPoll_ReturnsWhenProcessJoinsOrDies(t *testing.T) {
 		s.Receive("search", &record.Report{Process: "dead"})
 		s.Receive("search", &record.Report{Process: "idle"})
 		known := map[string]int64{"search": s.Revision("search"), "unreported": 0}
-		// listen polls until there is news, and returns the news of search.
-		listen := func(what string, want time.Duration) int64 {
+
+		// awaitNews polls until there is news, and returns the news of search.
+		awaitNews := func(what string, want time.Duration) int64 {
 			t.Helper()
 			var bulletin record.LongPollResponse
 			began := time.Now()
@@ -62,20 +70,24 @@ func TestLongPoll_ReturnsWhenProcessJoinsOrDies(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if took := time.Since(began); took != want || len(bulletin.News) != 1 {
 				t.Errorf("%s: got %v after %v, want news of search after %v", what, bulletin.News, took, want)
 			}
 			maps.Copy(known, bulletin.News)
 			return known["search"]
 		}
-		listen("the other process expires", record.ProcessTimeout+record.ReportEvery)
+
+		awaitNews("the other process expires", record.ProcessTimeout+record.ReportEvery)
 		if live := s.Live("search"); len(live) != 1 || live[0].Process != "idle" {
 			t.Errorf("got the processes %+v, want only the one that polls", live)
 		}
+
 		time.AfterFunc(time.Millisecond, func() { s.Wake("other") })
 		time.AfterFunc(time.Second, func() { s.Receive("search", &record.Report{Process: "new"}) })
-		listen("a process joins", time.Second)
-		if news := listen("the own report is too old", 8*time.Second); news != 0 {
+		awaitNews("a process joins", time.Second)
+
+		if news := awaitNews("the own report is too old", 8*time.Second); news != 0 {
 			t.Errorf("got the news %d, want 0, which asks for a report", news)
 		}
 	})

@@ -30,9 +30,17 @@ func TestCatchUp_GivesStoreThatIsHoursBehindItsHeadline(t *testing.T) {
 		unsent int
 		want   string
 	}{
-		{"a repair", api.StagePass, record.ReconciliationState{Current: running}, 0, "280,000 of about 1,000,000 documents done, about 2.0 h left"},
+		{
+			"a repair", api.StagePass,
+			record.ReconciliationState{Current: running},
+			0, "280,000 of about 1,000,000 documents done, about 2.0 h left",
+		},
 		{"a pass that has not begun", api.StagePass, record.ReconciliationState{}, 0, "due within 5.0 h"},
-		{"a large lookup", api.StageDeferred, record.ReconciliationState{}, 360_000, "about 360,000 documents to go, about 1.0 h left"},
+		{
+			"a large lookup", api.StageDeferred,
+			record.ReconciliationState{},
+			360_000, "about 360,000 documents to go, about 1.0 h left",
+		},
 	} {
 		one := api.Store{
 			Name:              "film",
@@ -45,9 +53,13 @@ func TestCatchUp_GivesStoreThatIsHoursBehindItsHeadline(t *testing.T) {
 		}
 		s.addCatchUp(&one, &record.Record{Rows: 1_000_000, Served: &record.Generation{Passes: tt.passes}}, nil, now)
 
-		status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"film"}}}, Stores: []api.Store{one}}
+		status := api.Status{
+			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"film"}}},
+			Stores:    []api.Store{one},
+		}
 		got := health.Evaluate(&status, now)
-		if !strings.HasPrefix(got.Text, "Store film is 3.0 h behind") || !strings.HasSuffix(got.Text, tt.want+strictWait) || len(got.Problems) > 0 {
+		if !strings.HasPrefix(got.Text, "Store film is 3.0 h behind") ||
+			!strings.HasSuffix(got.Text, tt.want+strictWait) || len(got.Problems) > 0 {
 			t.Errorf("%s: got %+v, want %q and no problem", tt.name, got, tt.want)
 		}
 	}

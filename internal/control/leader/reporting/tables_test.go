@@ -13,9 +13,12 @@ func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(record.Definition{Hash: "query"}, began)
-	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
+	now := began.Add(time.Hour)
+	request := &record.Request{Why: "a change"}
 	last := &record.ReconciliationRun{Began: now.Add(-30 * time.Second)}
-	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}
+	awaitPass := dependency.Table{Reason: "no link"}
+	unseen := dependency.Table{Reason: "a materialized view", Unseen: true}
+
 	for _, test := range []struct {
 		name    string
 		table   dependency.Table
@@ -23,13 +26,38 @@ func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 		passes  record.ReconciliationState
 		want    float64
 	}{
-		{name: "a child", lookups: []source.Lookup{{Direct: true}}, passes: record.ReconciliationState{Requested: request, Last: last}, want: 1},
+		{
+			name:    "a child",
+			lookups: []source.Lookup{{Direct: true}},
+			passes:  record.ReconciliationState{Requested: request, Last: last},
+			want:    1,
+		},
 		{name: "a parent", lookups: []source.Lookup{{Direct: true}, {}}, want: 3},
 		{name: "no pass is pending", table: awaitPass, passes: record.ReconciliationState{Last: last}, want: 3},
-		{name: "a pass is requested", table: awaitPass, passes: record.ReconciliationState{Requested: request, Last: last}, want: 30},
-		{name: "a pass runs", table: awaitPass, passes: record.ReconciliationState{Current: &record.ReconciliationRun{Request: *request}, Last: last}, want: 30},
-		{name: "regular passes", table: unseen, passes: record.ReconciliationState{Regular: "a view", Last: last}, want: 30},
-		{name: "no pass since the fill", table: unseen, passes: record.ReconciliationState{Regular: "a view"}, want: 3600},
+		{
+			name:   "a pass is requested",
+			table:  awaitPass,
+			passes: record.ReconciliationState{Requested: request, Last: last},
+			want:   30,
+		},
+		{
+			name:   "a pass runs",
+			table:  awaitPass,
+			passes: record.ReconciliationState{Current: &record.ReconciliationRun{Request: *request}, Last: last},
+			want:   30,
+		},
+		{
+			name:   "regular passes",
+			table:  unseen,
+			passes: record.ReconciliationState{Regular: "a view", Last: last},
+			want:   30,
+		},
+		{
+			name:   "no pass since the fill",
+			table:  unseen,
+			passes: record.ReconciliationState{Regular: "a view"},
+			want:   3600,
+		},
 	} {
 		gen := known.NewestGeneration()
 		gen.Passes = test.passes

@@ -16,12 +16,16 @@ func TestOldestOf_LongBoundHidesNoOverdueStage(t *testing.T) {
 	now := time.Now()
 	pass := waitingSince(api.StagePass, now.Add(-5*time.Minute), time.Hour)
 
-	for age, want := range map[time.Duration]api.Freshness{30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound} {
+	for age, want := range map[time.Duration]api.Freshness{
+		30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound,
+	} {
 		var got api.Store
 		staleness{waiting: oldestOf(now, waitingSince(api.StageLookup, now.Add(-age), 0), pass)}.addTo(&got, now)
 
-		if got.StaleSeconds != 300 || got.Freshness() != want || (got.StaleStage == api.StageLookup) != (want == api.BeyondBound) {
-			t.Errorf("lookup of %s: got %v of %v s in %s, want 300 s and the verdict %d", age, got.StaleSeconds, got.StaleBoundSeconds, got.StaleStage, want)
+		if got.StaleSeconds != 300 || got.Freshness() != want ||
+			(got.StaleStage == api.StageLookup) != (want == api.BeyondBound) {
+			t.Errorf("lookup of %s: got %v of %v s in %s, want 300 s and the verdict %d",
+				age, got.StaleSeconds, got.StaleBoundSeconds, got.StaleStage, want)
 		}
 	}
 }
@@ -31,14 +35,21 @@ func TestLargeLookup_IsWithinBoundWhileItMakesProgress(t *testing.T) {
 	began := now.Add(-time.Hour)
 
 	for _, committed := range []time.Time{began, {}} { // it is unknown after a restart
-		for stalled, want := range map[time.Duration]api.Freshness{30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound} {
-			r := &stageReader{generationStaleness: newGenerationStaleness("a", waitingSince(api.StageDeferred, began, 0), now)}
-			found := r.inLookups(api.StageDeferred, map[string]dependency.Waiting{"a": {Committed: committed, NextStep: now.Add(-stalled)}})
+		for stalled, want := range map[time.Duration]api.Freshness{
+			30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound,
+		} {
+			r := &stageReader{
+				generationStaleness: newGenerationStaleness("a", waitingSince(api.StageDeferred, began, 0), now),
+			}
+			found := r.inLookups(api.StageDeferred, map[string]dependency.Waiting{
+				"a": {Committed: committed, NextStep: now.Add(-stalled)},
+			})
 
 			var got api.Store
 			staleness{waiting: oldestOf(now, found...)}.addTo(&got, now)
 			if got.StaleSeconds != 3600 || got.Freshness() != want {
-				t.Errorf("stalled for %s: got %v of %v s, want an hour and the verdict %d", stalled, got.StaleSeconds, got.StaleBoundSeconds, want)
+				t.Errorf("stalled for %s: got %v of %v s, want an hour and the verdict %d",
+					stalled, got.StaleSeconds, got.StaleBoundSeconds, want)
 			}
 		}
 	}
@@ -77,8 +88,10 @@ func TestRelay_StaysSmallAndNeverTooFresh(t *testing.T) {
 	}
 
 	for offset := range int64(handOffs) {
-		if r.receive(map[int32]int64{1: offset}); r.arrived.Since.After(at(offset)) {
-			t.Fatalf("at offset %d: got the work of %s, want none that the reader has not passed", offset, r.arrived.Since.Sub(began))
+		r.receive(map[int32]int64{1: offset})
+		if r.arrived.Since.After(at(offset)) {
+			t.Fatalf("at offset %d: got the work of %s, want none that the reader has not passed",
+				offset, r.arrived.Since.Sub(began))
 		}
 	}
 	if len(r.pending) > 0 {
@@ -95,7 +108,7 @@ func TestRelay_RecoversFromRecreatedTopic(t *testing.T) {
 	r.receive(map[int32]int64{0: 5})
 
 	if len(r.pending) > 0 || !r.arrived.Since.Equal(now) {
-		t.Errorf("got %+v, want that the new topic's offsets count", r)
+		t.Errorf("got %+v, want the new topic's offsets to count", r)
 	}
 }
 
@@ -114,7 +127,8 @@ func TestStaleness_PendingVectorsAreOverdueOnlyWithoutProgress(t *testing.T) {
 
 		got := (&stageReader{m, state, "search", &record.Record{Served: gen}, gen}).inEmbedding()
 		if len(got) != 1 || !got[0].Since.Equal(began) || got[0].Due.Before(m.now) != step.overdue {
-			t.Errorf("after %s: got %+v, want the age of the first vector, and overdue: %t", step.after, got, step.overdue)
+			t.Errorf("after %s: got %+v, want the age of the first vector, and overdue: %t",
+				step.after, got, step.overdue)
 		}
 	}
 }

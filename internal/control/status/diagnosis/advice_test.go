@@ -9,15 +9,19 @@ import (
 
 func TestFix_FitsTheBroker(t *testing.T) {
 	for embedded, want := range map[bool]string{false: "correct kafka.brokers", true: "the embedded broker"} {
-		if got := (&Facts{Embedded: embedded}).fixForConfigFile("start Kafka, or correct Config.Brokers"); !strings.Contains(got, want) {
+		got := (&Facts{Embedded: embedded}).fixForConfigFile("start Kafka, or correct Config.Brokers")
+		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
 func TestFix_GrantsGroupsOfAllGenerations(t *testing.T) {
-	got := (&Facts{Cluster: "sync"}).fixForConfigFile("acls --group " + record.ConsumerGroupName("sync", "s", "1") + " --operation Read")
-	if want := "acls --group sync-store- --resource-pattern-type prefixed --operation Read"; !strings.Contains(got, want) {
+	group := record.ConsumerGroupName("sync", "s", "1")
+	got := (&Facts{Cluster: "sync"}).fixForConfigFile("acls --group " + group + " --operation Read")
+
+	want := "acls --group sync-store- --resource-pattern-type prefixed --operation Read"
+	if !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -18,7 +18,9 @@ const rowData = "ann@example"
 // reindexing returns the facts of a healthy store with one process and two generations.
 func reindexing() *Facts {
 	generation := func(name string) *record.Generation {
-		return &record.Generation{Name: name, Followed: "p1", Definition: record.Definition{Pipeline: "shop", Table: "public.t"}}
+		return &record.Generation{
+			Name: name, Followed: "p1", Definition: record.Definition{Pipeline: "shop", Table: "public.t"},
+		}
 	}
 
 	return &Facts{
@@ -44,10 +46,14 @@ type cause func(f *Facts, gen *record.Generation)
 // causes has each kind that the leader finds, and a reported kind for each effect.
 func causes() map[condition.Kind]cause {
 	all := map[condition.Kind]cause{
-		condition.Paused:          func(f *Facts, _ *record.Generation) { f.Record.Paused = f.Now },
-		condition.NoProcess:       func(f *Facts, _ *record.Generation) { f.Reports = nil },
-		condition.PipelineWaits:   func(f *Facts, _ *record.Generation) { f.Pipeline = &api.Pipeline{State: "waiting"} },
-		condition.PipelineStopped: func(f *Facts, _ *record.Generation) { f.Pipeline = &api.Pipeline{State: "stopped"} },
+		condition.Paused:    func(f *Facts, _ *record.Generation) { f.Record.Paused = f.Now },
+		condition.NoProcess: func(f *Facts, _ *record.Generation) { f.Reports = nil },
+		condition.PipelineWaits: func(f *Facts, _ *record.Generation) {
+			f.Pipeline = &api.Pipeline{State: "waiting"}
+		},
+		condition.PipelineStopped: func(f *Facts, _ *record.Generation) {
+			f.Pipeline = &api.Pipeline{State: "stopped"}
+		},
 		condition.Removed: func(f *Facts, _ *record.Generation) {
 			f.Reports = nil
 			f.InConfig = false
@@ -57,7 +63,9 @@ func causes() map[condition.Kind]cause {
 			f.InvalidConfig = true
 		},
 		condition.ConfigsDiffer: func(f *Facts, _ *record.Generation) {
-			f.Reports = append(f.Reports, record.Report{Definition: record.Definition{Hash: "other"}, Paused: new(false)})
+			f.Reports = append(f.Reports, record.Report{
+				Definition: record.Definition{Hash: "other"}, Paused: new(false),
+			})
 		},
 		condition.OutdatedProcess: func(f *Facts, _ *record.Generation) {
 			f.Record.Paused = f.Now
@@ -82,7 +90,12 @@ func causes() map[condition.Kind]cause {
 func causesInGenerations() map[condition.Kind]cause {
 	reported := func(kind condition.Kind, effect condition.Effect) cause {
 		return func(f *Facts, gen *record.Generation) {
-			c := condition.Condition{Kind: kind, Effect: effect, Generation: gen.Name, Text: condition.Text{What: string(kind), Fix: "act"}}
+			c := condition.Condition{
+				Kind:       kind,
+				Effect:     effect,
+				Generation: gen.Name,
+				Text:       condition.Text{What: string(kind), Fix: "act"},
+			}
 			f.Reports = append(f.Reports, record.Report{Conditions: condition.Set{c}})
 		}
 	}
@@ -97,7 +110,9 @@ func causesInGenerations() map[condition.Kind]cause {
 			f.Own = condition.Of(gen.Name, record.NewDeleteGuardError(condition.HeldSweep, "s", "the table has shrunk"))
 		},
 		condition.DataLost: func(_ *Facts, gen *record.Generation) { gen.Outdated = "the index was deleted" },
-		condition.Rejected: func(_ *Facts, gen *record.Generation) { gen.Refused = []record.Rejection{{ID: rowData, Why: rowData}} },
+		condition.Rejected: func(_ *Facts, gen *record.Generation) {
+			gen.Refused = []record.Rejection{{ID: rowData, Why: rowData}}
+		},
 		condition.FailingTenants: func(_ *Facts, gen *record.Generation) {
 			var e record.TenantEvent
 			e.AddFailure("t1", errors.New(rowData))
@@ -117,13 +132,19 @@ func measuredCauses() map[condition.Kind]cause {
 		condition.Lag:         func(f *Facts, _ *record.Generation) { f.Store.StaleSeconds = 100 },
 		condition.HeldDeletes: func(f *Facts, _ *record.Generation) { f.Store.Reconciliation.HeldDeletes = 600 },
 		condition.Unstable:    func(f *Facts, _ *record.Generation) { f.Store.Reconciliation.Unstable = 600 },
-		condition.Damage:      func(f *Facts, _ *record.Generation) { f.Store.Damage = &api.Damage{Examples: examples} },
-		condition.Drift:       func(f *Facts, _ *record.Generation) { f.Store.Drift = &api.Drift{Recent: true, Examples: examples} },
+		condition.Damage: func(f *Facts, _ *record.Generation) {
+			f.Store.Damage = &api.Damage{Examples: examples}
+		},
+		condition.Drift: func(f *Facts, _ *record.Generation) {
+			f.Store.Drift = &api.Drift{Recent: true, Examples: examples}
+		},
 		condition.Throttled: func(f *Facts, _ *record.Generation) {
 			f.Store.Throttle = &api.Throttle{Why: api.ThrottleQueryFails + ": " + rowData}
 		},
 		condition.Differs: func(f *Facts, _ *record.Generation) {
-			f.Store.Verification = &record.Verification{Counts: record.Counts{Missing: 2, Examples: []string{rowData, "7"}}}
+			f.Store.Verification = &record.Verification{
+				Counts: record.Counts{Missing: 2, Examples: []string{rowData, "7"}},
+			}
 		},
 	}
 }
@@ -131,7 +152,8 @@ func measuredCauses() map[condition.Kind]cause {
 // excludeEachOther reports whether no store can have both kinds.
 func excludeEachOther(a, b condition.Kind) bool {
 	both := func(first, second []condition.Kind) bool {
-		return slices.Contains(first, a) && slices.Contains(second, b) || slices.Contains(first, b) && slices.Contains(second, a)
+		return slices.Contains(first, a) && slices.Contains(second, b) ||
+			slices.Contains(first, b) && slices.Contains(second, a)
 	}
 
 	absent := []condition.Kind{condition.NoProcess, condition.Removed, condition.InvalidConfig}
@@ -203,7 +225,8 @@ func TestConditions_DoNotAdviseWaitingForReindexThatIsHeld(t *testing.T) {
 	}
 
 	causes()[condition.HeldSweep](f, f.Record.Next)
-	if got := Conditions(f)[0]; got.Kind != condition.DataLost || !strings.Contains(got.Fix, "kafkasync store adopt s") {
+	got := Conditions(f)[0]
+	if got.Kind != condition.DataLost || !strings.Contains(got.Fix, "kafkasync store adopt s") {
 		t.Errorf("got %+v, want the loss, with the command that ends the reindex", got)
 	}
 }

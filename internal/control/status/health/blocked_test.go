@@ -46,10 +46,20 @@ func TestStoreError_KeepsItsOwnRiskAndClaimsNothingUnknown(t *testing.T) {
 }
 
 func TestEvaluate_ReportsStoresWithTheirWaitingPipeline(t *testing.T) {
-	shop := api.Pipeline{Name: "shop", State: "waiting", LagSeconds: 30, LastError: lastError("the publication lacks a table", "", "ALTER PUBLICATION p;")}
+	shop := api.Pipeline{
+		Name:       "shop",
+		State:      "waiting",
+		LagSeconds: 30,
+		LastError:  lastError("the publication lacks a table", "", "ALTER PUBLICATION p;"),
+	}
 	s := api.Status{Pipelines: []api.Pipeline{shop}}
 	for _, name := range []string{"a", "b"} {
-		s.Stores = append(s.Stores, api.Store{Name: name, Pipeline: "shop", LastError: api.LastErrorOf(shop.FaultOfItsStores()), Updates: record.UpdatesStopped})
+		s.Stores = append(s.Stores, api.Store{
+			Name:      name,
+			Pipeline:  "shop",
+			LastError: api.LastErrorOf(shop.FaultOfItsStores()),
+			Updates:   record.UpdatesStopped,
+		})
 	}
 
 	all := health.Evaluate(&s, time.Now()).Problems
@@ -58,25 +68,39 @@ func TestEvaluate_ReportsStoresWithTheirWaitingPipeline(t *testing.T) {
 	}
 
 	got := all[0]
-	if !slices.Equal(got.Also, []string{"store a", "store b"}) || got.Fix != "ALTER PUBLICATION p;" || !strings.Contains(got.Risk, "stores a and b are not being updated") {
+	if !slices.Equal(got.Also, []string{"store a", "store b"}) || got.Fix != "ALTER PUBLICATION p;" ||
+		!strings.Contains(got.Risk, "stores a and b are not being updated") {
 		t.Errorf("got %+v, want both stores, the risk to their documents, and the fix once", got)
 	}
 }
 
 func TestEvaluate_ReportsStoresWithTheirPausedPipeline(t *testing.T) {
-	shop := api.Pipeline{Name: "shop", State: "waiting", PausedSince: &time.Time{}, LastError: lastError("paused by an operator", "", "resume it")}
-	s := api.Status{Pipelines: []api.Pipeline{shop}, Stores: []api.Store{{Name: "a", Pipeline: "shop", LastError: api.LastErrorOf(shop.FaultOfItsStores())}}}
+	shop := api.Pipeline{
+		Name:        "shop",
+		State:       "waiting",
+		PausedSince: &time.Time{},
+		LastError:   lastError("paused by an operator", "", "resume it"),
+	}
+	s := api.Status{
+		Pipelines: []api.Pipeline{shop},
+		Stores:    []api.Store{{Name: "a", Pipeline: "shop", LastError: api.LastErrorOf(shop.FaultOfItsStores())}},
+	}
 
-	if got := health.Evaluate(&s, time.Now()); len(got.Problems) != 1 || got.Text != "Pipeline shop has been paused by an operator" {
+	got := health.Evaluate(&s, time.Now())
+	if len(got.Problems) != 1 || got.Text != "Pipeline shop has been paused by an operator" {
 		t.Errorf("got %+v, want only the pause", got)
 	}
 }
 
 func TestEvaluate_ReportsStaleStoresWithTheirLaggingPipeline(t *testing.T) {
-	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"t"}, LagSeconds: 90}}}
+	s := api.Status{
+		Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"t"}, LagSeconds: 90}},
+	}
 	for _, stage := range []api.StaleStage{api.StageLog, api.StageLog, api.StageLookup} {
 		name := string(rune('a' + len(s.Stores)))
-		s.Stores = append(s.Stores, api.Store{Name: name, Pipeline: "shop", StaleSeconds: 90, StaleBoundSeconds: 60, StaleStage: stage})
+		s.Stores = append(s.Stores, api.Store{
+			Name: name, Pipeline: "shop", StaleSeconds: 90, StaleBoundSeconds: 60, StaleStage: stage,
+		})
 	}
 
 	got := health.Evaluate(&s, time.Now()).Problems
@@ -88,7 +112,8 @@ func TestEvaluate_ReportsStaleStoresWithTheirLaggingPipeline(t *testing.T) {
 func TestStoreCost_NeverExceedsItsTimeSpan(t *testing.T) {
 	cost := &api.StoreCost{Recent: record.Cost{Changes: 0.39, Passes: 0.13, Target: 51.98}, RecentSeconds: 26}
 
-	const want = "used 2.0% of a connection to the database (changes 75%, passes 25%) and 2.0 connections to the target, on average over the last 26 s"
+	const want = "used 2.0% of a connection to the database (changes 75%, " +
+		"passes 25%) and 2.0 connections to the target, on average over the last 26 s"
 	if got := health.ProgressLinesOfStore(&api.Store{Cost: cost}); len(got) != 1 || got[0].Text != want {
 		t.Errorf("got %+v, want %q", got, want)
 	}

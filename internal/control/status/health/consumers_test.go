@@ -16,13 +16,21 @@ func TestEvaluate_NamesTopicAndFixOfConsumersLoss(t *testing.T) {
 		what, fix string
 	}{
 		{api.OffsetsGone, false, "indexer is not reading products", "start the consumer, and then resend"},
-		{api.MessagesDeleted, false, "deleted unread messages of products", "kafkasync consumer reset indexer --to earliest --yes"},
-		{api.MessagesDeleted, true, "deleted unread messages of products", "resend its rows: kafkasync consumer rebuild indexer"},
+		{
+			api.MessagesDeleted, false, "deleted unread messages of products",
+			"kafkasync consumer reset indexer --to earliest --yes",
+		},
+		{
+			api.MessagesDeleted, true, "deleted unread messages of products",
+			"resend its rows: kafkasync consumer rebuild indexer",
+		},
 		{api.PartitionTruncated, false, "lost the newest messages of products", "start the consumer, and then resend"},
 	} {
 		s := &api.Status{
-			Consumers:        []api.Consumer{{Group: "indexer", Running: true}},
-			ExpiredConsumers: []api.ExpiredConsumer{{Group: "indexer", Returned: c.returned, Cause: c.cause, Topics: []string{"products"}}},
+			Consumers: []api.Consumer{{Group: "indexer", Running: true}},
+			ExpiredConsumers: []api.ExpiredConsumer{{
+				Group: "indexer", Returned: c.returned, Cause: c.cause, Topics: []string{"products"},
+			}},
 		}
 
 		got := health.Evaluate(s, time.Now()).Problems
@@ -60,7 +68,8 @@ func TestEvaluate_ReportsIncompleteListingOnceItLasts(t *testing.T) {
 func TestEvaluate_ReportsGroupThatACLHides(t *testing.T) {
 	s := &api.Status{UncheckedConsumers: &api.UncheckedConsumers{Denied: []string{"indexer"}}}
 
-	if got := health.Evaluate(s, time.Now()).Problems; !hasProblem(got, "describe the consumer group indexer", "consumer forget indexer") {
+	got := health.Evaluate(s, time.Now()).Problems
+	if !hasProblem(got, "describe the consumer group indexer", "consumer forget indexer") {
 		t.Errorf("got %+v, want the group with a fix", got)
 	}
 }

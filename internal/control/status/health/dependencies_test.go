@@ -15,8 +15,11 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 	}
 	reconciled := func(name, reason string, delay float64) api.StoreTable {
 		advice := []source.Advice{{Fix: "ALTER " + name + "; -- more WAL"}}
-		return api.StoreTable{Name: name, Mode: api.TableReconciled, Reason: reason, DelaySeconds: &delay, Advice: advice}
+		return api.StoreTable{
+			Name: name, Mode: api.TableReconciled, Reason: reason, DelaySeconds: &delay, Advice: advice,
+		}
 	}
+
 	const tracks, reconciles = "tracks changes to ", "reconciles all documents to pick up changes to "
 	for name, tt := range map[string]struct {
 		tables []api.StoreTable
@@ -24,7 +27,9 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 	}{
 		"only the root table": {tables: []api.StoreTable{traced("a", 0)}},
 		"one reason, and no pending change": {
-			[]api.StoreTable{reconciled("b", "old", 0), traced("a", 0), reconciled("c", "old", 0), reconciled("d", "old", 0)},
+			[]api.StoreTable{
+				reconciled("b", "old", 0), traced("a", 0), reconciled("c", "old", 0), reconciled("d", "old", 0),
+			},
 			[]string{
 				tracks + "a (no lag), and updates only the affected documents",
 				reconciles + "b, c, d (changes wait for a reconciliation pass): old; " +

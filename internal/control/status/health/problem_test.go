@@ -13,7 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
-const driversWords = "127.0.0.1:25036/bootstrap: Connect to ipv4#127.0.0.1:25036 failed: Connection refused (after 0ms in state CONNECT, 1 identical error(s) suppressed)"
+const driverError = "127.0.0.1:25036/bootstrap: Connect to ipv4#127.0.0.1:25036 failed: " +
+	"Connection refused (after 0ms in state CONNECT, 1 identical error(s) suppressed)"
 
 func unreachable(risk, words string) error {
 	return &kafkasync.Fault{
@@ -22,63 +23,101 @@ func unreachable(risk, words string) error {
 	}
 }
 
-// kafkaAway returns a status in which every component waits for Kafka, each with a different error
+// kafkaDownStatus returns a status in which every component waits for Kafka, each with a different error
 // message.
-func kafkaAway() api.Status {
+func kafkaDownStatus() api.Status {
 	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).WithPrefix("node b: ")
 	return api.Status{
-		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Cluster: api.Cluster{
+			ID:     "6c1e",
+			Leader: "a",
+			Nodes:  []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}},
+		},
 		Pipelines: []api.Pipeline{
-			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: api.LastErrorOf(unreachable("", driversWords))},
-			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: api.LastErrorOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
+			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: api.LastErrorOf(unreachable("", driverError))},
+			{
+				Name:       "billing",
+				State:      "waiting",
+				LagSeconds: 30,
+				LastError: api.LastErrorOf(fmt.Errorf("opening the sink: %w",
+					unreachable("", "context deadline exceeded"))),
+			},
 		},
 		Delays: []api.Delay{{Topic: "products", DelayMS: 300000, LastError: late}},
-		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: api.LastErrorOf(unreachable("", "timed out"))}},
+		Stores: []api.Store{{
+			Name:      "search",
+			Table:     "public.products",
+			State:     api.StoreWaiting,
+			Processes: 1,
+			LastError: api.LastErrorOf(unreachable("", "timed out")),
+		}},
 	}
 }
 
 func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 	fault := func(what string) error { return &kafkasync.Fault{What: what, Fix: "mend it"} }
 	during := func(operation string, err error) error { return fmt.Errorf("%s: %w", operation, err) }
-	of, refused := api.LastErrorOf, &kafkasync.Fault{What: "the server refuses the password of role cdc", Err: errors.New("FATAL"), Fix: "set it"}
+	of := api.LastErrorOf
+	refused := &kafkasync.Fault{
+		What: "the server refuses the password of role cdc", Err: errors.New("FATAL"), Fix: "set it",
+	}
+
 	for _, tt := range []struct {
 		err              api.LastError
 		headline, detail string
 	}{
-		{of(unreachable("", driversWords)), "Kafka at 127.0.0.1:25036 is unreachable", driversWords},
+		{of(unreachable("", driverError)), "Kafka at 127.0.0.1:25036 is unreachable", driverError},
 		{
 			of(during("opening the log", during("connecting", refused))).WithPrefix("node a: "),
 			"the server refuses the password of role cdc", "node a: opening the log: connecting: FATAL",
 		},
-		{of(during("reading the log", errors.New("read tcp 10.0.0.1:5432: connection reset"))), "reading the log failed", "read tcp 10.0.0.1:5432: connection reset"},
-		{of(during("the first step of the load", fault("the table is gone"))), "the table is gone", "the first step of the load"},
+		{
+			of(during("reading the log", errors.New("read tcp 10.0.0.1:5432: connection reset"))),
+			"reading the log failed", "read tcp 10.0.0.1:5432: connection reset",
+		},
+		{
+			of(during("the first step of the load", fault("the table is gone"))),
+			"the table is gone", "the first step of the load",
+		},
 		// Only a fault's fields divide its text.
 		{of(errors.New("ERROR: out of memory: 53200")), "ERROR: out of memory: 53200", ""},
 		{of(fault("something is wrong under stores: in the file")), "something is wrong under stores: in the file", ""},
-		{of(during("inspecting the tables of touches", fault("t has publish: false"))), "t has publish: false", "inspecting the tables of touches"},
+		{
+			of(during("inspecting the tables of touches", fault("t has publish: false"))),
+			"t has publish: false", "inspecting the tables of touches",
+		},
 		{of(errors.New("closing")), "closing", ""},
 		// Earlier releases send neither the operation nor the cause.
-		{api.LastError{Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"}}, "opening the log: the slot is gone", ""},
+		{
+			api.LastError{
+				Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"},
+			},
+			"opening the log: the slot is gone", "",
+		},
 		{api.LastError{Error: "the slot is gone: 42704"}, "the slot is gone: 42704", ""},
 	} {
 		var sent api.LastError
 		if text, err := json.Marshal(tt.err); err != nil || json.Unmarshal(text, &sent) != nil {
 			t.Fatalf("got %s and %v, want JSON", text, err)
 		}
+
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: sent}}}
-		if got := health.Evaluate(&s, time.Now()); got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
+		got := health.Evaluate(&s, time.Now())
+		if got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
 	}
 }
 
 func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
-	s := kafkaAway()
+	s := kafkaDownStatus()
 	all := health.Evaluate(&s, time.Now()).Problems
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
-	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (due 5m after each change)"}
+
+	got := all[0]
+	also := []string{"pipeline billing", "store search", "the delay messages (due 5m after each change)"}
 	const risk = "the documents of store search may not be updated until this is fixed; delay messages come late"
 	if !slices.Equal(got.Also, also) || got.Risk != risk || got.Fix != s.Pipelines[0].Fault.Fix {
 		t.Errorf("got %+v, want it also for %q, with every risk, and the fix once", got, also)
@@ -86,24 +125,39 @@ func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 }
 
 func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing.T) {
-	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
+	const what = `t has no column "a", which its rule (match: t) needs`
+	const fix = "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
-		Name: "shop", State: "stopped", LastError: api.LastErrorOf(fmt.Errorf("choosing the columns of t: %w", &kafkasync.Fault{What: what, Fix: fix})),
-		Uncovered: []api.UncapturedTable{api.NewUncapturedTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
+		Name: "shop", State: "stopped",
+		LastError: api.LastErrorOf(fmt.Errorf("choosing the columns of t: %w", &kafkasync.Fault{What: what, Fix: fix})),
+		Uncovered: []api.UncapturedTable{
+			api.NewUncapturedTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"}),
+		},
 	}}}
-	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
+
+	got := health.Evaluate(&s, time.Now()).Problems
+	if len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
 	}
 }
 
 func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 	warned := func(name, fix string) api.Store {
-		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
+		return api.Store{
+			Name:     name,
+			Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}},
+		}
 	}
 	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
-	if got := health.StoreProblems(&api.Status{Stores: []api.Store{warned("a", one), warned("b", other), warned("c", one)}}); len(got) != 1 || got[0].Fix != one+"\n"+other {
+	got := health.StoreProblems(&api.Status{
+		Stores: []api.Store{warned("a", one), warned("b", other), warned("c", one)},
+	})
+	if len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
+}
+
+func TestProblem_KeepsNodesApart(t *testing.T) {
 	silent := lastError("it does not respond", "", "start it")
 	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: silent}, {ID: "c", LastError: silent}}}}
 	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 2 {
@@ -113,8 +167,10 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 
 func TestEvaluate_ReportsLostDelayMessagesUntilAcknowledged(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
-		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
-		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
+		0: "12 delay messages (due 5m after each change) could not be sent, " +
+			"because Kafka had already deleted the original messages",
+		9: "3 delay messages (due 5m after each change) could not be sent, " +
+			"because Kafka had already deleted the original messages",
 		12: "All is well: pipeline shop publishes every change",
 	} {
 		s := api.Status{

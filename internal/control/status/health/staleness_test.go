@@ -31,19 +31,24 @@ func TestVerdict_SaysInSyncOnlyWithEvidence(t *testing.T) {
 			"New changes are being published, but the staleness of film is not known yet", 0,
 		},
 		{
-			"inconclusive spot checks", `"stale_seconds": 30, "stale_bound_seconds": 60, "spot_checks": {"inconclusive": true}`,
+			"inconclusive spot checks",
+			`"stale_seconds": 30, "stale_bound_seconds": 60, "spot_checks": {"inconclusive": true}`,
 			"New changes are being published, but spot checks have not confirmed the documents of film yet", 0,
 		},
 		{"an earlier release", `"behind_seconds": 0`, well, 0},
 		{"an earlier release with a lag", `"behind_seconds": 75`, "Store film is 1.2 min behind (bound: 1.0 min)", 1},
 	} {
-		status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.film"}}}}
-		if err := json.Unmarshal([]byte(`[{"name": "film", "state": "following", `+tt.fields+`}]`), &status.Stores); err != nil {
+		status := api.Status{
+			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.film"}}},
+		}
+		err := json.Unmarshal([]byte(`[{"name": "film", "state": "following", `+tt.fields+`}]`), &status.Stores)
+		if err != nil {
 			t.Fatal(err)
 		}
 
 		if got := health.Evaluate(&status, time.Now()); got.Text != tt.want || len(got.Problems) != tt.problems {
-			t.Errorf("%s: got %q with %d problems, want %q with %d", tt.name, got.Text, len(got.Problems), tt.want, tt.problems)
+			t.Errorf("%s: got %q with %d problems, want %q with %d",
+				tt.name, got.Text, len(got.Problems), tt.want, tt.problems)
 		}
 		if got := status.Stores[0].StaleSeconds; !strings.Contains(tt.fields, "stale_seconds") && got != -1 {
 			t.Errorf("%s: got a staleness of %v, want -1", tt.name, got)

@@ -26,6 +26,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		return []api.Pipeline{p}
 	}
 	well := []api.Pipeline{shop}
+
 	tests := []struct {
 		name     string
 		status   api.Status
@@ -33,20 +34,40 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		problems int
 		grave    bool
 	}{
-		{"one pipeline streams", api.Status{Pipelines: well}, "All is well: pipeline shop publishes every change", 0, false},
-		{"several do", api.Status{Pipelines: []api.Pipeline{shop, shop}}, "All is well: 2 pipelines publish every change", 0, false},
-		{"one starts", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}}, "Pipeline shop is starting", 0, false},
+		{
+			"one pipeline streams",
+			api.Status{Pipelines: well},
+			"All is well: pipeline shop publishes every change", 0, false,
+		},
+		{
+			"several do",
+			api.Status{Pipelines: []api.Pipeline{shop, shop}},
+			"All is well: 2 pipelines publish every change", 0, false,
+		},
+		{
+			"one starts",
+			api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}},
+			"Pipeline shop is starting", 0, false,
+		},
 		{
 			"the gravest is first", api.Status{
-				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", LastError: lastError("it does not respond", "", "start it")}}},
+				Cluster: api.Cluster{
+					Leader: "a",
+					Nodes:  []api.Node{{ID: "b", LastError: lastError("it does not respond", "", "start it")}},
+				},
 				Pipelines: with(func(p *api.Pipeline) {
-					p.State, p.LastError = "stopped", lastError("the slot is gone", "changes", "kafkasync recover shop")
+					p.State = "stopped"
+					p.LastError = lastError("the slot is gone", "changes", "kafkasync recover shop")
 				}),
 			}, "Pipeline shop has stopped: the slot is gone | kafkasync recover shop", 2, true,
 		},
 		{
 			"a node of an earlier release",
-			api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: mend it"}}}}},
+			api.Status{
+				Cluster: api.Cluster{
+					Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: mend it"}}},
+				},
+			},
 			"Node b is odd; to fix: mend it", 1, false,
 		},
 		{
@@ -57,28 +78,40 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"a wait of seconds", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.State, p.LagSeconds, p.LastError = "waiting", 2, lastError("Kafka is busy", "", "")
-			})}, "Pipeline shop is waiting: Kafka is busy | wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
+				p.State = "waiting"
+				p.LagSeconds = 2
+				p.LastError = lastError("Kafka is busy", "", "")
+			})}, "Pipeline shop is waiting: Kafka is busy | wait: kafkasync retries automatically\n" +
+				"if the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
 		},
 		{
 			"a backlog that shrinks", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.CatchUpSeconds = 7200, &soon
-			})}, "Pipeline shop is 2.0 h behind its database | wait: the pipeline will catch up in about 5.0 min", 1, false,
+			})},
+			"Pipeline shop is 2.0 h behind its database | wait: the pipeline will catch up in about 5.0 min", 1, false,
 		},
 		{
 			"a lagging replica", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.ReplicaLagSeconds = 7201, 7200
 			})}, "Pipeline shop reads from a replica that is 2.0 h behind its primary | " +
-				"find out why the replica lags (see SHOW REPLICA STATUS), or point the source URL at the primary", 1, false,
+				"find out why the replica lags (see SHOW REPLICA STATUS), or point the source URL at the primary",
+			1, false,
 		},
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
-			})}, "Table public.notes of pipeline shop is not fully published: public.notes has no primary key | ALTER TABLE", 1, false,
+				p.Uncovered = []api.UncapturedTable{
+					api.NewUncapturedTable("public.notes", &kafkasync.Fault{
+						What: "public.notes has no primary key", Fix: "ALTER TABLE",
+					}),
+				}
+			})}, "Table public.notes of pipeline shop is not fully published: " +
+				"public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
 			"a paused pipeline", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.State, p.PausedSince, p.LastError = "waiting", &now, lastError("paused by an operator since today", "", "resume it")
+				p.State = "waiting"
+				p.PausedSince = &now
+				p.LastError = lastError("paused by an operator since today", "", "resume it")
 			})}, "Pipeline shop has been paused by an operator since today | resume it", 1, false,
 		},
 		{
@@ -86,31 +119,53 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				p.Uncovered = []api.UncapturedTable{
 					api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					api.NewUncapturedTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
-					api.NewUncapturedTable("a", errors.New("it is published, and covered once a transaction has ended")),
+					api.NewUncapturedTable("a",
+						errors.New("it is published, and covered once a transaction has ended")),
 				}
-			})}, "2 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 2, false,
+			})}, "2 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\n" +
+				"ADD c; -- as a superuser", 2, false,
 		},
 		{
 			"many tables that need different statements", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"})}
+				p.Uncovered = []api.UncapturedTable{
+					api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"}),
+				}
 				for range 2 {
 					for i := range 21 {
-						p.Uncovered = append(p.Uncovered, api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
+						p.Uncovered = append(p.Uncovered,
+							api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
 			})}, "43 tables of pipeline shop are not fully published: for example: a: no right | " +
-				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which will be listed once you have run the statements above", 1, false,
+				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n" +
+				"-- and 2 more, which will be listed once you have run the statements above",
+			1, false,
 		},
 		{
 			"no table at all",
 			api.Status{Pipelines: with(func(p *api.Pipeline) { p.Tables = nil })},
-			"Pipeline shop publishes nothing: no table matches the pipeline's table rules, or the database user lacks the privileges to see the tables | kafkasync check", 1, false,
+			"Pipeline shop publishes nothing: no table matches the pipeline's table rules, " +
+				"or the database user lacks the privileges to see the tables | kafkasync check",
+			1, false,
 		},
 		{
 			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
-				{ID: 1, Pipeline: "shop", Table: "t", State: "running", LastError: lastError("no right to read t", "", "GRANT t;")},
-				{ID: 2, Pipeline: "shop", Table: "u", State: "running", LastError: lastError("no right to read u", "", "GRANT u;")},
-			}}, "2 backfills of pipeline shop are waiting: for example, the backfill of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
+				{
+					ID:        1,
+					Pipeline:  "shop",
+					Table:     "t",
+					State:     "running",
+					LastError: lastError("no right to read t", "", "GRANT t;"),
+				},
+				{
+					ID:        2,
+					Pipeline:  "shop",
+					Table:     "u",
+					State:     "running",
+					LastError: lastError("no right to read u", "", "GRANT u;"),
+				},
+			}}, "2 backfills of pipeline shop are waiting: for example, the backfill of t: " +
+				"no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
 			"a topic that its table has left", api.Status{Pipelines: well, Delays: []api.Delay{
@@ -118,7 +173,9 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
-			}}, "Consumers of topic old get no new messages: the table was renamed, dropped or routed to a different topic | if the table was renamed, switch the consumers to the table's new topic, " +
+			}}, "Consumers of topic old get no new messages: the table was renamed, " +
+				"dropped or routed to a different topic | if the table was renamed, " +
+				"switch the consumers to the table's new topic, " +
 				"or set 'topic: old' in the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
@@ -135,37 +192,65 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"rows from before the start that nobody asked for", api.Status{Pipelines: well, Gaps: []api.Gap{
-				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot, Fix: "kafkasync backfill start shop --table t"},
+				{
+					Pipeline: "shop",
+					Table:    "t",
+					Cause:    source.CauseInitialSnapshot,
+					Fix:      "kafkasync backfill start shop --table t",
+				},
 			}}, "All is well: pipeline shop publishes every change", 0, false,
 		},
 		{
 			"gaps that nobody closes", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Fix: "start t"},
 				{Pipeline: "shop", Table: "u", Cause: "a lost slot", Fix: "start u"},
-			}}, "Changes to 2 tables of pipeline shop were not published: a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
+			}}, "Changes to 2 tables of pipeline shop were not published: " +
+				"a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
 		},
 		{
-			"a backfill that failed, and one that another has replaced", api.Status{Pipelines: well, Backfills: []api.Backfill{
+			"a backfill that failed, and one that another has replaced",
+			api.Status{Pipelines: well, Backfills: []api.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "failed", LastError: lastError("no", "", ""), Ended: &now},
 				{ID: 2, Pipeline: "shop", Table: "t", State: "done", Ended: &now},
-				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", LastError: lastError("old", "", ""), Ended: &yesterday},
-				{ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch", LastError: lastError("no index", "", ""), Ended: &earlier},
-				{ID: 4, Pipeline: "shop", Table: "v", State: "failed", LastError: lastError("a column is missing", "", ""), Ended: &now},
-			}}, "Backfill 4 of v has failed: a column is missing | to acknowledge the failure: kafkasync backfill cancel 4", 1, false,
+				{
+					ID:        3,
+					Pipeline:  "shop",
+					Table:     "u",
+					State:     "failed",
+					LastError: lastError("old", "", ""),
+					Ended:     &yesterday,
+				},
+				{
+					ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch",
+					LastError: lastError("no index", "", ""), Ended: &earlier,
+				},
+				{
+					ID:        4,
+					Pipeline:  "shop",
+					Table:     "v",
+					State:     "failed",
+					LastError: lastError("a column is missing", "", ""),
+					Ended:     &now,
+				},
+			}}, "Backfill 4 of v has failed: a column is missing | to acknowledge the failure: " +
+				"kafkasync backfill cancel 4", 1, false,
 		},
 		{
 			"consumers that stand still", api.Status{Pipelines: well, Consumers: []api.Consumer{
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
-			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\nif the consumer is no longer needed, delete its consumer group, " +
+			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\n" +
+				"if the consumer is no longer needed, delete its consumer group, " +
 				"and run: kafkasync consumer forget indexer", 1, false,
 		},
 		{
 			"a consumer whose offsets have expired",
 			api.Status{Pipelines: well, ExpiredConsumers: []api.ExpiredConsumer{{Group: "indexer"}}},
-			"Consumer indexer is not running, and Kafka no longer has its offsets: they expire after offsets.retention.minutes | " +
-				"start the consumer, and then resend its rows: kafkasync consumer rebuild indexer\nif the consumer is no longer needed: kafkasync consumer forget indexer",
+			"Consumer indexer is not running, and Kafka no longer has its offsets: " +
+				"they expire after offsets.retention.minutes | " +
+				"start the consumer, and then resend its rows: kafkasync consumer rebuild indexer\n" +
+				"if the consumer is no longer needed: kafkasync consumer forget indexer",
 			1, false,
 		},
 		{
@@ -173,7 +258,8 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			api.Status{Pipelines: well, ExpiredConsumers: []api.ExpiredConsumer{{Group: "my indexer", Returned: true}}},
 			"Consumer my indexer may have missed changes: it has started again after Kafka had lost its offsets: " +
 				"they expire after offsets.retention.minutes | resend its rows: " +
-				"kafkasync consumer rebuild 'my indexer'\nif the consumer needs no resend: kafkasync consumer forget 'my indexer'",
+				"kafkasync consumer rebuild 'my indexer'\n" +
+				"if the consumer needs no resend: kafkasync consumer forget 'my indexer'",
 			1, false,
 		},
 		{
@@ -183,16 +269,20 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			}}, "The delay messages of a (due 5m after each change) are blocked: no right | allow it", 1, false,
 		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got := health.Evaluate(&tt.status, now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
 				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
-				text, grave = strings.TrimSuffix(text+" | "+got.Problems[0].Fix, " | "), got.Problems[0].Grave
+				text = strings.TrimSuffix(text+" | "+got.Problems[0].Fix, " | ")
+				grave = got.Problems[0].Grave
 			}
+
 			if text != tt.want || len(got.Problems) != tt.problems || grave != tt.grave {
-				t.Errorf("got %q, %d problems, grave %t; want %q, %d, %t", text, len(got.Problems), grave, tt.want, tt.problems, tt.grave)
+				t.Errorf("got %q, %d problems, grave %t; want %q, %d, %t",
+					text, len(got.Problems), grave, tt.want, tt.problems, tt.grave)
 			}
 		})
 	}
@@ -203,9 +293,19 @@ func lastError(what, risk, fix string) api.LastError {
 }
 
 func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.T) {
-	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
-	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
-	if got := health.Evaluate(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
+	refused := kafkasync.Fault{
+		What: "subject products-value does not take the schema", Fix: "give the rule another topic",
+	}
+	status := api.Status{
+		Pipelines: []api.Pipeline{{
+			Name:           "shop",
+			State:          "streaming",
+			Tables:         []string{"public.products"},
+			RefusedSchemas: []kafkasync.Fault{refused},
+		}},
+	}
+	got := health.Evaluate(&status, time.Now()).Problems
+	if len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
 		t.Errorf("got %+v, want the refusal with its fix", got)
 	}
 }
