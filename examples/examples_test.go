@@ -35,42 +35,54 @@ type sqliteExample struct {
 func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	tier.Set(t, tier.Examples)
 	w := newFixture(t)
-	python, modules := packages(t)
+	python, modules := installPackages(t)
 	dir := t.TempDir()
 	index := filepath.Join(dir, "index")
-	entries := w.redis(t)
+	entries := w.startRedis(t)
 	sqliteExamples := []*sqliteExample{
-		{name: "python", line: []string{python, absolute(t, "python/consumer.py")}},
+		{name: "python", line: []string{python, absPath(t, "python/consumer.py")}},
 		{name: "node", line: []string{"node", filepath.Join(modules, "consumer.js")}},
-		{name: "ruby", line: []string{"ruby", "-W0", "-I", absolute(t, "testdata/ruby"), absolute(t, "ruby/consumer.rb")}},
+		{
+			name: "ruby",
+			line: []string{"ruby", "-W0", "-I", absPath(t, "testdata/ruby"), absPath(t, "ruby/consumer.rb")},
+		},
 	}
 
 	w.exec(t, insertSome, 2000)
-	searchindex := w.example(t, "searchindex", 1, index, filepath.Join(w.bin, "searchindex"))
+	searchindex := w.startExample(t, "searchindex", 1, index, filepath.Join(w.bin, "searchindex"))
 	for _, f := range sqliteExamples {
 		f.store = filepath.Join(dir, f.name+".db")
-		f.running = w.example(t, f.name, 0, f.store, f.line...)
+		f.running = w.startExample(t, f.name, 0, f.store, f.line...)
 	}
-	cache := w.example(t, "cache", 1, entries.Options().Addr, filepath.Join(w.bin, "cache"))
+	cache := w.startExample(t, "cache", 1, entries.Options().Addr, filepath.Join(w.bin, "cache"))
 
 	seed := rand.Uint64()
 	t.Logf("the seed is %d", seed)
-	w.runLoad(t, seed, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0", "UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")
-	w.read(t, cache)
-	// so that every store holds rows that the truncate must remove
+	w.runLoad(t, seed,
+		"UPDATE products SET price = price * 0.9",
+		"DELETE FROM products WHERE id % 10 = 0",
+		"UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")
+	w.fillCache(t, cache)
+
+	// Every store must hold rows for the truncate to remove.
 	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 	w.exec(t, "TRUNCATE products")
 	w.exec(t, insertSome, 3000)
+
 	// Read only after the truncate is handled: it has no delay message to evict a row that a reader
 	// puts back.
 	w.awaitConsumed(t, "cache")
 	reading := make(chan struct{})
 	go func() {
 		defer close(reading)
-		w.read(t, cache)
+		w.fillCache(t, cache)
 	}()
-	w.runLoad(t, seed+1, "UPDATE products SET name = name || ' new' WHERE id % 2 = 0", "UPDATE products SET price = price + 0.05", "DELETE FROM products WHERE id % 10 = 0")
+	w.runLoad(t, seed+1,
+		"UPDATE products SET name = name || ' new' WHERE id % 2 = 0",
+		"UPDATE products SET price = price + 0.05",
+		"DELETE FROM products WHERE id % 10 = 0")
 	<-reading
+
 	w.exec(t, "INSERT INTO products (name, price) VALUES ('umbrella', 1)")
 	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 	w.changeRelated(t)
@@ -78,11 +90,11 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	for _, f := range sqliteExamples {
 		w.terminate(t, f.running)
 		plantStaleRow(t, python, f.store)
-		f.running = w.example(t, f.name, 0, f.store, f.line...)
+		f.running = w.startExample(t, f.name, 0, f.store, f.line...)
 	}
 	w.backfill(t)
 	w.backfill(t, "--for", "somebody")
-	foreign := w.sweep(t, "somebody")
+	foreign := w.awaitSweep(t, "somebody")
 	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 
 	w.checkSearch(t, searchindex, "umbrella")
@@ -90,24 +102,27 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 		_, body, err := get(t.Context(), "http://"+searchindex.Addr()+"/categories?q=rain")
 		return problem(err, strings.Count(string(body), `"`) == 2, "got the categories %s, want one", body)
 	})
+
 	w.terminate(t, searchindex) // the test compares the index that it leaves on disk
 	want := w.table(t)
 	if len(want) < 1000 {
-		t.Errorf("the table has %d rows, want enough to compare", len(want))
+		t.Errorf("got %d rows in the table, want enough to compare", len(want))
 	}
-	if wrong := differences(w.documents(t), indexed(t, filepath.Join(index, "products"))); wrong != "" {
+	if wrong := differences(w.documents(t), readIndex(t, filepath.Join(index, "products"))); wrong != "" {
 		t.Errorf("searchindex: %s", wrong)
 	}
+
 	for _, f := range sqliteExamples {
 		w.terminate(t, f.running)
-		got, newest := stored(t, python, f.store)
+		got, newest := readSQLite(t, python, f.store)
 		if wrong := differences(want, got); wrong != "" {
 			t.Errorf("%s: %s", f.name, wrong)
 		}
 		if newest >= 2*foreign.Seq {
-			t.Errorf("%s: took what is for another consumer", f.name)
+			t.Errorf("%s: got the version %d, want the backfill for another consumer ignored", f.name, newest)
 		}
 	}
+
 	w.checkCacheEviction(t, cache, entries)
 	w.terminate(t, cache)
 }
@@ -119,7 +134,8 @@ func (w *fixture) changeRelated(t *testing.T) {
 	for _, sql := range []string{
 		"UPDATE products SET category_id = id % 5",
 		"INSERT INTO categories SELECT n, 'category ' || n FROM generate_series(0, 4) n",
-		"INSERT INTO variants (product_id, name) SELECT id, 'size ' || n FROM products, generate_series(1, 1 + id % 3) n",
+		"INSERT INTO variants (product_id, name) " +
+			"SELECT id, 'size ' || n FROM products, generate_series(1, 1 + id % 3) n",
 		"UPDATE variants SET product_id = product_id + 1 WHERE id % 10 = 0",
 		"DELETE FROM variants WHERE id % 10 = 1",
 		"UPDATE categories SET name = 'rain' WHERE id = (SELECT category_id FROM products WHERE name = 'umbrella')",
@@ -131,25 +147,30 @@ func (w *fixture) changeRelated(t *testing.T) {
 	w.awaitConsumed(t, "searchindex")
 }
 
-// packages installs the dependencies of the examples in other languages. It returns the Python
-// interpreter and the directory of the Node script.
-func packages(t *testing.T) (python, modules string) {
+// installPackages installs the dependencies of the examples in other languages. It returns the
+// Python interpreter and the directory of the Node script.
+func installPackages(t *testing.T) (python, modules string) {
 	t.Helper()
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)
 	}
-	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-python", content(t, "python/requirements.txt"))
+
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-python",
+		readFile(t, "python/requirements.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	installed, err := devstack.InstallNodePackages(t.Context(), t.Output(), "example-node", content(t, "node/package.json"), content(t, "node/package-lock.json"))
+
+	installed, err := devstack.InstallNodePackages(t.Context(), t.Output(), "example-node",
+		readFile(t, "node/package.json"), readFile(t, "node/package-lock.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Node resolves packages relative to the script's real path.
 	modules = t.TempDir()
 	for _, name := range []string{"consumer.js", "package.json"} {
-		if err := os.WriteFile(filepath.Join(modules, name), content(t, "node/"+name), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(modules, name), readFile(t, "node/"+name), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,7 +180,7 @@ func packages(t *testing.T) (python, modules string) {
 	return python, modules
 }
 
-func content(t *testing.T, path string) []byte {
+func readFile(t *testing.T, path string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -168,7 +189,7 @@ func content(t *testing.T, path string) []byte {
 	return text
 }
 
-func absolute(t *testing.T, path string) string {
+func absPath(t *testing.T, path string) string {
 	t.Helper()
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -177,8 +198,8 @@ func absolute(t *testing.T, path string) string {
 	return path
 }
 
-// redis starts a Redis and returns a client for it.
-func (w *fixture) redis(t *testing.T) *redis.Client {
+// startRedis starts a Redis and returns a client for it.
+func (w *fixture) startRedis(t *testing.T) *redis.Client {
 	t.Helper()
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRedis); err != nil {
 		t.Fatal(err)
@@ -190,6 +211,7 @@ func (w *fixture) redis(t *testing.T) *redis.Client {
 		defer client.Close()
 		return client.Ping(ctx).Err() == nil
 	})
+
 	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	t.Cleanup(func() {
 		if err := client.Close(); err != nil {
@@ -199,15 +221,17 @@ func (w *fixture) redis(t *testing.T) *redis.Client {
 	return client
 }
 
-// read requests some products, which puts them in the cache.
-func (w *fixture) read(t *testing.T, cache *devstack.Program) {
+// fillCache requests some products, which puts them in the cache.
+func (w *fixture) fillCache(t *testing.T, cache *devstack.Program) {
 	t.Helper()
 	var ids []int64
-	if err := w.primary.QueryRow(t.Context(), "SELECT array_agg(id) FROM (SELECT id FROM products LIMIT 500) few").Scan(&ids); err != nil {
+	const query = "SELECT array_agg(id) FROM (SELECT id FROM products LIMIT 500) few"
+	if err := w.primary.QueryRow(t.Context(), query).Scan(&ids); err != nil {
 		t.Error(err)
 	}
 	for _, id := range ids {
-		if code, body, err := get(t.Context(), fmt.Sprintf("http://%s/products/%d", cache.Addr(), id)); err != nil || code >= 500 {
+		code, body, err := get(t.Context(), fmt.Sprintf("http://%s/products/%d", cache.Addr(), id))
+		if err != nil || code >= 500 {
 			t.Errorf("product %d: got %d, %s (%v)", id, code, body, err)
 		}
 	}
@@ -220,6 +244,7 @@ func (w *fixture) checkSearch(t *testing.T, searchindex *devstack.Program, word 
 	if err := w.primary.QueryRow(t.Context(), "SELECT id FROM products WHERE name = $1", word).Scan(&want); err != nil {
 		t.Fatal(err)
 	}
+
 	_, body, err := get(t.Context(), "http://"+searchindex.Addr()+"/?q="+word)
 	if err != nil {
 		t.Fatal(err)
@@ -238,19 +263,24 @@ func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entr
 	if err := w.primary.QueryRow(t.Context(), "SELECT max(id) FROM products").Scan(&id); err != nil {
 		t.Fatal(err)
 	}
-	page, key := fmt.Sprintf("http://%s/products/%d", cache.Addr(), id), fmt.Sprintf("product:%d", id)
+
+	page := fmt.Sprintf("http://%s/products/%d", cache.Addr(), id)
+	key := fmt.Sprintf("product:%d", id)
+
 	var old []byte
 	w.eventually(t, func() string {
 		var err error
 		if _, old, err = get(t.Context(), page); err != nil {
 			t.Fatal(err)
 		}
+
 		began := time.Now()
 		w.exec(t, "UPDATE products SET name = name || ' again' WHERE id = $1", id)
 		w.eventually(t, func() string {
 			n, err := entries.Exists(t.Context(), key).Result()
-			return problem(err, n == 0, "%s was changed and is still in the cache", key)
+			return problem(err, n == 0, "got %s in the cache after its change, want it evicted", key)
 		})
+
 		// Act as a slow reader that loaded the row before the change.
 		if err := entries.Set(t.Context(), key, old, 0).Err(); err != nil {
 			t.Fatal(err)
@@ -258,18 +288,21 @@ func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entr
 		// On a stalled machine the write may come after the delay message. The attempt is then
 		// repeated with another change.
 		took := time.Since(began)
-		return problem(nil, took < delay, "the old row was back %s after the change, want it before the delay message", took)
+		return problem(nil, took < delay,
+			"got the old row back %s after the change, want it before the delay message", took)
 	})
+
 	w.eventually(t, func() string {
 		_, body, err := get(t.Context(), page)
-		return problem(err, string(body) != string(old), "the cache answers with %s, which is old", body)
+		return problem(err, string(body) != string(old), "got the old row %s from the cache, want the new one", body)
 	})
-	w.read(t, cache)
+
+	w.fillCache(t, cache)
 	w.eventually(t, func() string {
-		wrong, count := w.outdated(t.Context(), entries)
+		wrong, count := w.findStaleEntry(t.Context(), entries)
 		if count < 400 { // delay messages have just evicted the others
-			w.read(t, cache)
-			return fmt.Sprintf("the cache has %d entries, want some that can be wrong", count)
+			w.fillCache(t, cache)
+			return fmt.Sprintf("got %d cache entries, want at least 400 to compare", count)
 		}
 		return wrong
 	})

@@ -45,22 +45,29 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &fixture{bin: t.TempDir(), url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
+	w := &fixture{
+		bin:     t.TempDir(),
+		url:     devtest.Database(t),
+		brokers: devtest.Kafka(t).Brokers(),
+		topic:   devtest.Topic(t),
+	}
 	build(t, "..", w.bin, "./cmd/kafkasync")
 	build(t, ".", w.bin, "./searchindex", "./cache")
+
 	var err error
 	if w.primary, err = pgxpool.New(t.Context(), w.url); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.primary.Close)
-	w.exec(t, string(block(t, "sql")))
+	w.exec(t, string(readmeBlock(t, "sql")))
+
 	w.address = w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
 		w.config = w.writeConfig(t, dir, ports[0])
 		return []string{filepath.Join(w.bin, "kafkasync"), "run", "-c", w.config}
-	}, answers("/healthz")).Addr()
+	}, respondsAt("/healthz")).Addr()
 	w.eventually(t, func() string {
 		state, err := w.state(t.Context())
-		return problem(err, state == "streaming", "the pipeline is %s", state)
+		return problem(err, state == "streaming", "got the state %s, want streaming", state)
 	})
 	return w
 }
@@ -70,7 +77,8 @@ func build(t *testing.T, module, dir string, packages ...string) {
 	t.Helper()
 	tier.Claim(t, "binaries")
 
-	cmd := exec.CommandContext(t.Context(), "go", append([]string{"-C", module, "build", "-o", dir + "/"}, packages...)...)
+	args := append([]string{"-C", module, "build", "-o", dir + "/"}, packages...)
+	cmd := exec.CommandContext(t.Context(), "go", args...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building %s: %v\n%s", packages, err, out)
 	}
@@ -80,8 +88,11 @@ func build(t *testing.T, module, dir string, packages ...string) {
 func (w *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
-	rules := strings.Replace(string(block(t, "yaml")), "- match: public.products\n", fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
-	rules = strings.Replace(rules, "- match: public.categories\n", "- match: public.categories\n        topic: "+w.topic+"-categories\n", 1)
+	rules := strings.Replace(string(readmeBlock(t, "yaml")), "- match: public.products\n",
+		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
+	rules = strings.Replace(rules, "- match: public.categories\n",
+		"- match: public.categories\n        topic: "+w.topic+"-categories\n", 1)
+
 	text := fmt.Sprintf(`
 name: examples
 data_dir: %s
@@ -100,10 +111,10 @@ pipelines:
 	return path
 }
 
-// block returns the README's first code block in a language, so that the README is tested.
-func block(t *testing.T, language string) []byte {
+// readmeBlock returns the README's first code block in a language, so that the README is tested.
+func readmeBlock(t *testing.T, language string) []byte {
 	t.Helper()
-	_, after, _ := bytes.Cut(content(t, "README.md"), []byte("```"+language+"\n"))
+	_, after, _ := bytes.Cut(readFile(t, "README.md"), []byte("```"+language+"\n"))
 	text, _, found := bytes.Cut(after, []byte("```"))
 	if !found {
 		t.Fatalf("the README has no block of %s", language)
@@ -112,7 +123,10 @@ func block(t *testing.T, language string) []byte {
 }
 
 // run starts a program, which ends with the test.
-func (w *fixture) run(t *testing.T, name string, ports int, line func(dir string, ports []int) []string, ready func(context.Context, []int) bool) *devstack.Program {
+func (w *fixture) run(
+	t *testing.T, name string, ports int,
+	line func(dir string, ports []int) []string, ready func(context.Context, []int) bool,
+) *devstack.Program {
 	t.Helper()
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: name, Names: []string{name}, Ports: ports, Ready: ready,
@@ -121,6 +135,7 @@ func (w *fixture) run(t *testing.T, name string, ports int, line func(dir string
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := started.All[0]
 	w.programs = append(w.programs, p)
 	t.Cleanup(func() {
@@ -134,22 +149,25 @@ func (w *fixture) run(t *testing.T, name string, ports int, line func(dir string
 	return p
 }
 
-// example starts one of the examples, as its README says.
-func (w *fixture) example(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
+// startExample starts one of the examples, as its README says.
+func (w *fixture) startExample(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
 	t.Helper()
 	return w.run(t, name, ports, func(_ string, ports []int) []string {
-		env := []string{"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic, "CATEGORIES_TOPIC=" + w.topic + "-categories", "GROUP=" + name, "STORE=" + store}
+		env := []string{
+			"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic,
+			"CATEGORIES_TOPIC=" + w.topic + "-categories", "GROUP=" + name, "STORE=" + store,
+		}
 		for _, port := range ports {
 			env = append(env, fmt.Sprintf("LISTEN=127.0.0.1:%d", port))
 		}
 		return append(env, line...)
 	}, func(ctx context.Context, listening []int) bool {
-		return len(listening) == 0 || answers("/")(ctx, listening)
+		return len(listening) == 0 || respondsAt("/")(ctx, listening)
 	})
 }
 
-// answers returns a readiness check that requests path.
-func answers(path string) func(ctx context.Context, ports []int) bool {
+// respondsAt returns a readiness check that requests path.
+func respondsAt(path string) func(ctx context.Context, ports []int) bool {
 	return func(ctx context.Context, ports []int) bool {
 		_, _, err := get(ctx, fmt.Sprintf("http://127.0.0.1:%d%s", ports[0], path))
 		return err == nil
@@ -163,6 +181,7 @@ func get(ctx context.Context, url string) (code int, body []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, nil, err
@@ -190,7 +209,7 @@ func (w *fixture) awaitTouches(t *testing.T) {
 	t.Helper()
 	w.eventually(t, func() string {
 		_, body, err := get(t.Context(), "http://"+w.address+"/api/status")
-		return problem(err, !bytes.Contains(body, []byte(`"touch"`)), "products are looked up: %s", body)
+		return problem(err, !bytes.Contains(body, []byte(`"touch"`)), "got the status %s, want no pending touch", body)
 	})
 }
 
@@ -209,6 +228,7 @@ func (w *fixture) awaitConsumed(t *testing.T, groups ...string) {
 	if err := w.primary.QueryRow(t.Context(), "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for _, group := range groups {
@@ -222,19 +242,21 @@ func (w *fixture) awaitConsumed(t *testing.T, groups ...string) {
 // backfill publishes the existing rows.
 func (w *fixture) backfill(t *testing.T, flags ...string) {
 	t.Helper()
-	args := append([]string{"backfill", "start", "shop", "-c", w.config, "--table", "public.products", "--watch"}, flags...)
-	if out, err := exec.CommandContext(t.Context(), filepath.Join(w.bin, "kafkasync"), args...).CombinedOutput(); err != nil {
+	args := []string{"backfill", "start", "shop", "-c", w.config, "--table", "public.products", "--watch"}
+	cmd := exec.CommandContext(t.Context(), filepath.Join(w.bin, "kafkasync"), append(args, flags...)...)
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("starting a backfill: %v\n%s", err, out)
 	}
 }
 
-// sweep returns the message that ended a backfill for one consumer.
-func (w *fixture) sweep(t *testing.T, name string) kafkasync.Message {
+// awaitSweep returns the message that ended a backfill for one consumer.
+func (w *fixture) awaitSweep(t *testing.T, name string) kafkasync.Message {
 	t.Helper()
 	c, err := consumer.New(consumer.Config{Brokers: []string{w.brokers}, Topics: []string{w.topic}, Name: name})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	last := make(chan kafkasync.Message, 1)
@@ -247,11 +269,12 @@ func (w *fixture) sweep(t *testing.T, name string) kafkasync.Message {
 		}
 		return nil
 	}))
+
 	select {
 	case m := <-last:
 		return m
 	default:
-		t.Fatalf("no backfill for %s has ended: %v", name, err)
+		t.Fatalf("got no sweep for %s and the error %v, want one", name, err)
 		return kafkasync.Message{}
 	}
 }
@@ -291,9 +314,10 @@ func (w *fixture) terminate(t *testing.T, p *devstack.Program) {
 	if err := syscall.Kill(p.PID(), syscall.SIGTERM); err != nil {
 		t.Fatalf("sending SIGTERM to %s: %v", p.Name(), err)
 	}
+
 	select {
 	case <-ended:
 	case <-time.After(waitLimit):
-		t.Fatalf("%s does not end", p.Name())
+		t.Fatalf("got %s still running after SIGTERM, want it to exit", p.Name())
 	}
 }

@@ -106,7 +106,9 @@ pipelines:
 	p.startNode(t, "env", "kafkasync", "run", "-c", "watched.yaml")
 
 	captured := w.awaitRepairs(t)
-	w.tables = slices.DeleteFunc(captured, func(table string) bool { return strings.HasPrefix(table, db.schema+".marker") })
+	w.tables = slices.DeleteFunc(captured, func(table string) bool {
+		return strings.HasPrefix(table, db.schema+".marker")
+	})
 
 	w.countSweeps(t)
 	w.requireNoResend(t, "the start")
@@ -119,7 +121,8 @@ func (p *project) startNode(t *testing.T, line ...string) {
 
 	node := exec.CommandContext(t.Context(), line[0], line[1:]...)
 	node.Dir, node.Env, node.Stderr = p.dir, p.env, t.Output()
-	node.Cancel, node.WaitDelay = func() error { return node.Process.Signal(syscall.SIGTERM) }, waitLimit
+	node.Cancel = func() error { return node.Process.Signal(syscall.SIGTERM) }
+	node.WaitDelay = waitLimit
 
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
@@ -185,7 +188,8 @@ func (w *watchedPipeline) awaitRepairs(t *testing.T) (captured []string) {
 			}
 			Gaps []struct{ Table, Cause string }
 		}
-		if err := json.Unmarshal(body, &status); err != nil || len(status.Pipelines) != 1 || status.Pipelines[0].State != "streaming" {
+		err = json.Unmarshal(body, &status)
+		if err != nil || len(status.Pipelines) != 1 || status.Pipelines[0].State != "streaming" {
 			return fmt.Sprintf("got the status %s, want a streaming pipeline", body)
 		}
 
@@ -213,7 +217,9 @@ func (w *watchedPipeline) requireNoResend(t *testing.T, after string) {
 
 	for _, marker := range markers {
 		w.db.exec(fmt.Sprintf("ALTER TABLE %s %s decimal(20,%d)", marker, retype, 10-w.marks))
-		devtest.Until(t, waitLimit, marker+" is resent", func() bool { return w.resends(w.db.schema+"."+marker) >= w.marks })
+		devtest.Until(t, waitLimit, marker+" is resent", func() bool {
+			return w.resends(w.db.schema+"."+marker) >= w.marks
+		})
 	}
 
 	w.awaitRepairs(t)

@@ -41,7 +41,7 @@ func TestRailsShop_EverydayMigrationsResendNothing(t *testing.T) {
 		versions := []string{"20261201000000", "20270101000000", "20270102000000"}
 		if flavour != "postgres" {
 			versions = versions[1:] // that migration needs tsvector
-			p.addFile(t, "Gemfile", append(content(t, "rails-shop/Gemfile"), "gem \"mysql2\"\n"...))
+			p.addFile(t, "Gemfile", append(readFile(t, "rails-shop/Gemfile"), "gem \"mysql2\"\n"...))
 		}
 
 		migrate := func(version string) { p.run(t, "bin/rails", "db:migrate:up", "VERSION="+version) }
@@ -59,7 +59,7 @@ func TestRailsShop_EverydayMigrationsResendNothing(t *testing.T) {
 func TestDjangoShop_EverydayMigrationsResendNothing(t *testing.T) {
 	tier.Set(t, tier.Examples)
 
-	requirements := slices.Concat(content(t, "django-shop/requirements.txt"), []byte("PyMySQL==1.1.2\n"))
+	requirements := slices.Concat(readFile(t, "django-shop/requirements.txt"), []byte("PyMySQL==1.1.2\n"))
 	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django-mysql", requirements)
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,8 @@ func TestDjangoShop_EverydayMigrationsResendNothing(t *testing.T) {
 func TestWagtailBlog_UpgradeOfWagtailResendsNothing(t *testing.T) {
 	tier.Set(t, tier.Examples)
 
-	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-wagtail", content(t, "wagtail-blog/requirements.txt"))
+	requirements := readFile(t, "wagtail-blog/requirements.txt")
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-wagtail", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,8 @@ func TestWagtailBlog_UpgradeOfWagtailResendsNothing(t *testing.T) {
 
 	// An empty table is never resent. The migrations have created pages, groups and permissions.
 	db.exec("INSERT INTO taggit_tag (name, slug) VALUES ('Tea', 'tea')")
-	db.exec(`INSERT INTO auth_user (password, last_login, is_superuser, username, first_name, last_name, email, is_staff, is_active, date_joined)
+	db.exec(`INSERT INTO auth_user (password, last_login, is_superuser, username, first_name, last_name, email,
+			is_staff, is_active, date_joined)
 		VALUES ('', now(), false, 'editor', '', '', '', false, true, now())`)
 
 	pipeline := startWatchedPipeline(t, p, db)
@@ -119,7 +121,7 @@ func TestWagtailBlog_UpgradeOfWagtailResendsNothing(t *testing.T) {
 func (p *project) addMigrations(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		p.addFile(t, filepath.Join(dir, name), content(t, "testdata/migrations/"+name))
+		p.addFile(t, filepath.Join(dir, name), readFile(t, "testdata/migrations/"+name))
 	}
 }
 

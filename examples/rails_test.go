@@ -24,10 +24,14 @@ import (
 type railsReader struct{ db *pgxpool.Pool }
 
 func (r railsReader) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
-	rows, _ := r.db.Query(ctx, "SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
+	rows, _ := r.db.Query(ctx,
+		"SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
 	hashes := map[string]uint64{}
 	var id, body string
-	_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error { hashes[id] = target.Hash([]byte(body)); return nil })
+	_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error {
+		hashes[id] = target.Hash([]byte(body))
+		return nil
+	})
 	return hashes, err
 }
 
@@ -48,20 +52,24 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)
 	}
+
 	var err error
 	if w.primary, err = pgxpool.New(t.Context(), w.url); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.primary.Close)
+
 	rails := w.run(t, "rails", 1, func(_ string, ports []int) []string {
 		return []string{
 			"env", "RAILS_ENV=production", "RUBYOPT=-W0", "STORE_TOKEN=secret", "DATABASE_URL=" + w.url,
-			"puma", "-b", fmt.Sprintf("tcp://127.0.0.1:%d", ports[0]), absolute(t, "testdata/rails/config.ru"),
+			"puma", "-b", fmt.Sprintf("tcp://127.0.0.1:%d", ports[0]), absPath(t, "testdata/rails/config.ru"),
 		}
-	}, answers("/"))
+	}, respondsAt("/"))
+
 	open := func(t *testing.T, token string) target.Target {
 		w.exec(t, "TRUNCATE product_documents")
-		dest, err := webhook.New(webhook.Config{URL: "http://" + rails.Addr() + "/kafkasync/products", Token: token}, "rails")
+		url := "http://" + rails.Addr() + "/kafkasync/products"
+		dest, err := webhook.New(webhook.Config{URL: url, Token: token}, "rails")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,10 +80,15 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) target.Target { return open(t, "secret") })
 
 	t.Run("it refuses a wrong token, and a document that is not valid", func(t *testing.T) {
-		docs := []target.Document{{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)}, {ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)}}
-		if _, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs); err == nil || !strings.Contains(err.Error(), "correct the store's token") {
-			t.Errorf("got %v, want that the token is wrong", err)
+		docs := []target.Document{
+			{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)},
+			{ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)},
 		}
+		_, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs)
+		if err == nil || !strings.Contains(err.Error(), "correct the store's token") {
+			t.Errorf("got %v, want advice to correct the token", err)
+		}
+
 		dest := open(t, "secret")
 		refused, err := dest.Writer.Write(t.Context(), "fill", docs)
 		if err != nil || len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["1"]), "The price is negative") {
@@ -88,7 +101,8 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 
 	t.Run("it forgets old deletes", func(t *testing.T) {
 		dest := open(t, "secret")
-		w.exec(t, "INSERT INTO product_documents VALUES ('old', NULL, 2, now() - interval '1 day'), ('recent', NULL, 2, now())")
+		w.exec(t, "INSERT INTO product_documents VALUES "+
+			"('old', NULL, 2, now() - interval '1 day'), ('recent', NULL, 2, now())")
 		err := dest.Writer.DeleteBelowVersion(t.Context(), "fill", 4)
 		var left string
 		if err == nil {
@@ -108,31 +122,39 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 // checkStoreSync runs kafkasync with the README's store, and compares the documents with the table
 // after each kind of change.
 func (w *fixture) checkStoreSync(t *testing.T, rails *devstack.Program) {
-	w.bin, w.brokers, w.topic = t.TempDir(), devtest.Kafka(t).Brokers(), devtest.Topic(t)
+	w.bin = t.TempDir()
+	w.brokers = devtest.Kafka(t).Brokers()
+	w.topic = devtest.Topic(t)
 	build(t, "..", w.bin, "./cmd/kafkasync")
-	w.exec(t, string(block(t, "sql")))
+	w.exec(t, string(readmeBlock(t, "sql")))
 	w.exec(t, insertSome, 2000)
 	w.exec(t, `INSERT INTO product_documents VALUES ('77000000', '{"name": "deleted unseen"}', 2, now())`)
-	_, stores, _ := strings.Cut(string(content(t, "README.md")), "```yaml\nstores:")
+
+	_, stores, _ := strings.Cut(string(readFile(t, "README.md")), "```yaml\nstores:")
 	stores, _, _ = strings.Cut(stores, "```")
 	stores = "stores:" + strings.Replace(stores, "127.0.0.1:3000", rails.Addr(), 1)
+
 	w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
 		file := w.writeConfig(t, dir, ports[0])
-		if err := os.WriteFile(file, append(content(t, file), stores...), 0o600); err != nil {
+		if err := os.WriteFile(file, append(readFile(t, file), stores...), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return []string{"env", "STORE_TOKEN=secret", filepath.Join(w.bin, "kafkasync"), "run", "-c", file}
-	}, answers("/healthz"))
+	}, respondsAt("/healthz"))
 
 	equal := func() string {
 		var wrong int
-		err := w.primary.QueryRow(t.Context(), `SELECT count(*) FROM products p FULL JOIN (SELECT * FROM product_documents WHERE document IS NOT NULL) d ON d.id = p.id::text
-			WHERE d.document::jsonb IS DISTINCT FROM jsonb_build_object('id', p.id, 'name', p.name, 'price', p.price)`).Scan(&wrong)
-		return problem(err, wrong == 0, "%d documents are not as in the table", wrong)
+		err := w.primary.QueryRow(t.Context(), `SELECT count(*) FROM products p
+			FULL JOIN (SELECT * FROM product_documents WHERE document IS NOT NULL) d ON d.id = p.id::text
+			WHERE d.document::jsonb IS DISTINCT FROM
+				jsonb_build_object('id', p.id, 'name', p.name, 'price', p.price)`).Scan(&wrong)
+		return problem(err, wrong == 0, "got %d documents that differ from the table, want none", wrong)
 	}
 	w.eventually(t, equal)
+
 	w.runLoad(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
 	w.eventually(t, equal)
+
 	w.exec(t, "TRUNCATE products")
 	w.exec(t, insertSome, 100)
 	w.eventually(t, equal)

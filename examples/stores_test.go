@@ -22,15 +22,22 @@ type document struct{ name, price, category, variants string }
 // documents returns the expected contents of the search index.
 func (w *fixture) documents(t *testing.T) map[int64]document {
 	t.Helper()
-	rows, err := w.primary.Query(t.Context(), `SELECT p.id, p.name, p.price::text, coalesce((SELECT c.name FROM categories c WHERE c.id = p.category_id), ''),
-		coalesce((SELECT string_agg(v.name, ', ' ORDER BY v.id) FROM variants v WHERE v.product_id = p.id), '') FROM products p`)
+	rows, err := w.primary.Query(t.Context(), `SELECT p.id, p.name, p.price::text,
+			coalesce((SELECT c.name FROM categories c WHERE c.id = p.category_id), ''),
+			coalesce((SELECT string_agg(v.name, ', ' ORDER BY v.id) FROM variants v WHERE v.product_id = p.id), '')
+		FROM products p`)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[int64]document{}
 	var id int64
 	var d document
-	if _, err := pgx.ForEachRow(rows, []any{&id, &d.name, &d.price, &d.category, &d.variants}, func() error { all[id] = d; return nil }); err != nil {
+	_, err = pgx.ForEachRow(rows, []any{&id, &d.name, &d.price, &d.category, &d.variants}, func() error {
+		all[id] = d
+		return nil
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	return all
@@ -50,6 +57,7 @@ func (w *fixture) table(t *testing.T) map[int64]product {
 		t.Fatal(err)
 	}
 	defer rows.Close()
+
 	all := map[int64]product{}
 	for rows.Next() {
 		var id int64
@@ -65,14 +73,15 @@ func (w *fixture) table(t *testing.T) map[int64]product {
 	return all
 }
 
-// indexed returns the contents of a search index, which no process may have open.
-func indexed(t *testing.T, path string) map[int64]document {
+// readIndex returns the contents of a search index, which no process may have open.
+func readIndex(t *testing.T, path string) map[int64]document {
 	t.Helper()
 	index, err := bleve.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer index.Close()
+
 	count, err := index.DocCount()
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +92,7 @@ func indexed(t *testing.T, path string) map[int64]document {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[int64]document{}
 	for _, hit := range found.Hits {
 		if name, is := hit.Fields["product.name"].(string); is { // otherwise it is a tombstone
@@ -92,7 +102,7 @@ func indexed(t *testing.T, path string) map[int64]document {
 			if several, are := hit.Fields["product.variants"].([]any); are {
 				variants = strings.Trim(strings.ReplaceAll(fmt.Sprintf("%q", several), `" "`, ", "), `[]"`)
 			}
-			all[number(t, hit.ID)] = document{name, price, category, variants}
+			all[mustParseInt(t, hit.ID)] = document{name, price, category, variants}
 		}
 	}
 	return all
@@ -101,25 +111,29 @@ func indexed(t *testing.T, path string) map[int64]document {
 // plantStaleRow adds a row to a store that no delete message will remove.
 func plantStaleRow(t *testing.T, python, path string) {
 	t.Helper()
-	sqlite(t, python, path, `db.execute("""INSERT INTO products VALUES (77000000, '{"name": "deleted unseen", "price": "1.00"}', 2)""")
+	sqlite(t, python, path, `db.execute("""INSERT INTO products VALUES
+	(77000000, '{"name": "deleted unseen", "price": "1.00"}', 2)""")
 db.commit()`)
 }
 
-// stored returns the rows of a SQLite file, and their highest version.
-func stored(t *testing.T, python, path string) (all map[int64]product, newest int64) {
+// readSQLite returns the rows of a SQLite file, and their highest version.
+func readSQLite(t *testing.T, python, path string) (all map[int64]product, newest int64) {
 	t.Helper()
-	rows := sqlite(t, python, path, `print(json.dumps({id: json.loads(row) for id, row in db.execute("SELECT id, row FROM products WHERE row IS NOT NULL")}))`)
+	rows := sqlite(t, python, path, `print(json.dumps({id: json.loads(row) for id, row in `+
+		`db.execute("SELECT id, row FROM products WHERE row IS NOT NULL")}))`)
 	if err := json.Unmarshal(rows, &all); err != nil {
 		t.Fatal(err)
 	}
+
 	version := sqlite(t, python, path, `print(db.execute("SELECT max(version) FROM products").fetchone()[0])`)
-	return all, number(t, strings.TrimSpace(string(version)))
+	return all, mustParseInt(t, strings.TrimSpace(string(version)))
 }
 
 // sqlite runs a Python script on a SQLite file, using the example's interpreter.
 func sqlite(t *testing.T, python, path, script string) []byte {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), python, "-c", "import json, sqlite3, sys\ndb = sqlite3.connect(sys.argv[1])\n"+script, path).Output()
+	const prelude = "import json, sqlite3, sys\ndb = sqlite3.connect(sys.argv[1])\n"
+	out, err := exec.CommandContext(t.Context(), python, "-c", prelude+script, path).Output()
 	if err != nil {
 		t.Fatalf("opening %s: %v", path, err)
 	}
@@ -139,27 +153,32 @@ func differences[T comparable](want, got map[int64]T) string {
 			wrong = append(wrong, fmt.Sprintf("product %d: got %v, want it deleted", id, got[id]))
 		}
 	}
+
 	if len(wrong) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%d of %d rows are wrong, such as %q", len(wrong), len(want), wrong[:min(3, len(wrong))])
 }
 
-// outdated describes a cache entry that differs from Postgres, or returns "". It also returns the
-// number of entries.
-func (w *fixture) outdated(ctx context.Context, entries *redis.Client) (wrong string, count int) {
+// findStaleEntry describes a cache entry that differs from Postgres, or returns "". It also returns
+// the number of entries.
+func (w *fixture) findStaleEntry(ctx context.Context, entries *redis.Client) (wrong string, count int) {
 	keys, err := entries.Keys(ctx, "product:*").Result()
 	if err != nil {
 		return err.Error(), 0
 	}
+
 	for _, key := range keys {
 		got, err := entries.Get(ctx, key).Result()
 		if err != nil {
-			// it was taken out just now: look again
+			// The entry was evicted just now, so the caller must look again.
 			return fmt.Sprintf("%s: %v", key, err), len(keys)
 		}
+
 		var want string
-		err = w.primary.QueryRow(ctx, "SELECT coalesce((SELECT to_json(products)::text FROM products WHERE 'product:' || id = $1), 'nothing')", key).Scan(&want)
+		const query = "SELECT coalesce((SELECT to_json(products)::text FROM products " +
+			"WHERE 'product:' || id = $1), 'nothing')"
+		err = w.primary.QueryRow(ctx, query, key).Scan(&want)
 		if err != nil || got != want {
 			return fmt.Sprintf("%s: got %s, want %s (%v)", key, got, want, err), len(keys)
 		}
@@ -167,7 +186,7 @@ func (w *fixture) outdated(ctx context.Context, entries *redis.Client) (wrong st
 	return "", len(keys)
 }
 
-func number(t *testing.T, text string) int64 {
+func mustParseInt(t *testing.T, text string) int64 {
 	t.Helper()
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {

@@ -23,28 +23,30 @@ import (
 
 func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Examples)
-	requirements := content(t, "django-shop/requirements.txt")
+	requirements := readFile(t, "django-shop/requirements.txt")
 	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := newProject(t, "django-shop")
 	for _, workers := range []string{"1", "1", "2"} {
-		p.passes(t, "Ran 4 tests", python, "manage.py", "test", "--parallel", workers)
-		p.wantNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
+		p.assertTestsPass(t, "Ran 4 tests", python, "manage.py", "test", "--parallel", workers)
+		p.assertNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
 	}
 }
 
 func TestDjangoTenants_IndexFollowsTheTenants(t *testing.T) {
 	tier.Set(t, tier.Examples)
-	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django-tenants", content(t, "django-tenants/requirements.txt"))
+	requirements := readFile(t, "django-tenants/requirements.txt")
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django-tenants", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	p := newProject(t, "django-tenants")
 	p.env = append(p.env, "KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
-	p.passes(t, "Ran 1 test", python, "manage.py", "test")
+	p.assertTestsPass(t, "Ran 1 test", python, "manage.py", "test")
 }
 
 func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
@@ -52,14 +54,16 @@ func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	devtest.InstallComponents(t, devstack.ComponentRuby)
 	p := newProject(t, "rails-shop")
 	p.env = append(p.env, "RAILS_ENV=test", "RUBYOPT=-W0")
+
 	for range 2 {
 		p.run(t, "bin/rails", "db:create", "db:schema:load")
-		p.passes(t, "6 runs", "env", "PARALLEL_WORKERS=1", "bin/rails", "test")
+		p.assertTestsPass(t, "6 runs", "env", "PARALLEL_WORKERS=1", "bin/rails", "test")
 		p.run(t, "bin/rails", "db:drop")
-		p.wantNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
+		p.assertNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
 	}
+
 	p.run(t, "bin/rails", "db:create", "db:schema:load")
-	p.passes(t, "6 runs", "env", "PARALLEL_WORKERS=2", "bin/rails", "test")
+	p.assertTestsPass(t, "6 runs", "env", "PARALLEL_WORKERS=2", "bin/rails", "test")
 }
 
 // The application has an ordinary role, and kafkasync has another one.
@@ -71,6 +75,7 @@ func TestRailsShop_MigratesAndDumpsWhileStoreRuns(t *testing.T) {
 	sql := func(database, text string) string {
 		return strings.TrimSpace(string(p.run(t, "env", "psql", "-XAtc", text, p.postgres.URL(database))))
 	}
+
 	sql("postgres", "CREATE ROLE "+p.database+" LOGIN CREATEDB")
 	p.env = append(p.env, "RAILS_ENV=development", "RUBYOPT=-W0", "PGUSER="+p.database,
 		"KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
@@ -85,10 +90,12 @@ func TestRailsShop_MigratesAndDumpsWhileStoreRuns(t *testing.T) {
 			t.Errorf("after %s: got %q, want %q", task, got, want)
 		}
 	}
-	p.run(t, "bin/rails", "runner", "ActiveRecord::Tasks::DatabaseTasks.dump_schema(ActiveRecord::Base.connection_db_config, :sql)")
+
+	p.run(t, "bin/rails", "runner",
+		"ActiveRecord::Tasks::DatabaseTasks.dump_schema(ActiveRecord::Base.connection_db_config, :sql)")
 	for _, dump := range []string{"schema.rb", "structure.sql"} {
-		if !bytes.Contains(content(t, filepath.Join(p.dir, "db", dump)), []byte("index_search_entries_on_words")) {
-			t.Errorf("got a %s without the target's index", dump)
+		if !bytes.Contains(readFile(t, filepath.Join(p.dir, "db", dump)), []byte("index_search_entries_on_words")) {
+			t.Errorf("got a %s without the target's index, want the index in it", dump)
 		}
 	}
 }
@@ -109,12 +116,14 @@ func newProject(t *testing.T, name string) *project {
 	if err := os.CopyFS(p.dir, os.DirFS(name)); err != nil {
 		t.Fatal(err)
 	}
+
 	bin := t.TempDir()
 	build(t, "..", bin, "./cmd/kafkasync")
 	host, port, err := net.SplitHostPort(p.postgres.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Rails would create and drop the database that an inherited DATABASE_URL names.
 	isURL := func(variable string) bool { return strings.Contains(variable, "DATABASE_URL=") }
 	p.env = append(slices.DeleteFunc(os.Environ(), isURL),
@@ -133,6 +142,7 @@ func (p *project) run(t *testing.T, line ...string) []byte {
 	cmd.Dir, cmd.Env = p.dir, p.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
 	// A file, unlike a pipe, does not make Run wait for a node that outlives the runner.
 	log, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	if err != nil {
@@ -140,12 +150,14 @@ func (p *project) run(t *testing.T, line ...string) []byte {
 	}
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
+
 	began := time.Now()
 	err = cmd.Run()
 	if cmd.Process != nil && cmd.Cancel() == nil {
 		t.Errorf("%s: got a process that outlives the command, want none", line)
 	}
-	output := content(t, log.Name())
+
+	output := readFile(t, log.Name())
 	t.Logf("%s took %s:\n%s", line, time.Since(began).Round(time.Millisecond), output)
 	if err != nil {
 		t.Fatalf("%s: %v", line, err)
@@ -153,23 +165,24 @@ func (p *project) run(t *testing.T, line ...string) []byte {
 	return output
 }
 
-// passes runs the project's tests, which must print summary and leave no replication slot.
-func (p *project) passes(t *testing.T, summary string, line ...string) {
+// assertTestsPass runs the project's tests, which must print summary and leave no replication slot.
+func (p *project) assertTestsPass(t *testing.T, summary string, line ...string) {
 	t.Helper()
 	if output := p.run(t, line...); !bytes.Contains(output, []byte(summary)) {
 		t.Errorf("%s: got no %q in the output, want all tests to run", line, summary)
 	}
-	p.wantNone(t, "slots", "SELECT slot_name FROM pg_replication_slots WHERE strpos(database, $1) > 0")
+	p.assertNone(t, "slots", "SELECT slot_name FROM pg_replication_slots WHERE strpos(database, $1) > 0")
 }
 
-// wantNone fails the test if a query for the project's databases returns any names.
-func (p *project) wantNone(t *testing.T, what, query string) {
+// assertNone fails the test if a query for the project's databases returns any names.
+func (p *project) assertNone(t *testing.T, what, query string) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), p.postgres.URL("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close(t.Context()) }()
+
 	rows, _ := conn.Query(t.Context(), query, p.database) // CollectRows returns the error
 	if names, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || len(names) > 0 {
 		t.Errorf("got the %s %q (%v), want none", what, names, err)

@@ -11,10 +11,12 @@ import (
 
 func TestWagtailBlog_StoreTakesOverLiveIndex(t *testing.T) {
 	tier.Set(t, tier.Examples)
-	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-wagtail", content(t, "wagtail-blog/requirements.txt"))
+	requirements := readFile(t, "wagtail-blog/requirements.txt")
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-wagtail", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := newProject(t, "wagtail-blog")
 	if err := p.postgres.CreateDatabase(t.Context(), p.database); err != nil {
 		t.Fatal(err)
@@ -24,7 +26,9 @@ func TestWagtailBlog_StoreTakesOverLiveIndex(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	p.env = append(p.env, "STORE_TOKEN=fedcba9876543210", "KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
+
+	p.env = append(p.env, "STORE_TOKEN=fedcba9876543210",
+		"KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
 	if output := p.run(t, python, "manage.py", "test", "blog.takeover"); !bytes.Contains(output, []byte("Ran 1 test")) {
 		t.Error("got no test run, want one")
 	}

@@ -15,7 +15,8 @@ func words() []string {
 }
 
 const insertSome = `INSERT INTO products (name, price)
-	SELECT (ARRAY['red','blue','small','large'])[1 + n % 4] || ' ' || (ARRAY['teapot','kettle','cup'])[1 + n % 3], n % 1000 / 10.0 FROM generate_series(1, $1::int) n`
+	SELECT (ARRAY['red','blue','small','large'])[1 + n % 4] || ' ' || (ARRAY['teapot','kettle','cup'])[1 + n % 3],
+		n % 1000 / 10.0 FROM generate_series(1, $1::int) n`
 
 // runLoad runs small transactions concurrently with the bulk statements, and returns when both are
 // done.
@@ -23,6 +24,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 	t.Helper()
 	const writers, transactions = 3, 150
 	group, ctx := errgroup.WithContext(t.Context())
+
 	for n := range writers {
 		group.Go(func() error {
 			rng := rand.New(rand.NewPCG(seed, uint64(n)))
@@ -34,6 +36,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 			return nil
 		})
 	}
+
 	group.Go(func() error {
 		for _, sql := range bulk {
 			if _, err := w.primary.Exec(ctx, sql); err != nil {
@@ -42,6 +45,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 		}
 		return nil
 	})
+
 	if err := group.Wait(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,6 +71,7 @@ func (w *fixture) randomWrite(ctx context.Context, rng *rand.Rand) error {
 	default:
 		sql = "UPDATE products SET price = price + 1 WHERE id = " + some
 	}
+
 	if _, err := w.primary.Exec(ctx, sql, args...); err != nil {
 		return fmt.Errorf("%s: %w", sql, err)
 	}

@@ -47,9 +47,12 @@ func TestMain(m *testing.M) {
 }
 
 func config(broker string) consumer.Config {
-	return consumer.Config{Brokers: []string{broker}, Topics: []string{"products"}, Name: "counter", Kafka: map[string]string{
-		"session.timeout.ms": strconv.FormatInt(session.Milliseconds(), 10), "heartbeat.interval.ms": "100",
-	}}
+	return consumer.Config{
+		Brokers: []string{broker}, Topics: []string{"products"}, Name: "counter",
+		Kafka: map[string]string{
+			"session.timeout.ms": strconv.FormatInt(session.Milliseconds(), 10), "heartbeat.interval.ms": "100",
+		},
+	}
 }
 
 // publish writes a change and its delay message for each product in turn, until stop is closed. It
@@ -60,12 +63,20 @@ func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int6
 		return nil, err
 	}
 	defer client.Close()
+
 	changes := map[int64]int64{}
 	for seq := int64(1); ; seq++ {
 		id := seq % products
 		var records []*kgo.Record
 		for _, delayed := range []time.Duration{0, time.Minute} {
-			m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: seq, Committed: time.Now(), Delayed: delayed}
+			m := kafkasync.Message{
+				Op:        kafkasync.Updated,
+				Pipeline:  "shop",
+				Table:     "public.products",
+				Seq:       seq,
+				Committed: time.Now(),
+				Delayed:   delayed,
+			}
 			r := &kgo.Record{Topic: "products", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id)}
 			headers, _ := m.AppendHeaders(nil, nil)
 			for _, h := range headers {
@@ -73,10 +84,12 @@ func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int6
 			}
 			records = append(records, r)
 		}
+
 		if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
 			return nil, err
 		}
 		changes[id]++
+
 		select {
 		case <-stop:
 			return changes, nil
@@ -93,6 +106,7 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	url := devtest.Database(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -101,6 +115,7 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 	defer func() { _ = db.Close(ctx) }()
 	_, err = db.Exec(ctx, schema)
 	must(err)
+
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "products"))
 	must(err)
 	defer cluster.Close()
@@ -114,7 +129,7 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 		t.Cleanup(func() {
 			<-p.Ended() // ctx has killed it
 			if p.ExitCode() != -1 {
-				t.Error("a process has exited by itself")
+				t.Error("got a process that has exited by itself, want it to run until it is killed")
 			}
 			if t.Failed() {
 				t.Logf("output of a process:\n%s", p.Tail(20))
@@ -122,15 +137,17 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 		})
 		return p
 	}
-	members := func(n int) {
+
+	awaitMembers := func(n int) {
 		t.Helper()
 		if group, err := cluster.WaitGroupStable(ctx, "counter", n); err != nil {
 			t.Fatalf("waiting for %d members: %v; the group is %+v", n, err, group)
 		}
 	}
-	// counting returns once more changes are counted, so that the next fault hits between a
+
+	// awaitProgress returns once more changes are counted, so that the next fault hits between a
 	// transaction and the commit to Kafka.
-	counting := func() {
+	awaitProgress := func() {
 		t.Helper()
 		total := func() (n int64) {
 			must(db.QueryRow(ctx, `SELECT coalesce(sum(changes), 0) FROM product_changes`).Scan(&n))
@@ -141,29 +158,33 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 		}
 	}
 
-	stop, published := make(chan struct{}), make(chan error, 1)
+	stop := make(chan struct{})
+	published := make(chan error, 1)
 	var want map[int64]int64
 	go func() {
 		var err error
 		want, err = publish(ctx, broker, stop)
 		published <- err
 	}()
+
 	running := []*devstack.Process{start(), start()}
 	for round := range 6 {
-		members(2)
-		counting()
+		awaitMembers(2)
+		awaitProgress()
+
 		victim := rand.IntN(2)
-		// a frozen process loses its partitions, and then continues with its old batch
+		// A frozen process loses its partitions, and then continues with its old batch.
 		if round%3 == 2 {
 			must(running[victim].Signal(syscall.SIGSTOP))
-			members(1)
+			awaitMembers(1)
 			must(running[victim].Signal(syscall.SIGCONT))
 			continue
 		}
 		must(running[victim].SignalAndWait(syscall.SIGKILL))
-		members(1)
+		awaitMembers(1)
 		running[victim] = start()
 	}
+
 	close(stop)
 	must(<-published)
 	must(consumer.Barrier(ctx, config(broker)))

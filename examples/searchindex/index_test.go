@@ -17,9 +17,11 @@ func TestIndex_RejectsOlderVersions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer x.bleve.Close()
+
 	put := func(id, version int64, name string) {
 		t.Helper()
-		if err := x.upsert(t.Context(), []consumer.Item[int64, product]{{ID: id, Row: product{Name: name}, Version: version}}); err != nil {
+		items := []consumer.Item[int64, product]{{ID: id, Row: product{Name: name}, Version: version}}
+		if err := x.upsert(t.Context(), items); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -29,33 +31,40 @@ func TestIndex_RejectsOlderVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := func(what, words string, ids ...string) {
+	assertFinds := func(what, words string, ids ...string) {
 		t.Helper()
 		if got, err := x.search(t.Context(), words); err != nil || !slices.Equal(got, ids) {
 			t.Errorf("%s: searching for %s got %q (%v), want %q", what, words, got, err, ids)
 		}
 	}
+
 	put(1, 20, "red teapot")
 	put(1, 10, "blue teapot")
-	want("an older row came late", "blue")
+	assertFinds("an older row came late", "blue")
+
 	put(1, 21, "green teapot") // the delay message of 20
-	want("a delay message", "teapot", "1")
-	want("a delay message", "green", "1")
+	assertFinds("a delay message", "teapot", "1")
+	assertFinds("a delay message", "green", "1")
+
 	remove(1, 20)
-	want("an older delete came late", "teapot", "1")
+	assertFinds("an older delete came late", "teapot", "1")
+
 	remove(1, 30)
-	want("it was deleted", "teapot")
+	assertFinds("it was deleted", "teapot")
 	put(1, 22, "green teapot")
-	want("an older row came after the delete", "teapot")
+	assertFinds("an older row came after the delete", "teapot")
+
 	put(2, 40, "old kettle")
 	put(3, 60, "new kettle")
-	if older, err := x.idsWithVersionBelow(t.Context(), 50); err != nil || !slices.Equal(slices.Sorted(slices.Values(older)), []int64{1, 2}) {
+	older, err := x.idsWithVersionBelow(t.Context(), 50)
+	if err != nil || !slices.Equal(slices.Sorted(slices.Values(older)), []int64{1, 2}) {
 		t.Errorf("got %d (%v) as older than 50, want 1 and 2", older, err)
 	}
+
 	if err := x.truncate(t.Context(), 50); err != nil {
 		t.Fatal(err)
 	}
-	want("a truncate", "kettle", "3")
+	assertFinds("a truncate", "kettle", "3")
 	put(2, 41, "old kettle")
-	want("a row from before the truncate came late", "kettle", "3")
+	assertFinds("a row from before the truncate came late", "kettle", "3")
 }
