@@ -54,8 +54,12 @@ func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 	expired := time.Now().Add(lifetime)
 
 	devtest.Eventually(t, time.Minute, func() string {
+		if time.Now().Before(expired) {
+			return "got valid first credentials, want them expired"
+		}
+
 		use()
-		if time.Now().Before(expired) || account.CountUsedAccessKeys() == first {
+		if account.CountUsedAccessKeys() == first {
 			return fmt.Sprintf("got no login with new credentials, want one; refused: %v", account.SignatureErrors())
 		}
 		return ""
