@@ -257,6 +257,7 @@ func TestBatch_SendsOneMessageFirstToLearnBrokerTime(t *testing.T) {
 		},
 		{"only such", []*partition{partitionOf("a 1 created", "b 2 created")}, []int64{1, 2}, false},
 	}
+
 	for _, tt := range tests {
 		b := newBatch()
 		b.reset(true)

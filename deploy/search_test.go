@@ -36,7 +36,7 @@ func TestSearchCompose_MatchesConfigFile(t *testing.T) {
 
 	for _, address := range []string{cfg.Pipelines[0].Postgres.URL, cfg.Stores[0].Target.TextSetting("url")} {
 		if server, err := url.Parse(address); err != nil || services[server.Hostname()].Image == "" {
-			t.Errorf("got the address %s (%v), want that of a service", address, err)
+			t.Errorf("got the address %s (%v), want a service's", address, err)
 		}
 	}
 	if got, want := node.Environment["CDC_PASSWORD"], services["postgres"].Environment["CDC_PASSWORD"]; got != want {
