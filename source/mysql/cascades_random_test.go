@@ -71,9 +71,10 @@ type workloadSelector struct{ columns }
 
 func (workloadSelector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
+// Not parallel, because the workload has XA transactions, and the servers are shared. If another
+// test's stream began between an XA PREPARE and its XA COMMIT, that stream would rightly get a gap.
 func TestCascades_RandomWorkloadEndsEqualWithoutGap(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	t.Parallel()
 
 	t.Run("MariaDB", func(t *testing.T) { wantWorkloadFollowed(t, devtest.MariaDB(t), true) })
 	t.Run("MySQL", func(t *testing.T) {
