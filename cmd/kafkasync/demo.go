@@ -21,7 +21,10 @@ func newDemoCmd() *cobra.Command {
 and a store (Redis or OpenSearch) in temporary directories. The demo changes rows, kills
 the leader during a bulk update, counts the messages, and compares the store with a join
 of three tables. It fails if a changed row has no message, or if a document is wrong.
-Missing servers are installed, and all servers stop when the demo exits.`,
+All servers stop when the demo exits.
+
+The demo installs missing servers with apt-get, as root or through 'sudo -n', and
+downloads OpenSearch with Maven. Do not run it on a production machine.`,
 		Example: `  kafkasync demo
   kafkasync demo --source mysql
   kafkasync demo --keep      leave the servers running afterwards`,

@@ -1,6 +1,6 @@
-// Command kafkasync is a change data capture connector. It reads the Postgres WAL or the MySQL or
-// MariaDB binlog, publishes the id of every changed row to Kafka, and keeps stores in sync with SQL
-// queries.
+// Command kafkasync keeps a search index, a cache or a table equal to a SQL query. It reads the
+// Postgres WAL or the MySQL or MariaDB binlog, and can also publish the id of every changed row to
+// Kafka.
 //
 // This package only parses flags, queries nodes and prints results. The exit status is 0 for
 // success, 1 for failure and 2 for a usage error.

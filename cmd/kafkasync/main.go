@@ -69,11 +69,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kafkasync",
-		Short: "Change data capture for Postgres, MySQL and MariaDB",
-		Long: `kafkasync is a change data capture (CDC) connector. It reads the Postgres WAL or the
-MySQL or MariaDB binlog and publishes the id of every changed row to Kafka, to keep
-search indexes, caches and other stores in sync. It captures changes from any writer: an
-ORM, a bulk statement, a trigger, another service.
+		Short: "Keep a search index or a cache equal to a SQL query",
+		Long: `kafkasync keeps a search index, a cache or a reporting table equal to a SQL query on your
+Postgres, MySQL or MariaDB database, whoever writes to that database. It reads the WAL or
+binlog (change data capture), so it needs no triggers and no change to your application.
+It can also publish the id of every changed row to Kafka, for your own consumers.
 
 All settings are in one config file, which 'kafkasync init' writes.`,
 		Example: `  kafkasync init                  write kafkasync.yaml

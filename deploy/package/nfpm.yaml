@@ -10,10 +10,10 @@ maintainer: The kafkasync authors
 homepage: https://github.com/kafkasync/kafkasync
 license: MIT
 description: |
-  Publishes the id of every changed row of a database to Kafka.
-  kafkasync keeps search indexes and caches in sync with Postgres, MySQL or
-  MariaDB. It reads the WAL or binlog and publishes the id of every changed
-  row: immediately, and again minutes later to repair any stale read or write.
+  Keeps a search index or a cache equal to a SQL query.
+  kafkasync reads the WAL of Postgres or the binlog of MySQL and MariaDB, so it
+  needs no triggers and no change to the application. It can also publish the
+  id of every changed row to Kafka, for your own consumers.
 
 contents:
   - {src: "${PREFIX}", dst: /usr, type: tree, expand: true}
