@@ -346,6 +346,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 	} {
 		r := newTrackerFixture(t, route.Rule{Match: categories})
 		r.generations[0].Started = tt.started
+
 		kept, err := r.HandleMissedChanges(t.Context(), before, []source.Gap{tt.gap})
 		if err != nil || len(kept) > 0 != tt.kept || len(r.passes) > 0 != tt.pass {
 			t.Errorf("%s: got the gaps %v, the passes %q and %v, want a gap: %t, and a pass: %t",

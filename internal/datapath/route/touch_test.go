@@ -449,8 +449,9 @@ func TestValidateTouchRule_RejectsBadTargetTablesCyclesAndUnsafeSQL(t *testing.T
 			{Match: "public.*", Touches: []route.TouchRule{{Table: "public.a", Where: "true -- all"}}},
 		},
 	} {
-		if what, fix := route.ValidateTouchRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) ||
-			fix == "" {
+		what, fix := route.ValidateTouchRule(rules, rules[0].Touches[0])
+
+		if !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)
 		}
 	}
