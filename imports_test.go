@@ -134,13 +134,13 @@ func mayImport() map[string][]string {
 			".", "internal/lib/histogram", "internal/lib/human", "internal/lib/slicesx", "internal/store/condition",
 			"internal/store/record", "source",
 		},
-		"internal/control/status/diagnosis": {"internal/control/api", "internal/lib/human", "internal/store/condition", "internal/store/record"},
+		"internal/control/status/diagnosis": {"internal/control/api", "internal/lib/human", "internal/store/condition", "internal/store/record", "internal/store/targets"},
 		"internal/control/status/health": {
 			"internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/human",
 			"internal/store/condition", "internal/store/record",
 		},
 		"internal/control/api/client": {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/web":        {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/diagnosis", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
+		"internal/control/web":        {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/diagnosis", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/store/targets", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
 		"internal/datapath/schema": {"internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
@@ -311,12 +311,12 @@ func mayImport() map[string][]string {
 			"internal/control/leader/staleness", "internal/control/supervisor", "internal/datapath/backfill",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/kafka/group",
 			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/store/condition",
-			"internal/store/record", "raftstate", "sink/kafka", "source",
+			"internal/store/record", "internal/store/targets", "raftstate", "sink/kafka", "source",
 		},
 		"internal/control/leader/registry": {
 			".", "config", "internal/control/api", "internal/control/cluster", "internal/control/supervisor",
 			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/store/record",
-			"source",
+			"internal/store/targets", "source",
 		},
 		"internal/control/leader/staleness": {
 			"internal/control/api", "internal/control/cluster", "internal/control/leader/registry",

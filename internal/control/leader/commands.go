@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -213,7 +214,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	}
 
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, strings.Join(o.known.Places(), "; "))
+		"but are no longer updated. Delete them if they are not needed.", o.Store, strings.Join(o.known.Places(targets.Locate), "; "))
 	remark, left := o.leftoverSQL()
 	result, err := o.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
 	result.Left = left
@@ -294,7 +295,7 @@ func (o *storeCommand) effectOf(hold record.Hold) string {
 // are none if another store, such as this one under a new name, may still need those objects.
 func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 	own := o.known.NewestGeneration()
-	table, ok := own.Definition.TargetTable()
+	table, ok := targets.TableAt(own.Definition.Place)
 	if !ok {
 		return "", nil
 	}
@@ -322,7 +323,7 @@ func (s *Leader) TableStores(pipeline string) (names []string) {
 	for name, text := range s.records.Stores() {
 		known, _ := registry.Decode(text) // a corrupt record names no target
 		if gen := known.NewestGeneration(); gen != nil && gen.Definition.Pipeline == pipeline {
-			if _, ok := gen.Definition.TargetTable(); ok {
+			if _, ok := targets.TableAt(gen.Definition.Place); ok {
 				names = append(names, name)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 // storePage is the data of one store's page.
@@ -46,7 +47,9 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 	s := &status.Stores[at]
 	p := &storePage{pageLayout: h.newPageLayout(r, "store", &status), Tables: tableShares(s.Tables), Costs: costRows(s.Cost)}
 	p.Title = "Store " + s.Name + " · kafkasync"
-	p.CanExplain = p.TakesOrders && !s.Removed && s.Kind != "redstream"
+
+	kind, _ := targets.Find(s.Kind)
+	p.CanExplain = p.TakesOrders && !s.Removed && !kind.IDsOnly
 
 	p.Store = p.newStoreRow(s)
 	p.Problems = p.viewProblems(p.Store.Problems)

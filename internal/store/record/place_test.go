@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 func TestPlaces_NameEveryIndex(t *testing.T) {
@@ -20,7 +21,7 @@ func TestPlaces_NameEveryIndex(t *testing.T) {
 			Next:    &record.Generation{Name: "3", Definition: d},
 		}
 
-		if got := r.Places(); !slices.Equal(got, want) {
+		if got := r.Places(targets.Locate); !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

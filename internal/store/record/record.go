@@ -60,7 +60,8 @@ type Definition struct {
 	Booleans []string `json:"booleans,omitempty"`
 
 	// Place names the target, without its address and credentials. It holds the kind of target and,
-	// for example, the index name or Redis key prefix, as in "index products".
+	// for example, the index name or Redis key prefix, as in "index products". Only package
+	// targets parses it.
 	Place string `json:"place"`
 	// InPlace is set if a reindex overwrites the existing documents instead of building a new
 	// generation.

@@ -73,8 +73,30 @@ func refuseParameters(url string) (string, error) {
 
 var tlsParameter = regexp.MustCompile(`(?i)[?&]([a-z_]*(?:ssl|tls|cert|verify)[a-z_]*)=[^@]*$`)
 
-// clientCertificate returns the keys cert and key. They are no Files, because their renewal needs
-// no reload.
+// tlsKeys returns the keys for a connection with TLS. cert and key are no Files, because their
+// renewal needs no reload.
+func tlsKeys() []Key {
+	return []Key{{Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}}
+}
+
+// checkWith returns a Key.Check that refuses the values that are not valid.
+func checkWith(valid func(string) bool, fix string) func(path, value, quoted string) (string, string) {
+	return func(path, value, quoted string) (string, string) {
+		if valid(value) {
+			return "", ""
+		}
+		return path + " cannot be " + quoted, fix
+	}
+}
+
+func awsRegionKey() Key {
+	return Key{
+		Name:  "aws_iam_region",
+		Check: checkWith(awsiam.IsRegion, "set the AWS region of the service, such as eu-west-1"),
+	}
+}
+
+// clientCertificate returns the values of the keys cert and key.
 func (c Config) clientCertificate() tlsclient.Certificate {
 	return tlsclient.Certificate{Cert: c.TextSetting("cert"), Key: c.TextSetting("key")}
 }
@@ -87,19 +109,16 @@ func searchEngineTargetKind(name string) Kind {
 		Vectors:  true,
 		Chunks:   true,
 		Tenants:  true,
-		Keys: []Key{
+		Keys: append([]Key{
 			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress, refuseParameters),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
-			{Name: "separator", Check: checkSeparator},
+			{Name: "separator", Check: checkWith(isSeparator, `write "_" or "-"`)},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
 			{Name: "api_key", Type: Secret},
-			{Name: "aws_iam_region", Check: checkAWSRegion},
-			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
-		},
+			awsRegionKey(),
+		}, tlsKeys()...),
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{path .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
@@ -109,6 +128,7 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 		},
 		Rename:      opensearch.AvoidDataStreamName,
 		Destination: "as the index {{or .Index .Name}}",
+		Locate:      locateIndex,
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
 				URL:         c.TextSetting("url"),
@@ -147,6 +167,20 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 	}
 }
 
+// locateIndex reads the places "index ALIAS" and, with the other separator,
+// "index ALIAS (ALIAS_*)".
+func locateIndex(place, generation string) string {
+	alias, ok := strings.CutPrefix(place, "index ")
+	if !ok {
+		return ""
+	}
+
+	if alias, _, separated := strings.Cut(alias, " ("); separated {
+		return "index " + alias + "_" + generation
+	}
+	return place + "-" + generation
+}
+
 // initialIndexSettings returns a settings file whose vectors the server can index.
 func initialIndexSettings(
 	ctx context.Context, dest target.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector,
@@ -173,19 +207,7 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 		`use a lower case name that does not begin with -, _, + or a dot, and contains no spaces and none of the characters \/*?"<>|,#:`
 }
 
-func checkSeparator(path, separator, quoted string) (what, fix string) {
-	if separator == "_" || separator == "-" {
-		return "", ""
-	}
-	return path + " cannot be " + quoted, `write "_" or "-"`
-}
-
-func checkAWSRegion(path, name, quoted string) (what, fix string) {
-	if awsiam.IsRegion(name) {
-		return "", ""
-	}
-	return path + " cannot be " + quoted, "set the AWS region of the service, such as eu-west-1"
-}
+func isSeparator(text string) bool { return text == "_" || text == "-" }
 
 // StarterSchema is the schema of the table that `kafkasync init` proposes for a Postgres target.
 const StarterSchema = "search"
@@ -203,9 +225,9 @@ func postgresTargetKind() Kind {
 		Purpose: "a table in a Postgres database",
 		Keys: []Key{
 			url,
-			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
+			{Name: "table", Required: true, Fix: tableFix, Check: checkWith(isTableName, tableFix)},
 			{Name: "password", Type: Secret},
-			{Name: "aws_iam_region", Check: checkAWSRegion},
+			awsRegionKey(),
 		},
 		Exact:       true,
 		Vectors:     true,
@@ -214,6 +236,9 @@ func postgresTargetKind() Kind {
 		Namespace:   []string{"table"},
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
+
+		RejectionCauses: ", the store's query or the target table",
+
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := pgtable.New(pgtable.Config{
 				URL:       c.TextSetting("url"),
@@ -231,15 +256,17 @@ func postgresTargetKind() Kind {
 	}
 }
 
+// TableAt returns the table of an Opened.Place, if the place is that of a Postgres target.
+func TableAt(place string) (table string, ok bool) {
+	return strings.CutPrefix(place, "table ")
+}
+
 const tableFix = "name the table that the store writes, with its schema, such as table: search.products"
 
-func checkTableName(path, name, quoted string) (what, fix string) {
+func isTableName(name string) bool {
 	const maxName = 63 // Postgres truncates longer names
 	schema, table, ok := source.ParseName(name)
-	if ok && len(schema) <= maxName && len(table) <= maxName && !strings.ContainsFunc(name, unicode.IsControl) {
-		return "", ""
-	}
-	return path + " cannot be " + quoted, tableFix
+	return ok && len(schema) <= maxName && len(table) <= maxName && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
 func redisTargetKind() Kind {
@@ -249,17 +276,18 @@ func redisTargetKind() Kind {
 		LocalURL: "redis://127.0.0.1:6379",
 		Vectors:  true,
 		Tenants:  true,
-		Keys: []Key{
+		Keys: append([]Key{
 			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
-			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
-		},
+		}, tlsKeys()...),
 		Namespace:   []string{"prefix"},
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
+
+		RejectionCauses: " or the store's query",
+		OverlapFix:      `give each store a prefix that the other's keys do not begin with, such as "t1:" and "t12:"`,
+
 		Open: func(c Config, _ string) (Opened, error) {
 			dest, err := redis.New(redis.Config{
 				URL:      c.TextSetting("url"),
@@ -278,7 +306,7 @@ func redstreamTargetKind() Kind {
 		Name:     "redstream",
 		Purpose:  "the consumers of the Ruby gem redstream",
 		LocalURL: "redis://127.0.0.1:6379",
-		Keys: []Key{
+		Keys: append([]Key{
 			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
@@ -290,10 +318,7 @@ func redstreamTargetKind() Kind {
 			{Name: "shards", Type: Number, Max: redstream.MaxShards},
 			{Name: "max_length", Type: Number},
 			{Name: "password", Type: Secret},
-			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
-		},
+		}, tlsKeys()...),
 		IDsOnly:   true,
 		Namespace: []string{"namespace", "stream"},
 		Template: `stream: {{yaml .Name}}
@@ -323,14 +348,16 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:    "http",
 		Purpose: "an HTTP endpoint of your application",
-		Keys: []Key{
+		Keys: append([]Key{
 			urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress, nil),
 			{Name: "token", Type: Secret},
-			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
-		},
+		}, tlsKeys()...),
 		Destination: "at your receiver",
+
+		RejectionCauses: ", the store's query or the receiver",
+		OverlapFix: "give each store its own url; " +
+			"if the receiver keeps the stores apart by the field store, append ?store=NAME to each url",
+
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := webhook.New(webhook.Config{
 				URL:    c.TextSetting("url"),

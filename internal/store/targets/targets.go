@@ -1,9 +1,10 @@
 // Package targets lists the kinds of target that a store can have. The config parser, `kafkasync
-// init` and the store worker all read this list, so a new kind needs only its own package and one
-// entry in table.go.
+// init`, the store worker and the status all read this list, so a new kind needs only its own
+// package and one entry in table.go.
 package targets
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -53,6 +54,17 @@ type Kind struct {
 	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
 	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string
+
+	// RejectionCauses completes the advice "correct the table rows" for a rejected document. If it
+	// is "", the advice names the store's query and the index mapping.
+	RejectionCauses string
+	// OverlapFix is the advice if the footprints of two stores overlap; "" for the general advice.
+	OverlapFix string
+
+	// Locate returns where a generation's documents are, given the Opened.Place that was stored with
+	// the generation, perhaps by an earlier release. It returns "" for the place of another kind.
+	// It is nil if all generations share their place.
+	Locate func(place, generation string) string
 
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
@@ -126,6 +138,19 @@ func Names() (names []string) {
 		names = append(names, k.Name)
 	}
 	return names
+}
+
+// Locate returns where a generation's documents are, such as "index products-20261121-103000". It
+// returns "" if all generations share the place.
+//
+// It asks every kind, because a generation records its place, but not the kind of its target.
+func Locate(place, generation string) (found string) {
+	for _, k := range All() {
+		if k.Locate != nil {
+			found = cmp.Or(found, k.Locate(place, generation))
+		}
+	}
+	return found
 }
 
 // ConfigKeyNames returns the names of the config keys that this kind of target accepts.

@@ -1,11 +1,13 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,17 +66,13 @@ func (o *Store) overlapWarnings() []kafkasync.Fault {
 	example := overlaps[slices.Min(names[1:])]
 	slices.Sort(names)
 
-	fix := "give each store its own index, table, prefix or stream, and list no store's index as an alias in another's settings file"
-	switch o.Store.Target.Kind {
-	case "redis":
-		fix = `give each store a prefix that the other's keys do not begin with, such as "t1:" and "t12:"`
-	case "http":
-		fix = "give each store its own url; if the receiver keeps the stores apart by the field store, append ?store=NAME to each url"
-	}
+	kind, _ := targets.Find(o.Store.Target.Kind)
+	const generalFix = "give each store its own index, table, prefix or stream, " +
+		"and list no store's index as an alias in another's settings file"
 
 	return []kafkasync.Fault{{
 		What: "the targets of the stores " + human.ListUpTo(names, 5) + " overlap: they can use " + example,
 		Risk: "one store can overwrite or delete another's documents, and applications can get the wrong store's documents",
-		Fix:  fix,
+		Fix:  cmp.Or(kind.OverlapFix, generalFix),
 	}}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -14,7 +15,7 @@ func (r *Registry) TableWriters(all map[string]*record.Record) (names []string) 
 		if gen == nil {
 			continue
 		}
-		if _, ok := gen.Definition.TargetTable(); !ok {
+		if _, ok := targets.TableAt(gen.Definition.Place); !ok {
 			continue
 		}
 		if len(r.Live(name)) > 0 || r.InConfig(name) {
@@ -40,7 +41,7 @@ func (r *Registry) UpstreamOf(reader string, writers []string, all map[string]*r
 
 	for _, name := range writers {
 		gen := all[name].NewestGeneration()
-		table, _ := gen.Definition.TargetTable()
+		table, _ := targets.TableAt(gen.Definition.Place)
 
 		// A store that also reads a table of that name copies the table to another database.
 		copies := gen.Definition.Pipeline == own.Definition.Pipeline && readsTable(gen, table)

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 // lostData reports a loss in the live generation, or in one that has no successor yet.
@@ -79,10 +81,13 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 		count = "more than " + count
 	}
 
+	kind, _ := targets.Find(s.Kind) // unknown if the node's config file lacks the store
+	causes := cmp.Or(kind.RejectionCauses, ", the store's query or the index mapping")
+
 	text := condition.Text{
 		What: "it has rejected " + count,
 		Risk: "these documents are missing or stale",
-		Fix:  "correct the table rows" + causesOfRejection(s.Kind) + "\nthen: " + api.ManageStore{Store: s.Name, Do: "retry"}.CommandLine(),
+		Fix:  "correct the table rows" + causes + "\nthen: " + api.ManageStore{Store: s.Name, Do: "retry"}.CommandLine(),
 	}
 	if reindex {
 		text.What += " in its reindex"
@@ -93,19 +98,6 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 	}
 
 	return found(condition.Rejected, condition.Stale, gen.Name, text)
-}
-
-// causesOfRejection lists what else can make this kind of target reject a document.
-func causesOfRejection(kind string) string {
-	switch kind {
-	case "redis":
-		return " or the store's query"
-	case "postgres":
-		return ", the store's query or the target table"
-	case "http":
-		return ", the store's query or the receiver"
-	}
-	return ", the store's query or the index mapping"
 }
 
 func failingTenants(f *Facts) (all condition.Set) {
