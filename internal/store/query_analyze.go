@@ -156,7 +156,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 // sendTrace reports a trace that is news to the leader. A leader of an earlier release would take
 // each repetition for a migration, which costs a 'store wait' a whole pass.
 func (a *analyzer) sendTrace(ctx context.Context, answer *record.Answer, known *record.Generation, trace *source.Trace) error {
-	if !answer.KeepsTrace {
+	if answer.Release() < record.WholeTracesSince {
 		trace = record.ReleasedTrace(trace)
 	}
 

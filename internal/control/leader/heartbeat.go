@@ -150,7 +150,7 @@ func (s *Leader) applyReport(
 		s.stores.MarkTracked(name, known)
 
 		known.RepairDamage(answer.Now, s.cfg.Ephemeral)
-		if slices.ContainsFunc(live, func(r record.Report) bool { return !r.KnowsTenants }) {
+		if slices.ContainsFunc(live, func(r record.Report) bool { return r.Release() < record.TenantsSince }) {
 			known.RequireWholePasses()
 		}
 		if gen := known.Served; gen != nil {

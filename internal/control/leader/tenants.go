@@ -13,7 +13,8 @@ import (
 // supportsTenants reports whether a process may start or run a generation with tenants. Each node
 // must confirm that before the store's first such generation.
 func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Report) (bool, error) {
-	if r.KnowsTenants && r.Definition.Tenants == nil {
+	supported := r.Release() >= record.TenantsSince
+	if supported && r.Definition.Tenants == nil {
 		return true, nil
 	}
 
@@ -21,7 +22,7 @@ func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Rep
 	running := known != nil && known.HasTenants()
 
 	switch {
-	case running && !r.KnowsTenants && r.Definition.Hash != "":
+	case running && !supported && r.Definition.Hash != "":
 		// It would take partitions, and skip all of their messages.
 		return false, api.Refuse(api.Conflict, "store "+name+" has tenants, which this release does not support", "",
 			"upgrade or stop this process")

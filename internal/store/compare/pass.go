@@ -93,7 +93,7 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 // not sleep.
 func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
 	pace := r.cfg.Pacers.routine
-	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
+	if pace == nil || answer.Release() < record.BackgroundSince || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)

@@ -151,7 +151,7 @@ func (s *Sample) save(ctx context.Context, pause time.Duration) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 
-	if !s.leader.CachedState().SpotChecks {
+	if s.leader.CachedState().Release() < record.SpotChecksSince {
 		return nil
 	}
 

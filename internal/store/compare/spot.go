@@ -330,7 +330,7 @@ func (c *SpotChecker) reportDamage(ctx context.Context) error {
 	}
 
 	event := record.Event{Generation: c.cfg.Generation, Damage: c.unreported}
-	if !c.cfg.Leader.CachedState().SpotChecks {
+	if c.cfg.Leader.CachedState().Release() < record.SpotChecksSince {
 		if time.Since(c.requestedAt) < fallbackRepairPause {
 			return nil
 		}

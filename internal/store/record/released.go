@@ -9,6 +9,47 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// The first release that has a feature, by its minor version: 9 is v0.9.0. Compare these with
+// Report.Release for a store process, and with Answer.Release for a leader.
+const (
+	// BackgroundSince has background passes.
+	BackgroundSince = 5
+	// PausesSince has pauses, Answer.Explain and Progress.Backfilled.
+	PausesSince = 6
+	// TenantsSince has tenants, and passes over only some documents.
+	TenantsSince = 9
+	// SpotChecksSince has samples and damage.
+	SpotChecksSince = 9
+	// WholeTracesSince stores all fields of a trace: see ReleasedTrace.
+	WholeTracesSince = 10
+)
+
+// Release returns the release of the process, rounded down to one that the leader tells apart. No
+// release sends its version, so the fields that it always sets stand for it. The result is 0 before
+// PausesSince, and for a process that could not set the store up, which sets none of those fields.
+func (r *Report) Release() int {
+	switch {
+	case r.Paused != nil && r.KnowsTenants:
+		return TenantsSince
+	case r.Paused != nil:
+		return PausesSince
+	}
+	return 0
+}
+
+// Release is like Report.Release, for the leader. It is 0 before the leader's first answer.
+func (a *Answer) Release() int {
+	switch {
+	case a.KeepsTrace:
+		return WholeTracesSince
+	case a.SpotChecks:
+		return SpotChecksSince
+	case a.Background:
+		return BackgroundSince
+	}
+	return 0
+}
+
 // Released is how processes and leaders of earlier releases exchange a store's trouble. They know
 // one error, and a list of warnings.
 type Released struct {

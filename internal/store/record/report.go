@@ -47,7 +47,7 @@ type Report struct {
 	// Derives is set if the process can determine which tables the query reads. Earlier releases
 	// cannot.
 	Derives bool `json:"derives,omitempty"`
-	// KnowsTenants is set if the process can run a generation that has tenants.
+	// KnowsTenants marks a release: see Release.
 	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
@@ -70,8 +70,8 @@ type Report struct {
 	Embedded EmbedCounts `json:"embedded,omitzero"`
 	// Cost is the time that the process has spent since it started the store.
 	Cost Cost `json:"cost,omitzero"`
-	// Paused is true once the process has stopped its work for a pause. It is nil from a process of
-	// an earlier release, which also does not support Answer.Explain.
+	// Paused is true once the process has stopped its work for a pause. It is nil before
+	// PausesSince.
 	Paused *bool `json:"paused,omitempty"`
 	Reach  Reach `json:"reach,omitzero"`
 	// SpotCheck is nil if the target cannot be read back, and from a process of an earlier release.
@@ -247,17 +247,11 @@ type Answer struct {
 	Explain *ExplainRequest `json:"explain,omitempty"`
 	// Throttled is set while scans must wait.
 	Throttled bool `json:"throttled,omitempty"`
-	// Background is set if the leader supports background reconciliation, the slow routine
-	// comparison of all documents with the query.
-	Background bool `json:"background,omitempty"`
-	// SpotChecks is set if the leader stores samples and damage. SpotCheck is the ID of the latest
-	// request for a spot check, from a 'store wait' command.
-	SpotChecks bool  `json:"spot_checks,omitempty"`
-	SpotCheck  int64 `json:"spot_check,omitempty"`
-	// KnowsTenants is set if the leader keeps the tenants of a definition.
+	// SpotCheck is the ID of the latest request for a spot check, from a 'store wait' command.
+	SpotCheck int64 `json:"spot_check,omitempty"`
+	// KnowsTenants is set if the definition's tenants are kept, whichever node leads. Unlike
+	// Release, it thus also depends on the other nodes.
 	KnowsTenants bool `json:"knows_tenants,omitempty"`
-	// KeepsTrace is set if the leader stores a trace whole. v0.9.0 drops the fields that are newer.
-	KeepsTrace bool `json:"keeps_trace,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.
@@ -267,6 +261,11 @@ type Answer struct {
 	// All messages published so far have lower numbers, and all changes committed later get higher
 	// ones.
 	Seq int64 `json:"seq,omitempty"`
+
+	// Each of these marks a release, and is always set since then: see Release.
+	Background bool `json:"background,omitempty"`
+	SpotChecks bool `json:"spot_checks,omitempty"`
+	KeepsTrace bool `json:"keeps_trace,omitempty"`
 }
 
 // LongPollResponse is the leader's response to the long poll with which a 'kafkasync stores'

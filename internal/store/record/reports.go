@@ -57,7 +57,7 @@ func (live Reports) Progress(known *Record, generation string) Progress {
 // Outdated names a process of a release without pause and explain; nil if there is none. A process
 // that could not set the store up reports no definition, and does no work.
 func (live Reports) Outdated(command string) *kafkasync.Fault {
-	at := slices.IndexFunc(live, func(r Report) bool { return r.Paused == nil && r.Definition.Hash != "" })
+	at := slices.IndexFunc(live, func(r Report) bool { return r.Release() < PausesSince && r.Definition.Hash != "" })
 	if at < 0 {
 		return nil
 	}
