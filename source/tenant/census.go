@@ -1,7 +1,6 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,7 +114,7 @@ func (c *Census) compare(name string, now identities, known *Known) (changed boo
 
 // examine adds a tenant to the census if its query fails, or no longer does.
 func (r *Reader) examine(ctx context.Context, m *member, v *verdict, failed, changed bool, c *Census) error {
-	if refusal := cmp.Or(r.refusal(v), v.scanFault(m.name)); refusal != nil {
+	if refusal := r.obstacle(v, m.name); refusal != nil {
 		if len(c.Failed) < maxExplained && v.err != nil && v.sample.Table != source.FullName(m.name, r.template.root) {
 			own := &verdict{sample: r.template.forTenant(m.name, m.structure)}
 			if err := r.analyze(ctx, m, own); err != nil {

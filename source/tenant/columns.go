@@ -2,7 +2,6 @@ package tenant
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -42,7 +41,7 @@ func (d *Directory) Columns(ctx context.Context) ([]source.ResultColumn, error) 
 		c.SQLType = sharedType(&c, c.SQLType)
 		for _, g := range groups {
 			if own := slicesx.Find(g.columns, func(other source.ResultColumn) bool { return other.Name == c.Name }); own != nil {
-				c.SQLType = commonType(c.SQLType, sharedType(&c, own.SQLType))
+				c.SQLType = source.CommonType(c.SQLType, sharedType(&c, own.SQLType))
 			}
 		}
 		columns = append(columns, c)
@@ -58,29 +57,6 @@ func sharedType(c *source.ResultColumn, sqlType string) string {
 		return sqlType
 	case strings.HasSuffix(sqlType, "[]"):
 		return "text[]"
-	}
-	return "text"
-}
-
-var typeModifier = regexp.MustCompile(`\([^()"]*\)`)
-
-// commonType returns a Postgres type that holds the values of two types exactly.
-func commonType(a, b string) string {
-	if a == b {
-		return a
-	}
-
-	a = typeModifier.ReplaceAllString(a, "")
-	b = typeModifier.ReplaceAllString(b, "")
-	for _, ascending := range [][]string{{"smallint", "integer", "bigint", "numeric"}, {"json", "jsonb"}} {
-		if i, j := slices.Index(ascending, a), slices.Index(ascending, b); i >= 0 && j >= 0 {
-			return ascending[max(i, j)]
-		}
-	}
-
-	hasLengthOne := slices.Contains([]string{"character", "bit"}, strings.TrimSuffix(a, "[]"))
-	if a == b && !hasLengthOne {
-		return a
 	}
 	return "text"
 }

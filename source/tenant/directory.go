@@ -1,7 +1,6 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -49,7 +48,8 @@ type Directory struct {
 
 	mu       sync.Mutex
 	members  map[string]*member
-	names    []string // the sorted keys of members; replaced, never changed
+	names    []string    // the sorted keys of members; replaced, never changed
+	grouped  [][]*member // see groupMembers; nil if a member has changed since
 	listedAt time.Time
 	verdicts map[string]*verdict // by group
 	usual    *verdict            // of the most common structure that works; nil if none does
@@ -103,7 +103,9 @@ func (d *Directory) refresh(ctx context.Context, maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
-	verdicts, usual, err := d.judgeAll(ctx, members)
+
+	grouped := groupMembers(members)
+	verdicts, usual, err := d.judgeAll(ctx, grouped)
 	if err != nil {
 		return err
 	}
@@ -112,6 +114,7 @@ func (d *Directory) refresh(ctx context.Context, maxAge time.Duration) error {
 	defer d.mu.Unlock()
 	d.members = members
 	d.names = slices.Sorted(maps.Keys(members))
+	d.grouped = grouped
 	d.listedAt = time.Now()
 	d.verdicts = verdicts
 	d.usual = usual
@@ -222,7 +225,7 @@ func (d *Directory) find(ctx context.Context, name string, again bool) (*access,
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(d.refusal(v), v.scanFault(name)); err != nil {
+	if err := d.obstacle(v, name); err != nil {
 		return nil, d.fail(m, err)
 	}
 	return &access{member: m, query: d.template.forTenant(name, m.structure), form: v.trace.KeyForm}, nil
@@ -243,18 +246,16 @@ func (d *Directory) replace(name string, m *member) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	at, listed := slices.BinarySearch(d.names, name)
-	switch {
-	case m != nil && !listed:
-		d.names = slices.Insert(slices.Clone(d.names), at, name)
-	case m == nil && listed:
-		d.names = slices.Delete(slices.Clone(d.names), at, at+1)
-	}
-
+	before := len(d.members)
 	if m == nil {
 		delete(d.members, name)
 	} else {
 		d.members[name] = m
+	}
+
+	d.grouped = nil
+	if len(d.members) != before {
+		d.names = slices.Sorted(maps.Keys(d.members))
 	}
 }
 

@@ -110,7 +110,7 @@ func (r *Reader) Load(ctx context.Context, ids []string, each func(int, []source
 	return r.report(ctx, failures)
 }
 
-// escalate returns an error if a load must not go on without a failing tenant.
+// escalate returns an error if a load must not continue without a failing tenant.
 func (r *Reader) escalate(ctx context.Context, f *FailedError) error {
 	if r.scope.Empties(f.Tenant) {
 		// The table may have new rows, whose documents a brief failure must not delete.

@@ -101,7 +101,7 @@ func mergeTrace(all, other *source.Trace) {
 
 func mergeDependency(into, other *source.Dependency) {
 	into.Reads = mergeReads(into.Reads, other.Reads)
-	into.Mentioned = slicesx.SortedSet(slices.Concat(into.Mentioned, other.Mentioned))
+	into.Mentioned = slicesx.SortedSet(into.Mentioned, other.Mentioned)
 	into.Used = mergeUsed(into.Used, other.Used)
 	into.Untraced = cmp.Or(into.Untraced, other.Untraced)
 	into.Cascades = slicesx.SortedSet(into.Cascades, other.Cascades)
@@ -134,7 +134,7 @@ func isSameLookup(a, b source.Lookup) bool {
 }
 
 func mergeReads(a, b source.Reads) source.Reads {
-	return source.Reads{Columns: slicesx.SortedSet(slices.Concat(a.Columns, b.Columns)), All: a.All || b.All}
+	return source.Reads{Columns: slicesx.SortedSet(a.Columns, b.Columns), All: a.All || b.All}
 }
 
 // mergeUsed merges two values of source.Dependency.Used, where none stands for all.

@@ -93,7 +93,11 @@ func (d *Directory) groups() (all []group) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for _, members := range groupMembers(d.members) {
+	if d.grouped == nil {
+		d.grouped = groupMembers(d.members)
+	}
+
+	for _, members := range d.grouped {
 		if v := d.verdicts[members[0].group]; v != nil {
 			names := slicesx.Map(members, func(m *member) string { return m.name })
 			all = append(all, group{v, slicesx.SortedSet(names)})
@@ -114,14 +118,14 @@ func (d *Directory) RunsForSome() bool {
 
 // judgeAll returns the verdict of each group, and the usual one. If the query works for no tenant,
 // the usual verdict is the most common failure.
-func (d *Directory) judgeAll(ctx context.Context, members map[string]*member) (verdicts map[string]*verdict, usual *verdict, _ error) {
+func (d *Directory) judgeAll(ctx context.Context, grouped [][]*member) (verdicts map[string]*verdict, usual *verdict, _ error) {
 	d.mu.Lock()
 	before := maps.Clone(d.verdicts)
 	usualBefore := d.usual
 	d.mu.Unlock()
 
 	verdicts = map[string]*verdict{}
-	for _, alike := range groupMembers(members) {
+	for _, alike := range grouped {
 		id := alike[0].group
 		v := before[id]
 
@@ -216,6 +220,11 @@ func (d *Directory) refusal(v *verdict) error {
 			v.sample.Table, usual.sample.Table)
 	}
 	return nil
+}
+
+// obstacle returns why the query must not run for a tenant of a verdict's group, or nil.
+func (d *Directory) obstacle(v *verdict, tenant string) error {
+	return cmp.Or(d.refusal(v), v.scanFault(tenant))
 }
 
 // usualVerdict returns the verdict of most tenants. It fails if the query works for no tenant.

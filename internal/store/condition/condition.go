@@ -40,7 +40,7 @@ const (
 	// Stale: the store works, but leaves some documents stale or missing. 'store wait' names the
 	// condition, and fails with --strict.
 	Stale Effect = "stale"
-	// Blocks: some work of the store cannot go on.
+	// Blocks: some work of the store cannot continue.
 	Blocks Effect = "blocks"
 	// NeedsApproval: the store withholds an action until an operator runs 'store adopt'.
 	NeedsApproval Effect = "needs_approval"

@@ -26,7 +26,11 @@ func (t *tableTarget) checkChunkTable(
 	if err != nil {
 		return err
 	}
-	a.HasSchema, a.Usage, a.CreatesState = true, true, true // reported for the documents' table
+
+	// The check of the documents' table reports these.
+	a.HasSchema = true
+	a.Usage = true
+	a.CreatesState = true
 
 	var p schemaProblems
 	columns := chunkColumns(l, query, vector)

@@ -194,16 +194,13 @@ func userDefinedTypeNames(query []source.ResultColumn) []string {
 	names := make([]string, len(query))
 	for i, c := range query {
 		if schemaPrefix.MatchString(c.SQLType) {
-			names[i] = typeModifier.ReplaceAllString(strings.TrimSuffix(c.SQLType, "[]"), "")
+			names[i] = source.WithoutModifier(strings.TrimSuffix(c.SQLType, "[]"))
 		}
 	}
 	return names
 }
 
-var (
-	schemaPrefix = regexp.MustCompile(`^("([^"]|"")*"|[^".(]+)\.`)
-	typeModifier = regexp.MustCompile(`\([^()"]*\)`)
-)
+var schemaPrefix = regexp.MustCompile(`^("([^"]|"")*"|[^".(]+)\.`)
 
 func keyColumnList(query []source.ResultColumn) string {
 	key := slices.DeleteFunc(slices.Clone(query), func(c source.ResultColumn) bool { return c.KeyOrder == 0 })
@@ -318,14 +315,13 @@ func retypeSQL(c column, sqlType string) string {
 func canStoreType(c column, sqlType string) bool {
 	have := schemaPrefix.ReplaceAllString(c.Type, "")
 	want := schemaPrefix.ReplaceAllString(sqlType, "")
-	unlimited := typeModifier.ReplaceAllString(want, "")
-	integers := []string{"smallint", "integer", "bigint", "numeric"}
+	unlimited := source.WithoutModifier(want)
 
-	switch at := slices.Index(integers, unlimited); {
-	case have == want, have == unlimited, have == "text", have == "json" && want == "jsonb", have == "jsonb" && want == "json":
+	switch {
+	case have == unlimited, have == source.CommonType(have, want), have == "json" && want == "jsonb":
 		return true
-	case at >= 0: // MySQL's BOOL is an integer
-		return slices.Index(integers, have) > at || have == "boolean" && at == 0
+	case have == "boolean" && unlimited == "smallint": // MySQL's BOOL is an integer
+		return true
 	}
 
 	// A text value may also go into a string, enum or user-defined column, such as a uuid. The user
