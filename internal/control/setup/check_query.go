@@ -117,7 +117,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 // checkQueryDependencies returns the findings from analyzing a valid query. A failed analysis is
 // only a warning, because the store can run without the analysis.
 func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	found, err := one.DiagnoseTablesReadByQuery(ctx)
+	found, err := one.DiagnoseTablesReadByQuery(ctx, false)
 	if err != nil {
 		f := warningOf("S05", err)
 		f.Why = "the store picks up changes to the query's joined tables only by periodic reconciliation"

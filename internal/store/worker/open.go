@@ -170,13 +170,14 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}
 	o.learnKeyColumns(ctx)
 
-	found, err := o.DiagnoseTablesReadByQuery(ctx)
+	// While the query runs for some tenants, no finding with a fix for each tenant is kept.
+	found, err := o.DiagnoseTablesReadByQuery(ctx, o.runsForSomeTenants())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 
 	// A tenant that lacks an index fails by itself, unless all do.
-	failsOnlyTenants := o.Tenants != nil && o.Loader.Tenants(o.SourceQuery()).RunsForSome()
+	failsOnlyTenants := o.runsForSomeTenants()
 
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
 		if f.ID == query.ScanID && failsOnlyTenants {
@@ -184,6 +185,10 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 		}
 		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)
 	}), nil
+}
+
+func (o *Store) runsForSomeTenants() bool {
+	return o.Tenants != nil && o.Loader.Tenants(o.SourceQuery()).RunsForSome()
 }
 
 // ValidateQuery returns an error if the database rejects the query, or if the store's settings do
@@ -205,10 +210,16 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 }
 
 // DiagnoseTablesReadByQuery analyzes which tables the store's query depends on, and returns the
-// resulting diagnostics.
-func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context) ([]kafkasync.Finding, error) {
+// resulting diagnostics. brief is for a store with tenants, and limits each fix to a few of them.
+func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context, brief bool) (_ []kafkasync.Finding, err error) {
 	q := o.SourceQuery()
-	trace, err := o.Loader.AnalyzeDependencies(ctx, q)
+
+	var trace *source.Trace
+	if brief {
+		trace, err = o.Loader.Tenants(q).AnalyzeBriefly(ctx)
+	} else {
+		trace, err = o.Loader.AnalyzeDependencies(ctx, q)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
