@@ -224,7 +224,7 @@ func mayImport() map[string][]string {
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
 		// The contract between a store and its targets.
-		"internal/store/target": {".", "internal/lib/human", "internal/store/record", "github.com/cespare/xxhash/v2"},
+		"internal/store/target": {".", "internal/lib/human", "internal/lib/slicesx", "internal/store/record", "github.com/cespare/xxhash/v2"},
 
 		// The parts of a store: writing, applying messages, comparing, and a fixture for their tests.
 		"internal/store/write": {
@@ -244,7 +244,7 @@ func mayImport() map[string][]string {
 			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
 		},
 		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
+		"internal/store/opensearch": {".", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},

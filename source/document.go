@@ -53,6 +53,11 @@ type ResultColumn struct {
 	Tenants   []string // all of them; must not be changed
 }
 
+// KeyColumns returns a copy of the columns that are part of the document's key.
+func KeyColumns(columns []ResultColumn) []ResultColumn {
+	return slices.DeleteFunc(slices.Clone(columns), func(c ResultColumn) bool { return !c.Key })
+}
+
 // IsTenantType reports whether a Postgres type, as the server prints it, would be dropped with one
 // of the tenants. That leaves out public, which holds the types of extensions even if it is a
 // tenant.

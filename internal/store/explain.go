@@ -179,7 +179,7 @@ func (gen *generation) describeIDs(ctx context.Context) string {
 	table := source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}
 
 	columns, err := cfg.Columns(ctx, source.Query{Table: table.Table, Tenants: table.Tenants, Exact: true}) // for KeyOrder
-	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
+	key := source.KeyColumns(columns)
 	if err != nil || len(key) == 0 {
 		return ""
 	}

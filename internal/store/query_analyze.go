@@ -106,7 +106,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	s := a.gen.store
 	age := time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
-	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !awaitsCensus(known)
+	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !known.Tenants.AwaitsCensus()
 	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && settled) {
 		return nil
 	}

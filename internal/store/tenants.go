@@ -12,11 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
-// awaitsCensus reports whether the tenants must be listed more often than usual.
-func awaitsCensus(known *record.Generation) bool {
-	return len(known.Tenants.Failing) > 0 || known.Tenants.HasUnlisted()
-}
-
 // takeCensus tells the leader which tenants have come, gone, changed, failed or recovered.
 func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known *record.Tenants) error {
 	census, err := reader.Census(ctx, tenant.Known{

@@ -130,7 +130,7 @@ func (d *Directory) generalize(trace *source.Trace, tenant string) *source.Trace
 }
 
 func (d *Directory) keyForm(columns []source.ResultColumn) source.KeyForm {
-	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
+	key := source.KeyColumns(columns)
 	if len(key) != 1 {
 		return source.KeyComposite
 	}

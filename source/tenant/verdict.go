@@ -118,7 +118,9 @@ func (d *Directory) RunsForSome() bool {
 
 // judgeAll returns the verdict of each group, and the usual one. If the query works for no tenant,
 // the usual verdict is the most common failure.
-func (d *Directory) judgeAll(ctx context.Context, grouped [][]*member) (verdicts map[string]*verdict, usual *verdict, _ error) {
+func (d *Directory) judgeAll(
+	ctx context.Context, grouped [][]*member,
+) (verdicts map[string]*verdict, usual *verdict, _ error) {
 	d.mu.Lock()
 	before := maps.Clone(d.verdicts)
 	usualBefore := d.usual

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
-	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
@@ -214,7 +213,8 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	}
 
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, strings.Join(o.known.Places(targets.Locate), "; "))
+		"but are no longer updated. Delete them if they are not needed.",
+		o.Store, strings.Join(o.known.Places(targets.Locate), "; "))
 	remark, left := o.leftoverSQL()
 	result, err := o.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
 	result.Left = left
@@ -301,8 +301,7 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 	}
 
 	prefix := route.BookkeepingTableNamePrefix(source.SplitName(table))
-	for name, text := range o.leader.records.Stores() {
-		known, _ := registry.Decode(text) // a corrupt record names no target
+	for name, known := range o.leader.stores.SharedRecords() {
 		if gen := known.NewestGeneration(); name != o.Store && gen != nil && gen.Definition.Place == own.Definition.Place {
 			return fmt.Sprintf(" The tables and functions %s_* also remain, because store %s may use them.", prefix, name), nil
 		}
@@ -320,8 +319,7 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 
 // TableStores returns the stores of a pipeline that keep state in a Postgres database.
 func (s *Leader) TableStores(pipeline string) (names []string) {
-	for name, text := range s.records.Stores() {
-		known, _ := registry.Decode(text) // a corrupt record names no target
+	for name, known := range s.stores.SharedRecords() {
 		if gen := known.NewestGeneration(); gen != nil && gen.Definition.Pipeline == pipeline {
 			if _, ok := targets.TableAt(gen.Definition.Place); ok {
 				names = append(names, name)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
-	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -91,8 +90,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 		}
 	}
 
-	for name, text := range s.records.Stores() {
-		known, _ := registry.Decode(text) // the status shows the error
+	for name, known := range s.stores.SharedRecords() {
 		delete(places, name)
 		if known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place

@@ -29,7 +29,7 @@ func (d *configDraft) writeMappingForNewStore(ctx context.Context, cfg *config.C
 // pathForNewIndexMapping returns the path for a store's new index mapping file. It returns "" if
 // the target needs no mapping, the store already has one, or the file already exists.
 func pathForNewIndexMapping(s *config.Store, configFile string) string {
-	kind, _ := targets.Find(s.Target.Kind)
+	kind := targets.Named(s.Target.Kind)
 	path := filepath.Join(filepath.Dir(configFile), s.Name+".json")
 	if _, err := os.Lstat(path); err == nil || kind.Settings == nil || s.Target.TextSetting("settings") != "" {
 		return ""
@@ -70,6 +70,5 @@ func draftIndexMapping(ctx context.Context, cfg config.Config, s *config.Store) 
 		return "", nil
 	}
 
-	kind, _ := targets.Find(s.Target.Kind)
-	return kind.Settings(ctx, one.Target, columns, vectors)
+	return targets.Named(s.Target.Kind).Settings(ctx, one.Target, columns, vectors)
 }

@@ -79,8 +79,7 @@ func (s *draftStore) setTarget(flag string) (targets.Kind, error) {
 
 // kind returns the kind of the store's target.
 func (s *draftStore) kind() targets.Kind {
-	kind, _ := targets.Find(s.Target)
-	return kind
+	return targets.Named(s.Target)
 }
 
 // targetURL returns the URL as the config parser will read it.

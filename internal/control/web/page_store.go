@@ -47,9 +47,7 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 	s := &status.Stores[at]
 	p := &storePage{pageLayout: h.newPageLayout(r, "store", &status), Tables: tableShares(s.Tables), Costs: costRows(s.Cost)}
 	p.Title = "Store " + s.Name + " · kafkasync"
-
-	kind, _ := targets.Find(s.Kind)
-	p.CanExplain = p.TakesOrders && !s.Removed && !kind.IDsOnly
+	p.CanExplain = p.TakesOrders && !s.Removed && !targets.Named(s.Kind).IDsOnly
 
 	p.Store = p.newStoreRow(s)
 	p.Problems = p.viewProblems(p.Store.Problems)

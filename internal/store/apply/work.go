@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -194,7 +195,7 @@ func unavailableAmong(docs []*pendingDoc, err error) []*pendingDoc {
 	if down == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(docs), func(d *pendingDoc) bool { return !down[d.id] })
+	return slicesx.Filter(docs, func(d *pendingDoc) bool { return down[d.id] })
 }
 
 // endsWithDeletes reports whether a truncate or sweep follows the documents. No message is done

@@ -93,7 +93,8 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 // not sleep.
 func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
 	pace := r.cfg.Pacers.routine
-	if pace == nil || answer.Release() < record.BackgroundSince || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
+	supported := answer.Release() >= record.BackgroundSince
+	if pace == nil || !supported || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)

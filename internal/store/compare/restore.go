@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -103,18 +104,16 @@ func (p *reconciliation) restoreSuspects(ctx context.Context, version int64) (fa
 
 // restore writes those of the missing documents that the query returns. It deletes nothing.
 func (p *reconciliation) restore(ctx context.Context, docs []target.Document) (done record.PassProgress, err error) {
-	writeLoaded := func(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
-		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil })
-		written, err := p.writeRepairs(ctx, loaded, rejected)
-
-		done.Checked += int64(len(loaded))
-		done.Written += written
-		return err
-	}
-
 	err = p.runThrottledQuery(ctx, func(ctx context.Context) (int, error) {
 		return len(docs), p.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
-			return writeLoaded(ctx, loaded, rejected)
+			loaded = slicesx.Filter(loaded, func(d target.Document) bool {
+				return d.Body != nil || rejected[d.ID] != nil
+			})
+			written, err := p.writeRepairs(ctx, loaded, rejected)
+
+			done.Checked += int64(len(loaded))
+			done.Written += written
+			return err
 		})
 	})
 	return done, err

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -147,7 +147,7 @@ func parseVersionAndHash(engineVersion, ownVersion int64, hash string) target.St
 func (x *Index) searchDocValues(
 	ctx context.Context, generation string, ids []string, request map[string]any,
 ) (found []hit, ok bool, err error) {
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	ids = slicesx.Filter(ids, isValidID)
 	if len(ids) == 0 {
 		return nil, true, nil
 	}
@@ -195,7 +195,7 @@ func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []s
 func (x *Index) multiGet(
 	ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage),
 ) error {
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	ids = slicesx.Filter(ids, isValidID)
 	if len(ids) == 0 {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (x *Index) CountWrites(ctx context.Context, generation string) (writes int6
 
 // CountOf implements target.SampleCounter.
 func (x *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	ids = slicesx.Filter(ids, isValidID)
 	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids}}}
 
 	var result searchResult

@@ -65,7 +65,7 @@ func findColumn(columns []column, name string) *column {
 
 // primaryKey returns the key columns in key order.
 func primaryKey(columns []column) []column {
-	key := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.KeyOrder == 0 })
+	key := slicesx.Filter(columns, func(c column) bool { return c.KeyOrder != 0 })
 	slices.SortFunc(key, func(a, b column) int { return a.KeyOrder - b.KeyOrder })
 	return key
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -66,7 +67,7 @@ func (t *tableTarget) checkChunkTable(
 }
 
 func chunkColumns(l *columnLayout, query []source.ResultColumn, vector source.ResultColumn) []source.ResultColumn {
-	key := slices.DeleteFunc(slices.Clone(query), func(c source.ResultColumn) bool { return c.KeyOrder == 0 })
+	key := slicesx.Filter(query, func(c source.ResultColumn) bool { return c.KeyOrder > 0 })
 	for i := 0; l != nil && i < len(key); i++ {
 		if c := findColumn(l.key, key[i].Name); c != nil && canStoreType(*c, key[i].SQLType) {
 			key[i].SQLType = c.Type // the user may have chosen a wider type

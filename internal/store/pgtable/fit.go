@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -203,7 +204,7 @@ func userDefinedTypeNames(query []source.ResultColumn) []string {
 var schemaPrefix = regexp.MustCompile(`^("([^"]|"")*"|[^".(]+)\.`)
 
 func keyColumnList(query []source.ResultColumn) string {
-	key := slices.DeleteFunc(slices.Clone(query), func(c source.ResultColumn) bool { return c.KeyOrder == 0 })
+	key := slicesx.Filter(query, func(c source.ResultColumn) bool { return c.KeyOrder > 0 })
 	slices.SortFunc(key, func(a, b source.ResultColumn) int { return a.KeyOrder - b.KeyOrder })
 	return joinFormatted(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
 }

@@ -289,7 +289,7 @@ func (a *Answer) IsStoreIdle() bool {
 	}
 
 	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
-	due = due || len(gen.Tenants.Failing) > 0 || gen.Tenants.HasUnlisted()
+	due = due || gen.Tenants.AwaitsCensus()
 	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
 }
 

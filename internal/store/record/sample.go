@@ -3,6 +3,8 @@ package record
 import (
 	"cmp"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 const (
@@ -103,14 +105,10 @@ func (s *Sample) ChangesSince(earlier *Sample) (c SampleChange) {
 	}
 
 	if !slices.Equal(s.IDs, earlier.IDs) {
-		c.Added = without(s.IDs, earlier.IDs)
-		c.Removed = without(earlier.IDs, s.IDs)
+		c.Added = slicesx.Without(s.IDs, earlier.IDs...)
+		c.Removed = slicesx.Without(earlier.IDs, s.IDs...)
 	}
 	return c
-}
-
-func without(ids, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(others, id) })
 }
 
 // IsEmpty reports whether the change would leave any sample as it is.

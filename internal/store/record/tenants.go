@@ -63,6 +63,9 @@ func (t *Tenants) HasUnlisted() bool {
 	return false
 }
 
+// AwaitsCensus reports whether the tenants must be listed more often than usual.
+func (t *Tenants) AwaitsCensus() bool { return len(t.Failing) > 0 || t.HasUnlisted() }
+
 // IsRevealedBy reports whether a change that was committed at a time shows that a tenant exists,
 // although the generation does not know that.
 func (t *Tenants) IsRevealedBy(name string, committed time.Time) bool {

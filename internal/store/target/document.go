@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Document is a document to write or delete.
@@ -62,11 +64,7 @@ func NewDocuments(ids []string, version int64) []Document {
 
 // IDs returns the IDs of docs.
 func IDs(docs []Document) []string {
-	ids := make([]string, len(docs))
-	for i := range docs {
-		ids[i] = docs[i].ID
-	}
-	return ids
+	return slicesx.Map(docs, func(d Document) string { return d.ID })
 }
 
 // MaxLoadToWriteDelay is the longest allowed time between loading and writing a document. A target

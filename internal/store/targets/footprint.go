@@ -67,7 +67,7 @@ func (f *Footprint) mayGenerate(rest string, columns []source.ResultColumn) bool
 		return f.rest.MatchString(rest)
 	}
 
-	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
+	key := source.KeyColumns(columns)
 	switch {
 	case strings.HasPrefix(rest, "kafkasync:"): // the target's metadata
 		return true

@@ -123,9 +123,7 @@ func searchEngineTargetKind(name string) Kind {
 		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{path .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
 separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
-		Settings: func(ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
-			return initialIndexSettings(ctx, dest, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
-		},
+		Settings:    searchEngine{Elasticsearch: name == "elasticsearch"}.initialSettings,
 		Rename:      opensearch.AvoidDataStreamName,
 		Destination: "as the index {{or .Index .Name}}",
 		Locate:      locateIndex,
@@ -181,10 +179,14 @@ func locateIndex(place, generation string) string {
 	return place + "-" + generation
 }
 
-// initialIndexSettings returns a settings file whose vectors the server can index.
-func initialIndexSettings(
-	ctx context.Context, dest target.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector,
+// searchEngine is the engine that is assumed unless the server tells its own.
+type searchEngine opensearch.Engine
+
+// initialSettings returns a settings file whose vectors the server can index.
+func (e searchEngine) initialSettings(
+	ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector,
 ) (string, error) {
+	engine := opensearch.Engine(e)
 	if index, ok := dest.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
 		engine = index.DetectEngine(ctx, engine)
 	}

@@ -132,6 +132,12 @@ func Find(name string) (Kind, bool) {
 	return Kind{}, false
 }
 
+// Named is like Find, but returns the zero Kind for an unknown name.
+func Named(name string) Kind {
+	kind, _ := Find(name)
+	return kind
+}
+
 // Names returns the names of all targets.
 func Names() (names []string) {
 	for _, k := range All() {
@@ -207,8 +213,7 @@ func (c Config) NumberSetting(key string) int {
 
 // ReferencedFilePaths returns the paths of the files that the target reads.
 func (c Config) ReferencedFilePaths() (paths []string) {
-	kind, _ := Find(c.Kind)
-	for _, key := range kind.Keys {
+	for _, key := range Named(c.Kind).Keys {
 		if key.Type == File {
 			paths = append(paths, c.ListSetting(key.Name)...)
 		}
@@ -222,7 +227,7 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.Kind) }
 // Destination identifies where the target writes. Two targets with the same destination would
 // overwrite or delete each other's documents. It is "" if stores may share the target.
 func (c Config) Destination() string {
-	kind, _ := Find(c.Kind)
+	kind := Named(c.Kind)
 	if len(kind.Namespace) == 0 || c.TextSetting("url") == "" {
 		return ""
 	}

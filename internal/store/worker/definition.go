@@ -31,7 +31,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 		return err
 	}
 
-	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
+	kind := targets.Named(o.Store.Target.Kind) // the parser accepts no other kind
 	if kind.IDsOnly && o.Router.UsesSchemaRegistry(o.Table) {
 		return &kafkasync.Fault{
 			What: "the table rule for " + o.Table + " sets format, but " + kind.Name + " consumers can read only plain JSON",
@@ -162,8 +162,7 @@ func (o *Store) documentLoaderFor(q source.Query) source.Documents {
 }
 
 func (o *Store) withEncodingForTarget(q source.Query) source.Query {
-	kind, _ := targets.Find(o.Store.Target.Kind)
-	q.Exact = kind.Exact
+	q.Exact = targets.Named(o.Store.Target.Kind).Exact
 	return q
 }
 

@@ -66,13 +66,12 @@ func (o *Store) overlapWarnings() []kafkasync.Fault {
 	example := overlaps[slices.Min(names[1:])]
 	slices.Sort(names)
 
-	kind, _ := targets.Find(o.Store.Target.Kind)
 	const generalFix = "give each store its own index, table, prefix or stream, " +
 		"and list no store's index as an alias in another's settings file"
 
 	return []kafkasync.Fault{{
 		What: "the targets of the stores " + human.ListUpTo(names, 5) + " overlap: they can use " + example,
 		Risk: "one store can overwrite or delete another's documents, and applications can get the wrong store's documents",
-		Fix:  cmp.Or(kind.OverlapFix, generalFix),
+		Fix:  cmp.Or(targets.Named(o.Store.Target.Kind).OverlapFix, generalFix),
 	}}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -180,7 +181,7 @@ func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
 func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool { return registry.IsOpenTouchOf(m, &b, table) }
 	for range maxTouchRounds {
-		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
+		listed := slicesx.Filter(m.Backfills.View().Backfills, open)
 		if len(listed) == 0 {
 			break
 		}

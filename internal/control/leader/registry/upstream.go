@@ -15,10 +15,9 @@ func (r *Registry) TableWriters(all map[string]*record.Record) (names []string) 
 		if gen == nil {
 			continue
 		}
-		if _, ok := targets.TableAt(gen.Definition.Place); !ok {
-			continue
-		}
-		if len(r.Live(name)) > 0 || r.InConfig(name) {
+
+		_, isTable := targets.TableAt(gen.Definition.Place)
+		if isTable && (len(r.Live(name)) > 0 || r.InConfig(name)) {
 			names = append(names, name)
 		}
 	}

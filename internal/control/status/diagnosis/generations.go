@@ -81,8 +81,7 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 		count = "more than " + count
 	}
 
-	kind, _ := targets.Find(s.Kind) // unknown if the node's config file lacks the store
-	causes := cmp.Or(kind.RejectionCauses, ", the store's query or the index mapping")
+	causes := cmp.Or(targets.Named(s.Kind).RejectionCauses, ", the store's query or the index mapping")
 
 	text := condition.Text{
 		What: "it has rejected " + count,
