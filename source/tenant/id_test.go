@@ -28,7 +28,7 @@ func TestID_PutsTenantBeforeKey(t *testing.T) {
 
 func TestID_GivesBackAnyTenantAndKey(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	text := func() string {
+	randomText := func() string {
 		alphabet := []rune("aA.,-[]\"'`\\ \n\x01ü")
 		runes := make([]rune, 1+random.IntN(6))
 		for i := range runes {
@@ -38,20 +38,37 @@ func TestID_GivesBackAnyTenantAndKey(t *testing.T) {
 	}
 
 	for range 5000 {
-		name, number := text(), strconv.Itoa(random.IntN(200)-100)
-		composite := "[" + string(source.AppendJSONString(nil, text())) + "," + number + "]"
+		name := randomText()
+		number := strconv.Itoa(random.IntN(200) - 100)
+		keys := map[source.KeyForm]string{
+			source.KeyNumber:    number,
+			source.KeyComposite: "[" + string(source.AppendJSONString(nil, randomText())) + "," + number + "]",
+			source.KeyString:    randomText(),
+		}
 
-		for form, key := range map[source.KeyForm]string{source.KeyNumber: number, source.KeyString: text(), source.KeyComposite: composite} {
+		for form, key := range keys {
 			id := ID(name, key, form)
-			if got, ok := keyOf(id, form); !ok || got != key || Of(id) != name || !json.Valid([]byte(id)) {
-				t.Fatalf("%s: got the tenant %q and the key %q (%t), want %q and %q", id, Of(id), got, ok, name, key)
+
+			if !json.Valid([]byte(id)) {
+				t.Fatalf("got the ID %s, want valid JSON", id)
+			}
+			if got := Of(id); got != name {
+				t.Fatalf("%s: got the tenant %q, want %q", id, got, name)
+			}
+			if got, ok := keyOf(id, form); !ok || got != key {
+				t.Fatalf("%s: got the key %q and %t, want %q and true", id, got, ok, key)
 			}
 		}
 	}
 }
 
 func TestKeyOf_RefusesOtherSpellings(t *testing.T) {
-	for _, id := range []string{"", "42", `["a"]`, `[1,"b"]`, `["","b"]`, `["a", "b"]`, `["\u0061","b"]`, `["a","b"`, `["a","b",1]`, `["a",1]`} {
+	ids := []string{
+		"", "42", `["a"]`, `[1,"b"]`, `["","b"]`,
+		`["a", "b"]`, `["\u0061","b"]`, `["a","b"`, `["a","b",1]`, `["a",1]`,
+	}
+
+	for _, id := range ids {
 		if key, ok := keyOf(id, source.KeyString); ok {
 			t.Errorf("%s: got the key %q, want none", id, key)
 		}

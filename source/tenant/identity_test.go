@@ -18,6 +18,7 @@ func TestUsedIdentity_IgnoresOnlyUnusedColumns(t *testing.T) {
 			sampleTables: []source.TableState{{Columns: columns}},
 		})
 	}
+
 	id := source.ColumnState{Name: "id", Definition: "int"}
 	before := identity("file", "7", id)
 
@@ -43,10 +44,14 @@ func TestMergeTrace_UsesTheColumnsOfAllGroups(t *testing.T) {
 		{nil, []string{"b"}, nil},
 	} {
 		all := source.Trace{UsedIdentity: "x", Tables: []source.Dependency{{Used: c.first}}}
+
 		mergeTrace(&all, &source.Trace{UsedIdentity: "y", Tables: []source.Dependency{{Used: c.other}}})
 
-		if got := all.Tables[0].Used; !slices.Equal(got, c.want) || all.UsedIdentity != "" {
-			t.Errorf("got %q and the identity %q, want %q and none", got, all.UsedIdentity, c.want)
+		if got := all.Tables[0].Used; !slices.Equal(got, c.want) {
+			t.Errorf("%q and %q: got the columns %q, want %q", c.first, c.other, got, c.want)
+		}
+		if got := all.UsedIdentity; got != "" {
+			t.Errorf("%q and %q: got the identity %q, want none", c.first, c.other, got)
 		}
 	}
 }
@@ -55,8 +60,8 @@ func TestCensus_ReportsOnlyLabelRevisionThatReplacesAKnownOne(t *testing.T) {
 	for name, c := range map[string]struct {
 		identity, used string // what the store knows
 		labels         string
-		stored         string
-		relabeled      bool
+		wantStored     string
+		wantRelabeled  bool
 	}{
 		"no change":                      {"s/t 1", "u", "1", "", false},
 		"an undone rename":               {"s/t 1", "u", "2", "s/t 2", true},
@@ -69,11 +74,19 @@ func TestCensus_ReportsOnlyLabelRevisionThatReplacesAKnownOne(t *testing.T) {
 
 		changed := census.compare("a", identities{tables: "s/t", used: "u", labels: c.labels}, &known)
 
-		if changed || census.Changed["a"] != c.stored || (census.Relabeled != nil) != c.relabeled {
-			t.Errorf("%s: got %+v and DDL: %t, want the identity %q, relabeled: %t, and no DDL", name, census, changed, c.stored, c.relabeled)
+		if changed {
+			t.Errorf("%s: got DDL, want none", name)
 		}
-		if c.stored != "" && census.Used["a"] != "u" {
-			t.Errorf("%s: got the used identity %q, want u, without which the leader starts a pass", name, census.Used["a"])
+		if got := census.Changed["a"]; got != c.wantStored {
+			t.Errorf("%s: got the identity %q, want %q", name, got, c.wantStored)
+		}
+		if got := census.Relabeled != nil; got != c.wantRelabeled {
+			t.Errorf("%s: got relabeled %t, want %t", name, got, c.wantRelabeled)
+		}
+
+		// Without the used identity, the leader would start a pass.
+		if got := census.Used["a"]; c.wantStored != "" && got != "u" {
+			t.Errorf("%s: got the used identity %q, want u", name, got)
 		}
 	}
 }

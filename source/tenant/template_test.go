@@ -10,7 +10,18 @@ import (
 )
 
 func queryOf(sql string) source.Query {
-	return source.Query{Table: "t_*.products", SQL: sql, Tenants: &source.Tenants{Match: "t_*", Except: []string{"t_shared"}}}
+	tenants := &source.Tenants{Match: "t_*", Except: []string{"t_shared"}}
+	return source.Query{Table: "t_*.products", SQL: sql, Tenants: tenants}
+}
+
+func parsePostgresTemplate(t *testing.T, sql string) *template {
+	t.Helper()
+
+	parsed, err := parseTemplate(queryOf(sql), sqltree.Syntax{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parsed
 }
 
 // In these queries, @ marks each place where the tenant's schema belongs.
@@ -37,7 +48,8 @@ func TestTemplate_QualifiesEveryTableOfTheTenant(t *testing.T) {
 				continue
 			}
 
-			if got, want := parsed.forTenant("t_\"`", "shape").SQL, strings.ReplaceAll(marked, "@", schema); got != want {
+			want := strings.ReplaceAll(marked, "@", schema)
+			if got := parsed.forTenant("t_\"`", "shape").SQL; got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 		}
@@ -45,13 +57,13 @@ func TestTemplate_QualifiesEveryTableOfTheTenant(t *testing.T) {
 }
 
 func TestTemplate_ListsOwnAndSharedTables(t *testing.T) {
-	parsed, err := parseTemplate(queryOf(`SELECT 1 FROM Tags, ONLY "Tags", tags t, public.units`), sqltree.Syntax{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	parsed := parsePostgresTemplate(t, `SELECT 1 FROM Tags, ONLY "Tags", tags t, public.units`)
 
-	if !slices.Equal(parsed.own, []string{"products", "tags", "Tags"}) || !slices.Equal(parsed.shared, []string{"public.units"}) {
-		t.Errorf("got the own tables %q and the shared ones %q", parsed.own, parsed.shared)
+	if want := []string{"products", "tags", "Tags"}; !slices.Equal(parsed.own, want) {
+		t.Errorf("got the own tables %q, want %q", parsed.own, want)
+	}
+	if want := []string{"public.units"}; !slices.Equal(parsed.shared, want) {
+		t.Errorf("got the shared tables %q, want %q", parsed.shared, want)
 	}
 }
 
@@ -62,35 +74,34 @@ func TestTemplate_RefusesWhatItCannotQualify(t *testing.T) {
 		"SELECT id FROM products WHERE id IN (1 + SELECT 1 FROM a)": "must understand",
 		"SELECT id FROM products WHERE (id":                         "must understand",
 	} {
-		if _, err := parseTemplate(queryOf(sql), sqltree.Syntax{}); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := parseTemplate(queryOf(sql), sqltree.Syntax{})
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", sql, err, want)
 		}
 	}
 }
 
 func TestLookup_IsRewrittenForAnotherTenant(t *testing.T) {
-	parsed, err := parseTemplate(queryOf(""), sqltree.Syntax{})
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	const sql = `SELECT id FROM "t_a"."products"`
-	general := parsed.generalizeLookup(source.Lookup{SQL: sql, ShortSQL: sql, Types: []string{"t_a.color", "int4"}}, "t_a")
+	lookup := source.Lookup{SQL: sql, ShortSQL: sql, Types: []string{"t_a.color", "int4"}}
+
+	general := parsePostgresTemplate(t, "").generalizeLookup(lookup, "t_a")
 	got := Lookup(&general, `t_"b`)
-	if got.SQL != `SELECT id FROM "t_""b"."products"` || got.ShortSQL != got.SQL || !slices.Equal(got.Types, []string{`"t_""b".color`, "int4"}) {
-		t.Errorf("got %s and %s with the types %q", got.SQL, got.ShortSQL, got.Types)
+
+	if want := `SELECT id FROM "t_""b"."products"`; got.SQL != want || got.ShortSQL != want {
+		t.Errorf("got %s and the short form %s, want %s for both", got.SQL, got.ShortSQL, want)
+	}
+	if want := []string{`"t_""b".color`, "int4"}; !slices.Equal(got.Types, want) {
+		t.Errorf("got the types %q, want %q", got.Types, want)
 	}
 }
 
 func TestTemplate_ReplacesCurrentSchema(t *testing.T) {
-	const sql = `SELECT CURRENT_SCHEMA, (pg_catalog.current_schema ( )), 'current_schema', p.current_schema AS current_schema FROM products p`
-	parsed, err := parseTemplate(queryOf(sql), sqltree.Syntax{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	const others = `'current_schema', p.current_schema AS current_schema`
+	parsed := parsePostgresTemplate(t, `SELECT CURRENT_SCHEMA, (pg_catalog.current_schema ( )), `+others+` FROM products p`)
 
 	const call = `(SELECT E'\U00000074\U00000027'::name AS "current_schema")`
-	const want = `SELECT ` + call + `, (` + call + `), 'current_schema', p.current_schema AS current_schema FROM  "t'".products p`
+	const want = `SELECT ` + call + `, (` + call + `), ` + others + ` FROM  "t'".products p`
 	if got := parsed.forTenant("t'", "shape").SQL; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

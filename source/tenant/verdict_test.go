@@ -42,10 +42,12 @@ func (f *fakeTenants) analyze(_ context.Context, q source.Query) (*source.Trace,
 		f.onAnalyze()
 	}
 
+	table := slicesx.Find(f.tables, func(t source.TableState) bool { return t.Schema == q.Tenant() })
+
 	d := source.Dependency{Table: q.Table}
-	if t := slicesx.Find(f.tables, func(t source.TableState) bool { return t.Schema == q.Tenant() }); t.Traits != "indexed" {
-		d.Scanned = t.Rows
-		d.Advice = []source.Advice{{Kind: source.AdviceIndex, Fix: `INDEX "` + t.Schema + `".products;`}}
+	if table.Traits != "indexed" {
+		d.Scanned = table.Rows
+		d.Advice = []source.Advice{{Kind: source.AdviceIndex, Fix: `INDEX "` + table.Schema + `".products;`}}
 	}
 	return &source.Trace{Fingerprint: f.view, Tables: []source.Dependency{d}}, nil
 }
@@ -87,7 +89,7 @@ func TestDirectory_DistrustsTenantThatIsMigratedDuringAnalysis(t *testing.T) {
 	f.onAnalyze = func() { f.tables[0].Traits = "" }
 
 	if got := f.failing(t); slices.Contains(got, "t_b") {
-		t.Errorf("got the failing tenants %v, want that t_b works", got)
+		t.Errorf("got the failing tenants %v, want no t_b among them", got)
 	}
 }
 
@@ -98,7 +100,8 @@ func TestDirectory_AnalyzesRareGroupAgainOnlyIfSharedObjectChanges(t *testing.T)
 	f.add("t_rare", "", 1)
 	d := f.directory()
 
-	for _, f.view = range []string{"old", "old", "new"} {
+	for _, view := range []string{"old", "old", "new"} {
+		f.view = view
 		if _, err := d.Analyze(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -117,14 +120,53 @@ func TestAnalyze_AdvisesEveryTenantButStoresFew(t *testing.T) {
 	}
 	d := f.directory()
 
-	for want, analyze := range map[int]func(context.Context) (*source.Trace, error){100: d.Analyze, maxStoredFixes: d.AnalyzeBriefly} {
-		trace, err := analyze(t.Context())
+	tests := []struct {
+		name           string
+		analyze        func(context.Context) (*source.Trace, error)
+		wantStatements int
+	}{
+		{"Analyze", d.Analyze, 100},
+		{"AnalyzeBriefly", d.AnalyzeBriefly, maxStoredFixes},
+	}
+
+	for _, tt := range tests {
+		trace, err := tt.analyze(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		if got := strings.Count(trace.Tables[0].Advice[0].Fix, "INDEX"); got != want || len(trace.Groups) != 1 {
-			t.Errorf("got %d statements and %d stored groups, want %d and 1", got, len(trace.Groups), want)
+		if got := strings.Count(trace.Tables[0].Advice[0].Fix, "INDEX"); got != tt.wantStatements {
+			t.Errorf("%s: got %d statements, want %d", tt.name, got, tt.wantStatements)
+		}
+		if got := len(trace.Groups); got != 1 {
+			t.Errorf("%s: got %d stored groups, want 1", tt.name, got)
 		}
 	}
+}
+
+func TestDirectory_TracksTenantsThatComeAndGoBetweenListings(t *testing.T) {
+	var f fakeTenants
+	f.add("t_b", "indexed", 1)
+	d := f.directory()
+
+	expectTenants := func(step string, want ...string) {
+		t.Helper()
+
+		if got, err := d.Names(t.Context()); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: got the names %v and %v, want %v", step, got, err, want)
+		}
+		if got := tenantsOf(d.groups()); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v in the groups, want %v", step, got, want)
+		}
+	}
+	expectTenants("after the listing", "t_b")
+
+	f.add("t_a", "indexed", 1)
+	if _, err := d.find(t.Context(), "t_a", false); err != nil {
+		t.Fatal(err)
+	}
+	expectTenants("after a new tenant", "t_a", "t_b")
+
+	d.replace("t_b", nil)
+	expectTenants("after a drop", "t_a")
 }
