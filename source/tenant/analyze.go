@@ -37,7 +37,7 @@ func (d *Directory) analyze(ctx context.Context, m *member, v *verdict) error {
 	}
 
 	v.trace = d.generalize(trace, m.name)
-	v.trace.KeyForm = d.keyForm(v.columns)
+	v.trace.KeyForm = keyForm(v.columns, d.db.BigintAsString)
 	return nil
 }
 
@@ -129,7 +129,7 @@ func (d *Directory) generalize(trace *source.Trace, tenant string) *source.Trace
 	return &general
 }
 
-func (d *Directory) keyForm(columns []source.ResultColumn) source.KeyForm {
+func keyForm(columns []source.ResultColumn, bigintAsString bool) source.KeyForm {
 	key := source.KeyColumns(columns)
 	if len(key) != 1 {
 		return source.KeyComposite
@@ -139,7 +139,7 @@ func (d *Directory) keyForm(columns []source.ResultColumn) source.KeyForm {
 	case source.TypeInt, source.TypeFloat, source.TypeBool:
 		return source.KeyNumber
 	case source.TypeBigInt, source.TypeUnsigned:
-		if !d.db.BigintAsString {
+		if !bigintAsString {
 			return source.KeyNumber
 		}
 	default:
