@@ -44,57 +44,47 @@ const (
 
 var nodeIDs = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`) // an id is also a directory name
 
+const nodesFix = "list the nodes, such as - {id: a, raft: 10.0.0.1:7400, http: 10.0.0.1:7480}, or remove cluster"
+
 func (r *reader) readCluster(o *yamlMapping, c *Config) {
-	f, ok := o.get("cluster")
+	cluster, ok := o.readSection("cluster")
 	if !ok {
 		return
 	}
 
-	cluster := r.readMapping(f, "nodes", "tls", "election_timeout")
-	r.readClusterTLS(cluster, &c.Cluster.TLS)
+	if tls, ok := cluster.readSection("tls"); ok {
+		c.Cluster.TLS = ClusterTLS{Cert: tls.readText("cert"), Key: tls.readText("key"), CA: tls.readText("ca")}
+	}
+
 	const timeoutFix = "write a duration from 50ms to 1m in whole milliseconds, such as 500ms"
 	if d, ok := cluster.readDuration("election_timeout", minElectionTimeout, maxElectionTimeout, timeoutFix); ok {
 		c.Cluster.ElectionTimeout = d
 	}
 
-	const fix = "list the nodes, such as - {id: a, raft: 10.0.0.1:7400, http: 10.0.0.1:7480}, or remove cluster"
-	f, ok = cluster.requireKey("nodes", fix)
+	f, ok := cluster.get("nodes")
 	if !ok {
 		return
 	}
 
-	entries, _ := r.readList(f, fix)
+	entries, _ := r.readList(f, nodesFix)
 	seen := map[string]string{}
 	for _, entry := range entries {
 		c.Cluster.Nodes = append(c.Cluster.Nodes, r.readNode(entry, len(entries) > 1, seen))
 	}
 }
 
-func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
-	f, ok := cluster.get("tls")
-	if !ok {
-		return
-	}
-
-	tls := r.readMapping(f, "cert", "key", "ca")
-	tls.requireKey("cert", "set the path of the node's certificate")
-	tls.requireKey("key", "set the path of the certificate's private key")
-	tls.requireKey("ca", "set the path of the CA certificate that signed the certificates of all nodes")
-	tls.readStrings(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
-}
-
 // readNode reads one entry of cluster.nodes. To detect duplicates, seen maps the ids and addresses
 // of earlier nodes to their config paths.
 func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node {
-	n := r.readMapping(f, "id", "raft", "http", "raft_listen", "http_listen")
-	n.requireKey("id", "name the node, such as id: a")
+	n := r.readMapping(f)
+	t, hasID := n.readString("id")
 	if multiNode {
 		n.requireKey("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
 		n.requireKey("http", "write the host:port of the node's status page, such as http: 10.0.0.1:7480")
 	}
 
 	var node Node
-	if t, ok := n.readString("id"); ok {
+	if hasID {
 		node.ID = t.value
 		if !nodeIDs.MatchString(t.value) {
 			r.reportProblem(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, _ and -")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -226,10 +227,10 @@ func (c *Config) nodeNames() string {
 }
 
 func (r *reader) readConfig(root field) *Config {
-	o := r.readMapping(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
+	o := r.readMapping(root)
 	c := &Config{
 		Name:    "kafkasync",
-		DataDir: "./data",
+		DataDir: cmp.Or(o.readText("data_dir"), "./data"),
 		NodeID:  "a",
 		Cluster: Cluster{ElectionTimeout: defaultElectionTimeout},
 		HTTP:    HTTP{Listen: "127.0.0.1:7480"},
@@ -240,11 +241,8 @@ func (r *reader) readConfig(root field) *Config {
 		c.Name = t.value
 		r.checkName(t)
 	}
-	if t, ok := o.readString("data_dir"); ok {
-		c.DataDir = t.value
-	}
 
-	r.readHTTP(o, c)
+	o.readHTTP(&c.HTTP)
 	r.readCluster(o, c)
 	switch len(c.Cluster.Nodes) {
 	case 0:

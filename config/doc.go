@@ -9,6 +9,11 @@
 // the directory of the config file. In the container image, data_dir can be an exception
 // (container.go).
 //
+// # Keys
+//
+// keys.go declares every key: its type, whether it is required, and how much of its value a problem
+// may quote (key.go). The JSON Schema is generated from these declarations.
+//
 // # From a file to a Config
 //
 //  1. Load reads the file (config.go). Its text becomes tokens, with some missing quotes tolerated

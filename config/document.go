@@ -72,7 +72,7 @@ func (r *reader) singleDocumentRoot(file *ast.File) (field, bool) {
 	}
 
 	r.anchors = collectAnchors(bodies[0])
-	return field{node: bodies[0]}, true
+	return field{node: bodies[0], spec: fileKeys()}, true
 }
 
 // parseYAML parses the tokens, and converts a panic in the YAML library to an error.

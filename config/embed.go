@@ -10,7 +10,6 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/kafkasync/kafkasync/internal/lib/chunk"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
@@ -19,13 +18,6 @@ import (
 var vectorField = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]{0,62}$`)
 
 var headerName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
-
-func embeddingConfigKeys() []string {
-	return []string{
-		"from", "to", "url", "api_key", "ca", "model", "dimensions", "revision",
-		"max_bytes", "batch_size", "concurrency", "tokens_per_minute", "tokens_per_day", "headers", "request", "chunk",
-	}
-}
 
 // readEmbeddingConfigs reads a store's `embed` list, which configures vector embeddings. Call it
 // after reading the store's target.
@@ -45,7 +37,7 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 
 	entries, _ := r.readList(f, "write embed: as a list, in which each entry has from, to, url and model")
 	for _, entry := range entries {
-		o := r.readMapping(entry, embeddingConfigKeys()...)
+		o := r.readMapping(entry)
 		e := o.readEmbeddingConfig()
 
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
@@ -61,18 +53,7 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 }
 
 func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
-	o.requireKey("from", "name the query's column with the text, such as from: text")
-	o.requireKey("to", "name the field for the vector, such as to: embedding")
-	o.requireKey("url", "set the provider's address, such as url: https://api.openai.com/v1")
-	o.requireKey("model", "name the model, such as model: text-embedding-3-small")
-
-	o.readStrings(map[string]*string{
-		"from":     &e.From,
-		"api_key":  &e.APIKey,
-		"ca":       &e.CA,
-		"model":    &e.Model,
-		"revision": &e.Revision,
-	})
+	e.From = o.readText("from")
 	if t, ok := o.readString("to"); ok {
 		e.To = t.value
 		if !vectorField.MatchString(e.To) || e.To == "kafkasync" || e.To == e.From {
@@ -87,12 +68,17 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 		}
 	}
 
-	e.Dimensions = o.readNumberInRange("dimensions", 1, 16_000)
-	e.MaxBytes = o.readNumberInRange("max_bytes", 16, 1<<20)
-	e.BatchSize = o.readNumberInRange("batch_size", 2, 2048)
-	e.Concurrency = o.readNumberInRange("concurrency", 1, 32)
-	e.TokensPerMinute, _ = o.readPositiveInt("tokens_per_minute", false)
-	e.TokensPerDay, _ = o.readPositiveInt("tokens_per_day", false)
+	e.Model = o.readText("model")
+	e.Revision = o.readText("revision")
+	e.APIKey = o.readText("api_key")
+	e.CA = o.readText("ca")
+
+	e.Dimensions = o.readNumber("dimensions")
+	e.MaxBytes = o.readNumber("max_bytes")
+	e.BatchSize = o.readNumber("batch_size")
+	e.Concurrency = o.readNumber("concurrency")
+	e.TokensPerMinute = o.readNumber("tokens_per_minute")
+	e.TokensPerDay = o.readNumber("tokens_per_day")
 
 	e.Headers = o.readHeaders()
 	e.Request = o.readRequestFields()
@@ -101,19 +87,17 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 }
 
 func (o *yamlMapping) readChunk(e *embedding.Config) {
-	f, ok := o.get("chunk")
+	c, ok := o.readSection("chunk")
 	if !ok {
 		return
 	}
 
-	c := o.r.readMapping(f, "size", "max", "prefix")
-	e.Chunk.Size = cmp.Or(c.readNumberInRange("size", chunk.MinSize, embedding.DefaultMaxBytes), embedding.DefaultChunkSize)
-	// Search engines accept 10,000 nested objects in a document.
-	e.Chunk.Max = cmp.Or(c.readNumberInRange("max", 1, 10_000), embedding.DefaultMaxChunks)
-	c.readStrings(map[string]*string{"prefix": &e.Chunk.Prefix})
+	e.Chunk.Size = cmp.Or(c.readNumber("size"), embedding.DefaultChunkSize)
+	e.Chunk.Max = cmp.Or(c.readNumber("max"), embedding.DefaultMaxChunks)
+	e.Chunk.Prefix = c.readText("prefix")
 
 	if e.MaxBytes > 0 {
-		o.r.reportProblem(f.key, o.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
+		o.r.reportProblem(c.at, o.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
 	}
 }
 
@@ -127,6 +111,7 @@ func (o *yamlMapping) readHeaders() map[string]string {
 	entries, _ := o.r.readMappingEntries(f)
 	for _, entry := range entries {
 		entry.path = f.path // after a stray comma, the key is part of a secret
+		entry.spec.kind = kindHeader
 		t, _ := o.r.readScalar(entry, true)
 		headers[entry.key.Value] = t.value
 		if !headerName.MatchString(entry.key.Value) || strings.ContainsFunc(t.value, unicode.IsControl) {
@@ -194,15 +179,4 @@ func (r *reader) readJSONValue(f field, depth int) any {
 
 	t, _ := r.readScalar(f, true)
 	return t.value
-}
-
-// readNumberInRange reads an integer and checks that least <= n <= most. It returns 0 if the key is
-// missing.
-func (o *yamlMapping) readNumberInRange(key string, least, most int) int {
-	n, ok := o.readPositiveInt(key, false)
-	if ok && (n < least || n > most) {
-		t, _ := o.readString(key)
-		o.reportInvalidValue(key, t, fmt.Sprintf("write a whole number from %d to %d", least, most))
-	}
-	return n
 }

@@ -13,8 +13,9 @@ import (
 // quote. All characters are hidden until unredact marks them as harmless. So a wrong token
 // position, or a file that is not YAML, can only hide too much, never reveal a secret.
 type redactedFile struct {
-	lines [][]rune
-	state [][]visibility
+	lines   [][]rune
+	state   [][]visibility
+	classes redactionClasses
 }
 
 type visibility byte
@@ -26,7 +27,9 @@ const (
 )
 
 func newRedactedFile(source string) *redactedFile {
-	v := &redactedFile{}
+	v := &redactedFile{classes: redactionClasses{}}
+	v.classes.add(fileKeys().keys)
+
 	for line := range strings.SplitSeq(source, "\n") {
 		runes := []rune(line)
 		v.lines = append(v.lines, runes)

@@ -35,25 +35,19 @@ func hostOfAddress(s string) (host string, ok bool) {
 	return host, err == nil
 }
 
-func (r *reader) readHTTP(o *yamlMapping, c *Config) {
-	f, ok := o.get("http")
+func (o *yamlMapping) readHTTP(c *HTTP) {
+	h, ok := o.readSection("http")
 	if !ok {
 		return
 	}
 
-	h := r.readMapping(f, "listen", "token", "read_token", "tls")
 	if address, ok := h.readHostPort("listen"); ok {
-		c.HTTP.Listen = address
+		c.Listen = address
 	}
-	h.readStrings(map[string]*string{"token": &c.HTTP.Token, "read_token": &c.HTTP.ReadToken})
+	c.Token = h.readText("token")
+	c.ReadToken = h.readText("read_token")
 
-	f, ok = h.get("tls")
-	if !ok {
-		return
+	if tls, ok := h.readSection("tls"); ok {
+		c.TLS = TLS{Cert: tls.readText("cert"), Key: tls.readText("key")}
 	}
-
-	tls := r.readMapping(f, "cert", "key")
-	tls.requireKey("cert", "set the path of the server's certificate")
-	tls.requireKey("key", "set the path of the certificate's private key")
-	tls.readStrings(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})
 }

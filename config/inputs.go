@@ -24,9 +24,8 @@ type FileInput struct {
 }
 
 var (
-	// pathKey matches the keys whose value is the path of a file.
-	pathKey = regexp.MustCompile(`^((http|cluster)\.tls|registry|stores\[\d+\](\.\w+(\[\d+\])?)?)\.(cert|key|ca|settings|query_file)$` +
-		`|^kafka\.config\..*\.(location|file|keytab)$`)
+	// pathProperty matches the properties of librdkafka whose value is the path of a file.
+	pathProperty = regexp.MustCompile(`^kafka\.config\..*\.(location|file|keytab)$`)
 	// databaseURLKey matches the keys whose value is the URL of a database.
 	databaseURLKey = regexp.MustCompile(`\.(postgres|mysql|mariadb)\.(read_)?url$`)
 )
@@ -36,18 +35,18 @@ func (in *Inputs) addFile(key, path string) {
 }
 
 // addFilesInValue adds the files that the value of a key names.
-func (in *Inputs) addFilesInValue(key, value string) {
-	if pathKey.MatchString(key) {
-		in.addFile(key, value)
+func (in *Inputs) addFilesInValue(f field, value string) {
+	if f.spec.kind == kindPath || pathProperty.MatchString(f.path) {
+		in.addFile(f.path, value)
 	}
-	if !databaseURLKey.MatchString(key) {
+	if !databaseURLKey.MatchString(f.path) {
 		return
 	}
 
 	db, _ := dburl.Parse(value) // the reader of the key reports an invalid URL
 	for _, name := range []string{"sslrootcert", "sslcert", "sslkey", "passfile", "servicefile", "ssl-ca", "ssl-cert", "ssl-key"} {
 		if path := dburl.Unescape(db.Get(name)); path != "" {
-			in.addFile(key, path)
+			in.addFile(f.path, path)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -35,14 +36,12 @@ func (r *reader) readEmbeddedKafka(o *yamlMapping, c *Config) bool {
 }
 
 func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
-	const fix = "write kafka: {brokers: [127.0.0.1:9092]}"
-	f, ok := o.requireKey("kafka", fix+"; or, if you run one node and need Kafka only for stores, write kafka: embedded")
+	k, ok := o.readSection("kafka")
 	if !ok {
 		return
 	}
 
-	k := r.readMapping(f, "brokers", "config", "topics", awsRegionKey)
-	if f, ok := k.requireKey("brokers", "name at least one broker, such as brokers: [127.0.0.1:9092]"); ok {
+	if f, ok := k.get("brokers"); ok {
 		c.Brokers = r.readBrokers(f)
 	}
 
@@ -52,8 +51,8 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 	k.readKafkaIAM(c)
 	c.ShareOIDCTokens()
 
-	if f, ok := k.get("topics"); ok {
-		r.readTopicDefaults(f, &c.Topics)
+	if topics, ok := k.readSection("topics"); ok {
+		r.readTopicDefaults(topics, &c.Topics)
 	}
 }
 
@@ -92,17 +91,12 @@ func (r *reader) readBrokers(f field) []string {
 	return brokers
 }
 
-func (r *reader) readTopicDefaults(f field, c *kafka.Topics) {
-	t := r.readMapping(f, "create", "partitions", "replication", "config")
+func (r *reader) readTopicDefaults(t *yamlMapping, c *kafka.Topics) {
 	if create, ok := t.readBool("create"); ok {
 		c.Create = create
 	}
-	if n, ok := t.readPositiveInt("partitions", false); ok {
-		c.Partitions = n
-	}
-	if n, ok := t.readPositiveInt("replication", true); ok {
-		c.Replication = n
-	}
+	c.Partitions = cmp.Or(t.readNumber("partitions"), c.Partitions)
+	c.Replication = cmp.Or(t.readNumber("replication"), c.Replication)
 	if f, ok := t.get("config"); ok {
 		c.Config = r.readKafkaProperties(f, func(string) string { return "" })
 	}

@@ -25,16 +25,15 @@ func (r *reader) readLoadLimits(p *yamlMapping, c *Pipeline) {
 		}
 	}
 
-	c.StoreConnections = p.readNumberInRange("store_connections", 2, 64)
+	c.StoreConnections = p.readNumber("store_connections")
 
-	if f, ok := p.get("throttle"); ok {
-		t := r.readMapping(f, "replica_lag", "query")
+	if t, ok := p.readSection("throttle"); ok {
 		c.Throttle.ReplicaLag, _ = t.readDuration("replica_lag", 2*time.Second, time.Hour, "write a duration from 2s to 1h, such as 5s")
 		requireReplica(t, "replica_lag")
-		t.readStrings(map[string]*string{"query": &c.Throttle.Query})
+		c.Throttle.Query = t.readText("query")
 	}
 
-	c.ReplicaLoads = p.readOneOfTwoValues("bulk_loads", "primary", "replica")
+	c.ReplicaLoads = p.readEnum("bulk_loads") == "replica"
 	if c.ReplicaLoads {
 		requireReplica(p, "bulk_loads")
 		c.Throttle.ReplicaLag = cmp.Or(c.Throttle.ReplicaLag, defaultReplicaLag)

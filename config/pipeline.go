@@ -19,13 +19,14 @@ var (
 	slotNames     = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 )
 
+const pipelinesFix = "write pipelines: as a list, in which each entry has name, source and tables"
+
 func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
-	const fix = "write pipelines: as a list, in which each entry has name, source and tables"
-	f, ok := o.requireKey("pipelines", fix)
+	f, ok := o.get("pipelines")
 	if !ok {
 		return nil
 	}
-	entries, _ := r.readList(f, fix)
+	entries, _ := r.readList(f, pipelinesFix)
 
 	// What the earlier pipelines use.
 	names := map[string]bool{}
@@ -38,24 +39,23 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 
 	pipelines := make([]Pipeline, 0, len(entries))
 	for _, entry := range entries {
-		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share",
-			"repeat_share", "recover", "tables", "store_connections", "throttle", "bulk_loads", "cascades")
+		p := r.readMapping(entry)
 		name := r.readPipelineName(p, names)
 		c := Pipeline{Name: name.value}
 		r.readSource(p, name, cfg.Name, &c, &taken)
 
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
-		c.Encoding.BigintAsString = p.readOneOfTwoValues("bigint", "number", "string")
-		c.Encoding.BinaryAsBase64 = p.readOneOfTwoValues("binary", "hex", "base64")
+		c.Encoding.BigintAsString = p.readEnum("bigint") == "string"
+		c.Encoding.BinaryAsBase64 = p.readEnum("binary") == "base64"
 
 		c.Backfill = p.readBackfill()
 		c.BackgroundShare = p.readBackgroundShare()
 		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.08)
-		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
+		c.ByHand = p.readEnum("recover") == "manual"
 		r.readLoadLimits(p, &c)
 
 		// Postgres logs its cascades, so the key does nothing there.
-		c.MySQL.FollowCascades = p.readOneOfTwoValues("cascades", "off", "follow") && c.Encoding.MySQL
+		c.MySQL.FollowCascades = p.readEnum("cascades") == "follow" && c.Encoding.MySQL
 
 		const fix = "list the tables to capture, such as - match: public.*"
 		if needsRules {
@@ -86,7 +86,6 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 }
 
 func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) scalarValue {
-	p.requireKey("name", "name the pipeline, such as name: shop")
 	name, ok := p.readString("name")
 	if !ok {
 		return name
@@ -112,20 +111,19 @@ type usedReplicationIDs struct {
 	readers []mysqlServerIDRange
 }
 
+const sourceFix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; " +
+	"for MySQL or MariaDB, use the key mysql or mariadb, and url: mysql://USER@HOST/"
+
 // readSource reads a pipeline's database connection settings into c. clusterName is the top-level
 // name in the config file, from which the default MySQL server id is derived.
 func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string, c *Pipeline, taken *usedReplicationIDs) {
-	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
-		"and url: mysql://USER@HOST/"
-	f, ok := p.requireKey("source", fix)
+	s, ok := p.readSection("source")
 	if !ok {
 		return
 	}
 
-	kinds := []string{"postgres", "mysql", "mariadb"}
-	s := r.readMapping(f, kinds...)
 	var chosen []field
-	for _, kind := range kinds {
+	for _, kind := range s.spec.childNames() {
 		if f, ok := s.get(kind); ok {
 			chosen = append(chosen, f)
 		}
@@ -134,7 +132,7 @@ func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string
 	switch {
 	case s.notAMapping:
 	case len(chosen) == 0:
-		r.reportProblem(s.at, s.path+" names no database", fix)
+		r.reportProblem(s.at, s.path+" names no database", sourceFix)
 	case len(chosen) > 1:
 		r.reportProblem(chosen[1].key, s.path+" names more than one database",
 			"keep one database, and add a separate pipeline for each of the others")
@@ -176,7 +174,7 @@ func (o *yamlMapping) readBackfill() Backfill {
 	b := Backfill{Mode: "all", Rate: defaultBackfillRate}
 	if t, ok := o.readString("backfill"); ok {
 		b.Mode = t.value
-		if modes := []string{"all", "gaps", "off"}; !slices.Contains(modes, t.value) {
+		if modes := o.spec.child("backfill").words; !slices.Contains(modes, t.value) {
 			o.reportInvalidValue("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -40,6 +39,7 @@ type field struct {
 	path string       // "kafka.brokers", for problems
 	key  *token.Token // nil for an entry of a list and for the root
 	node ast.Node
+	spec keySpec // of the key, or of the list that has the entry; zero if the user chose the key
 }
 
 // tokenToReportErrorAt returns the token at which a problem with the value is reported: the key, if
@@ -55,35 +55,32 @@ func (f field) tokenToReportErrorAt() *token.Token {
 type yamlMapping struct {
 	r           *reader
 	path        string
+	spec        keySpec
 	at          *token.Token
 	fields      map[string]field
 	notAMapping bool // already reported as not a mapping; suppresses missing-key errors
 }
 
-// readMapping reads a mapping and reports keys that are not in known. An empty value is an
-// empty mapping.
-func (r *reader) readMapping(f field, known ...string) *yamlMapping {
-	o := &yamlMapping{r: r, path: f.path, at: f.tokenToReportErrorAt(), fields: map[string]field{}}
-	if f.key != nil {
-		o.at = f.key
-	}
+// readMapping reads a mapping and reports keys that are not declared. An empty value is an empty
+// mapping.
+func (r *reader) readMapping(f field) *yamlMapping {
+	o := &yamlMapping{r: r, path: f.path, spec: f.spec, at: cmp.Or(f.key, f.tokenToReportErrorAt()), fields: map[string]field{}}
 
-	pairs, ok := r.readMappingEntries(f, known...)
+	pairs, ok := r.readMappingEntries(f)
 	o.notAMapping = !ok
 	for _, pair := range pairs {
-		name := pair.key.Value
-		if !slices.Contains(known, name) {
-			r.reportUnknownKey(f.path, pair.key, known)
+		if pair.spec.name == "" {
+			r.reportUnknownKey(f.path, pair.key, f.spec.childNames())
 			continue
 		}
-		o.fields[name] = pair
+		o.fields[pair.spec.name] = pair
 	}
 	return o
 }
 
 // readMappingEntries returns the entries of a mapping, each key once. If the value is not a
 // mapping, it reports an error that lists the known keys.
-func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
+func (r *reader) readMappingEntries(f field) ([]field, bool) {
 	node, _ := r.resolveAliases(f.node)
 	if node == nil {
 		return nil, false
@@ -94,7 +91,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 
 	mapping, ok := node.(ast.MapNode)
 	if !ok {
-		r.reportNotAMapping(f, node, known)
+		r.reportNotAMapping(f, node)
 		return nil, false
 	}
 
@@ -110,16 +107,16 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 			r.reportProblem(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, describeKeyPath(f.path)), "remove the duplicate")
 		default:
 			seen[key.Value] = true
-			pairs = append(pairs, field{joinKeyPath(f.path, key.Value), key, entries.Value()})
+			pairs = append(pairs, field{joinKeyPath(f.path, key.Value), key, entries.Value(), f.spec.child(key.Value)})
 		}
 	}
 	return pairs, true
 }
 
 // reportNotAMapping reports a field whose value, node, should be a mapping with the known keys.
-func (r *reader) reportNotAMapping(f field, node ast.Node, known []string) {
+func (r *reader) reportNotAMapping(f field, node ast.Node) {
 	fix := "write nested keys, each as \"key: value\""
-	if len(known) > 0 {
+	if known := f.spec.childNames(); len(known) > 0 {
 		fix += "; the valid keys here are " + strings.Join(known, ", ")
 	}
 
@@ -201,19 +198,31 @@ func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 	return nil, aliased
 }
 
-// get returns the field of a key, and whether the file has it.
+// get returns the field of a key, and whether the file has it. It reports a required key that is
+// missing.
 func (o *yamlMapping) get(key string) (field, bool) {
+	if fix := o.spec.child(key).missingFix; fix != "" {
+		o.requireKey(key, fix)
+	}
+
 	f, ok := o.fields[key]
 	return f, ok
 }
 
-// requireKey returns the field of a key, or reports that it is missing.
-func (o *yamlMapping) requireKey(key, fix string) (field, bool) {
-	f, ok := o.fields[key]
-	if !ok && !o.notAMapping {
+// requireKey reports a key if it is missing. Readers call it for keys that only some files need.
+func (o *yamlMapping) requireKey(key, fix string) {
+	if _, ok := o.fields[key]; !ok && !o.notAMapping {
 		o.r.reportProblem(o.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(o.path), key), fix)
 	}
-	return f, ok
+}
+
+// readSection reads the mapping under a key, and returns whether the file has the key.
+func (o *yamlMapping) readSection(key string) (*yamlMapping, bool) {
+	f, ok := o.get(key)
+	if !ok {
+		return nil, false
+	}
+	return o.r.readMapping(f), true
 }
 
 // readList returns the entries of a list that must not be empty.
@@ -235,7 +244,7 @@ func (r *reader) readList(f field, fix string) ([]field, bool) {
 
 	entries := make([]field, len(list.Values))
 	for i, value := range list.Values {
-		entries[i] = field{path: f.path + "[" + strconv.Itoa(i) + "]", node: value}
+		entries[i] = field{path: f.path + "[" + strconv.Itoa(i) + "]", node: value, spec: f.spec}
 	}
 	return entries, true
 }

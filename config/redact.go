@@ -2,12 +2,10 @@ package config
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -15,60 +13,44 @@ import (
 type redactionClass int
 
 const (
-	classSecret  redactionClass = iota // nothing: it is a secret, or the key is unknown
-	classGroup                         // the keys below it, but no plain value
-	classPlain                         // plain values, and the keys below it
-	classURL                           // a URL without a password
-	classColumns                       // everything below it: names of tables and columns
+	// classUnknown is that of a key that is not declared, or is declared without a class. It is
+	// like classSecret, but in a file that is not valid YAML, the key's name is hidden too.
+	classUnknown redactionClass = iota
+
+	classSecret  // nothing
+	classURL     // a URL without a password
+	classPlain   // plain values, and the keys below it
+	classGroup   // the keys below it, but no plain value
+	classColumns // everything below it: names of tables and columns
 )
 
-func redactionClassOf(key string) redactionClass {
-	switch key {
-	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb",
-		"tables", "stores", "embed":
-		return classGroup
-	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
-		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
-		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones", "shared", "notices",
-		"pipeline", "table", "query_file", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
-		"store_connections", "bulk_loads", "replica_lag", "cascades",
-		"format", "subject", "schema_id", "avro_unions", "key_format", "size", "max":
-		return classPlain
-	case "url", "read_url":
-		return classURL
-	case "payload", "ignore", "touches":
-		return classColumns
-	}
+// redactionClasses holds the class of each key by its name, because the tokens of a file do not
+// tell the section that a key is in.
+type redactionClasses map[string]redactionClass
 
-	isPlainEmbedKey := slices.Contains(embeddingConfigKeys(), key) && !slices.Contains([]string{"api_key", "headers", "request"}, key)
-	if isPlainEmbedKey || kafka.WhyPropertyIsForbidden(key) != "" {
-		return classPlain
+// add adds keys, and all keys below them. If a name has several classes, the lowest wins, so a name
+// that is a secret in one section is hidden in all.
+func (c redactionClasses) add(keys []keySpec) {
+	for _, key := range keys {
+		if earlier, ok := c[key.name]; !ok || key.class < earlier {
+			c[key.name] = key.class
+		}
+		c.add(key.keys)
 	}
-
-	c, _ := redactionClassOfStoreKey(key)
-	return c
 }
 
-// redactionClassOfStoreKey returns how much of a config key's value an error message may quote, for
-// the keys that configure a store's target. known reports whether configKey is such a key: a type
-// of target, such as redis, or one of a target's settings, such as url.
-func redactionClassOfStoreKey(configKey string) (_ redactionClass, known bool) {
-	for _, kind := range targets.All() {
-		if kind.Name == configKey {
-			return classGroup, true
-		}
-		for _, key := range kind.Keys {
-			if key.Name == configKey && key.Type == targets.Secret {
-				return classSecret, true
-			}
-			known = known || key.Name == configKey
-		}
+// of returns the class of a key's value, which is classSecret for an unknown key.
+func (c redactionClasses) of(key string) redactionClass {
+	if kafka.WhyPropertyIsForbidden(key) != "" {
+		return classPlain
 	}
+	return max(c[key], classSecret)
+}
 
-	if known {
-		return classPlain, true
-	}
-	return classSecret, false
+// isKnown reports whether a word is a config key. Keys with secret values, such as "password",
+// count too.
+func (c redactionClasses) isKnown(word string) bool {
+	return c[word] == classSecret || c.of(word) != classSecret
 }
 
 // redactor walks the tokens of a valid YAML file, and reveals those that error messages may quote.
@@ -174,7 +156,7 @@ func (s *redactor) visitKey(tk *token.Token) {
 		return
 	}
 
-	s.lastKeyClass = redactionClassOf(tk.Value)
+	s.lastKeyClass = s.view.classes.of(tk.Value)
 	if s.lastKeyClass == classSecret || s.lastKeyClass == classColumns {
 		s.subtree = &keySubtree{s.lastKeyClass, tk.Position.Line, tk.Position.Column, s.depth}
 	}
@@ -282,11 +264,11 @@ func (v *redactedFile) unredactPlainKeyValueLines() {
 		switch {
 		case strings.HasPrefix(text, "#"):
 			v.omitCommentFromExcerpts(i+1, indent+1)
-		case m != nil && redactionClassOf(m[2]) == classPlain && !strings.Contains(m[3], ": "):
+		case m != nil && v.classes.of(m[2]) == classPlain && !strings.Contains(m[3], ": "):
 			v.unredact(i+1, indent+1, text)
 		default:
 			key, _, _ := strings.Cut(strings.TrimLeft(text, "- "), ":")
-			if isKnownKey(key) {
+			if v.classes.isKnown(key) {
 				at := strings.Index(text, key)
 				v.unredact(i+1, indent+1, text[:at]+key+":")
 			}
@@ -318,15 +300,4 @@ func (v *redactedFile) tryUnredactAsPropertiesFile(text string) bool {
 		}
 	}
 	return true
-}
-
-// isKnownKey reports whether a word is a config key. Keys with secret values, such as "password",
-// count too.
-func isKnownKey(word string) bool {
-	switch word {
-	case "token", "read_token", "password":
-		return true
-	}
-	_, known := redactionClassOfStoreKey(word)
-	return known || redactionClassOf(word) != classSecret
 }

@@ -17,10 +17,6 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // listIndex matches a list index in the path of a field.
 var listIndex = regexp.MustCompile(`\[[0-9]+\]`)
 
-// headerKey matches the keys whose value is sent in an HTTP header, which can neither hold a line
-// break nor end with a space.
-var headerKey = regexp.MustCompile(`^(http|registry|stores\[\d+\]\.\w+(\[\d+\])?)\.(token|read_token|api_key|headers)$`)
-
 // isNeededByCLICommand reports whether the running command needs a config value: see LoadPart.
 func (r *reader) isNeededByCLICommand(f field) bool {
 	return r.isKeyNeeded == nil || r.isKeyNeeded(listIndex.ReplaceAllString(f.path, ""))
@@ -51,7 +47,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 		name, after, closed := strings.Cut(rest[at+2:], "}")
 		var value, what, fix string
 		if closed {
-			value, what, fix = r.resolveEnvOrFileRef(f.path, name)
+			value, what, fix = r.resolveEnvOrFileRef(f, name)
 		} else {
 			what = "a ${ in the value has no closing }"
 			fix = "add the }, or write $${ for a literal ${"
@@ -81,14 +77,14 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 
 // resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference in a key's value,
 // or else what is wrong and a suggested remedy.
-func (r *reader) resolveEnvOrFileRef(key, name string) (value, what, fix string) {
+func (r *reader) resolveEnvOrFileRef(f field, name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := renewed.ReadSecret(path)
 		if err != nil {
 			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
 		}
 
-		r.inputs.addFile(key, path)
+		r.inputs.addFile(f.path, path)
 		return value, "", ""
 	}
 
@@ -102,8 +98,8 @@ func (r *reader) resolveEnvOrFileRef(key, name string) (value, what, fix string)
 		return "", fmt.Sprintf("the environment variable %s is not set", name), SetVariableFix
 	}
 
-	r.inputs.addVariable(key, name, value)
-	if headerKey.MatchString(key) {
+	r.inputs.addVariable(f.path, name, value)
+	if f.spec.kind == kindHeader {
 		value = strings.TrimRight(value, " \t\r\n") // as in a Kubernetes Secret that was made from a file
 	}
 	return value, "", ""

@@ -12,29 +12,25 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
+const registryURLFix = "write the address, such as url: https://registry:8081"
+
 // readRegistry reads the settings of the schema registry.
 func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
-	f, ok := o.get("registry")
+	e, ok := o.readSection("registry")
 	r.hasRegistry = ok
 	if !ok {
 		return
 	}
 
-	e := r.readMapping(f, "url", "username", "password", "token", "ca")
-	const urlFix = "write the address, such as url: https://registry:8081"
-	e.requireKey("url", urlFix)
-	e.readStrings(map[string]*string{
-		"url":      &c.URL,
-		"username": &c.Username,
-		"password": &c.Password,
-		"token":    &c.Token,
-		"ca":       &c.CA,
-	})
-	c.URL = strings.TrimRight(c.URL, "/")
+	c.Username = e.readText("username")
+	c.Password = e.readText("password")
+	c.Token = e.readText("token")
+	c.CA = e.readText("ca")
 
 	if t, ok := e.readString("url"); ok {
+		c.URL = strings.TrimRight(t.value, "/")
 		if !strings.HasPrefix(t.value, "http://") && !strings.HasPrefix(t.value, "https://") {
-			r.reportProblem(t.at, "registry.url must start with http:// or https://", urlFix)
+			r.reportProblem(t.at, "registry.url must start with http:// or https://", registryURLFix)
 		}
 
 		u, err := url.Parse(t.value)
@@ -59,11 +55,11 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	rule := &one.rule
 	r.readKeyFormat(o, rule)
-	rule.Format.Bare = o.readOneOfTwoValues("schema_id", "prefix", "none")
-	rule.Format.Nullable = o.readOneOfTwoValues("avro_unions", "text_fallback", "nullable")
-	rule.Format.Subject = o.readEnum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
+	rule.Format.Bare = o.readEnum("schema_id") == "none"
+	rule.Format.Nullable = o.readEnum("avro_unions") == "nullable"
+	rule.Format.Subject = o.readEnum("subject")
 
-	name := o.readEnum("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
+	name := o.readEnum("format")
 	at := func(key string) *token.Token { return o.fields[key].key }
 	if _, given := o.get("format"); given && name == "" {
 		return
@@ -143,19 +139,6 @@ func (r *reader) readKeyFormat(o *yamlMapping, rule *route.Rule) {
 	}
 	rule.Key = columns
 	rule.KeyFormat = t.value
-}
-
-// readEnum reads a value that must be one of words. It returns "" if the key is missing or invalid.
-func (o *yamlMapping) readEnum(key string, words ...string) string {
-	t, ok := o.readString(key)
-	word := strings.ToLower(t.value)
-	if !ok || slices.Contains(words, word) {
-		return word
-	}
-
-	last := len(words) - 1
-	o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
-	return ""
 }
 
 // rejectStoresWithKeyFormat rejects stores of tables with a key_format, because a store uses the

@@ -58,19 +58,14 @@ func (r *reader) readTableRules(
 }
 
 func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRules) parsedRule {
-	unlessSkipped := []string{
-		"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish", "notices",
-		"format", "subject", "schema_id", "avro_unions", "key_format",
-	}
-	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
-
+	o := r.readMapping(f)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
 	one.badMatch = !r.readTablePattern(o, &one)
 
 	if skip, _ := o.readBool("skip"); skip {
 		one.rule.Skip = true
-		o.rejectKeys(unlessSkipped, "with skip: true", "remove either this setting or skip: true")
+		o.rejectKeys(o.spec.keysNarrowerThan(allRules), "with skip: true", "remove either this setting or skip: true")
 		return one
 	}
 
@@ -97,7 +92,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	}
 	r.readKeyAndValueFormats(o, &one)
 
-	if o.readOneOfTwoValues("truncate", "send", "skip") {
+	if o.readEnum("truncate") == "skip" {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh,
@@ -108,7 +103,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 }
 
 func (o *yamlMapping) readNoticePolicy() source.NoticePolicy {
-	switch o.readEnum("notices", "show", "resend", "off") {
+	switch o.readEnum("notices") {
 	case "resend":
 		return source.ResendOnNotice
 	case "off":
@@ -137,7 +132,6 @@ func (r *reader) readShared(o *yamlMapping, one *parsedRule) {
 }
 
 func (r *reader) readTablePattern(o *yamlMapping, one *parsedRule) bool {
-	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
 		r.reportAtValue(f, f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false

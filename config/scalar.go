@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,17 +46,14 @@ func (o *yamlMapping) readString(key string) (scalarValue, bool) {
 		return scalarValue{}, false
 	}
 
-	class := redactionClassOf(key)
+	class := o.r.redacted.classes.of(key)
 	return o.r.readScalar(f, class == classSecret || class == classURL)
 }
 
-// readStrings reads several optional strings. into maps each config key to its destination.
-func (o *yamlMapping) readStrings(into map[string]*string) {
-	for key, to := range into {
-		if t, ok := o.readString(key); ok {
-			*to = t.value
-		}
-	}
+// readText returns a key's value, or "" if the key is missing or invalid.
+func (o *yamlMapping) readText(key string) string {
+	t, _ := o.readString(key)
+	return t.value
 }
 
 // readScalar reads a non-empty scalar. Numbers and booleans are returned as written. If secret is
@@ -88,12 +86,12 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 		return scalarValue{}, false
 	}
 
-	if headerKey.MatchString(f.path) && strings.ContainsFunc(value, isInvalidInHeader) {
+	if f.spec.kind == kindHeader && strings.ContainsFunc(value, isInvalidInHeader) {
 		r.reportAtValue(f, f.path+" contains a line break or another control character, so it cannot be sent in an HTTP header",
 			"remove that character from the value, or from the variable or file that it refers to")
 		return scalarValue{}, false
 	}
-	r.inputs.addFilesInValue(f.path, value)
+	r.inputs.addFilesInValue(f, value)
 
 	t := scalarValue{
 		value:  value,
@@ -141,23 +139,29 @@ func (r *reader) textOfNode(f field, node ast.Node) (string, bool) {
 	return "", false
 }
 
-// readPositiveInt reads an integer of at least 1. If alsoMinusOne is true, it accepts -1 too.
-func (o *yamlMapping) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
+// readNumber reads an integer, and checks it against the key's range. It returns 0 if the key is
+// missing, or its value is no such number.
+func (o *yamlMapping) readNumber(key string) int {
 	t, ok := o.readString(key)
 	if !ok {
-		return 0, false
+		return 0
 	}
 
+	spec := o.spec.child(key)
 	n, err := strconv.ParseInt(t.value, 10, 32)
-	if err != nil || n < 1 && (!alsoMinusOne || n != -1) {
+	if err != nil || n == 0 || int(n) < min(spec.least, 1) {
 		want := "write a whole number of at least 1"
-		if alsoMinusOne {
+		if spec.least < 0 {
 			want += ", or -1 for the broker's default"
 		}
 		o.reportInvalidValue(key, t, want)
-		return 0, false
+		return 0
 	}
-	return int(n), true
+
+	if spec.most > 0 && (int(n) < spec.least || int(n) > spec.most) {
+		o.reportInvalidValue(key, t, fmt.Sprintf("write a whole number from %d to %d", spec.least, spec.most))
+	}
+	return int(n)
 }
 
 // readBool reads true or false.
@@ -177,10 +181,19 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// readOneOfTwoValues reads a key that has two allowed values, defaultValue and alternative. It
-// returns true for alternative. Any other value is reported as a config error.
-func (o *yamlMapping) readOneOfTwoValues(key, defaultValue, alternative string) bool {
-	return o.readEnum(key, defaultValue, alternative) == alternative
+// readEnum reads a value that must be one of the key's words. It returns "" if the key is missing
+// or invalid.
+func (o *yamlMapping) readEnum(key string) string {
+	words := o.spec.child(key).words
+	t, ok := o.readString(key)
+	word := strings.ToLower(t.value)
+	if !ok || slices.Contains(words, word) {
+		return word
+	}
+
+	last := len(words) - 1
+	o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
+	return ""
 }
 
 // readDuration reads a duration, which must be a whole number of milliseconds in the range

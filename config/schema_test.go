@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3" // standard YAML, as editors read it
 
@@ -14,8 +16,31 @@ import (
 
 const schemaFile = "kafkasync.schema.json"
 
+// allKeys returns the manual's example with all keys.
+func allKeys(t *testing.T) string {
+	return yamlBlock.FindStringSubmatch(readText(t, "../docs/reference/configuration.md"))[1]
+}
+
+// keyDescriptions returns the commented lines of allKeys, by the path of their key.
+func keyDescriptions(t *testing.T) map[string]string {
+	text := allKeys(t)
+	file, err := parser.ParseBytes([]byte(text), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, index, found := strings.Split(text, "\n"), regexp.MustCompile(`\[\d+\]`), map[string]string{}
+	for _, node := range ast.FilterFile(ast.MappingValueType, file) {
+		key := node.(*ast.MappingValueNode).Key
+		line := strings.TrimLeft(lines[key.GetToken().Position.Line-1], " -")
+		if strings.HasPrefix(line, key.GetToken().Value+":") && strings.Contains(line, " # ") {
+			found[index.ReplaceAllString(strings.TrimPrefix(key.GetPath(), "$."), "[0]")] = strings.Join(strings.Fields(line), " ")
+		}
+	}
+	return found
+}
+
 func TestSchema_MatchesParserAndManual(t *testing.T) {
-	want, keys := generateSchema(t)
+	want := config.GenerateSchema(t, keyDescriptions(t))
 	if *update {
 		if err := os.WriteFile(schemaFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -25,7 +50,7 @@ func TestSchema_MatchesParserAndManual(t *testing.T) {
 		t.Errorf("%s is outdated: run go test ./config -run TestSchema -update", schemaFile)
 	}
 	manual := allKeys(t)
-	for _, key := range keys {
+	for _, key := range config.KeyNames() {
 		if !regexp.MustCompile(`\b` + key + `\b`).MatchString(manual) {
 			t.Errorf(`"All keys" in docs/reference/configuration.md lacks %s`, key)
 		}

@@ -76,10 +76,9 @@ func urlHoldsNoSecret(s string) bool {
 }
 
 func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
-	p := r.readMapping(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
+	p := r.readMapping(f)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
 
-	p.requireKey("url", postgresURLHint)
 	db, _ := p.readSourceURL("url", dburl.Postgres)
 	c.URL = db.Text()
 	c.Password = p.readPassword(db)
@@ -124,10 +123,9 @@ type mysqlServerIDRange struct {
 // readMySQL reads the "mysql" or "mariadb" section of a pipeline's source. The section's name is
 // stored as c.MySQL.Flavour.
 func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
-	m := r.readMapping(f, "url", "read_url", "password", "server_id", awsRegionKey)
+	m := r.readMapping(f)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
 
-	m.requireKey("url", mysqlURLHint)
 	db, _ := m.readSourceURL("url", dburl.MySQL)
 	c.MySQL.URL = db.Text()
 	c.MySQL.Password = m.readPassword(db)

@@ -1,9 +1,7 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -132,16 +130,12 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 	entries, _ := r.readList(f, "write stores: as a list, in which each entry has name, table and a target, such as opensearch")
 
-	keys := []string{"name", "pipeline", "tenants", "table", "query", "query_file", "document", "embed", "reconcile_share"}
-	keys = append(keys, targets.Names()...)
-
 	names := map[string]bool{}
 	var destinations []string   // by index in c.Stores
 	var mappings []*yamlMapping // likewise
 	for _, entry := range entries {
-		s := r.readMapping(entry, keys...)
+		s := r.readMapping(entry)
 		var one Store
-		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
 			one.Name = t.value
 			if r.checkName(t) && names[t.value] {
@@ -178,7 +172,6 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 
 // readStoreTable returns a store's root table, with its schema.
 func (r *reader) readStoreTable(s *yamlMapping, c *Config, one *Store) string {
-	s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
 	t, ok := s.readString("table")
 	if ok && one.Tenants != nil {
 		return r.qualifyTenantTable(t, one.Tenants)
@@ -313,7 +306,7 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 		}
 
 		one.Target.Kind = kind.Name
-		o := r.readMapping(f, kind.ConfigKeyNames()...)
+		o := r.readMapping(f)
 		for _, key := range kind.Keys {
 			r.readStoreTargetSetting(o, key, &one.Target)
 		}
@@ -327,17 +320,13 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 
 // readStoreTargetSetting validates one key of a target, and stores its value.
 func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *targets.Config) {
-	if key.Required {
-		o.requireKey(key.Name, key.Fix)
-	}
-
 	switch key.Type {
 	case targets.List:
 		if f, ok := o.get(key.Name); ok {
 			into.Set(key.Name, r.readColumnNames(f, key.Fix)...)
 		}
 	case targets.Number:
-		into.Set(key.Name, strconv.Itoa(o.readNumberInRange(key.Name, 1, cmp.Or(key.Max, math.MaxInt32))))
+		into.Set(key.Name, strconv.Itoa(o.readNumber(key.Name)))
 	case targets.Text, targets.Secret, targets.File:
 		f, _ := o.get(key.Name)
 		if _, isList := f.node.(*ast.SequenceNode); isList && key.ListFix != "" {

@@ -16,22 +16,20 @@ import (
 // DefaultTenantField is the field of a document that names its tenant, unless tenants.field is set.
 const DefaultTenantField = "tenant"
 
+const tenantsFix = `write a pattern of schemas with * or ?, such as match: "tenant_*"`
+
 // readTenants reads a store's tenants section; nil if there is none.
 func (r *reader) readTenants(s *yamlMapping) *source.Tenants {
-	f, ok := s.get("tenants")
+	o, ok := s.readSection("tenants")
 	if !ok {
 		return nil
 	}
-
-	const fix = `write a pattern of schemas with * or ?, such as match: "tenant_*"`
-	o := r.readMapping(f, "match", "except", "field")
-	o.requireKey("match", fix)
 
 	tenants := &source.Tenants{Field: DefaultTenantField}
 	if t, ok := o.readString("match"); ok {
 		tenants.Match = t.value
 		if !strings.ContainsAny(t.value, "*?") {
-			o.reportInvalidValue("match", t, fix)
+			o.reportInvalidValue("match", t, tenantsFix)
 		}
 	}
 	if f, ok := o.get("except"); ok {

@@ -86,11 +86,7 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 			"list the related tables under touches; or, to ignore the table, replace publish: false with skip: true")
 	}
 
-	onlyIfPublished := []string{
-		"topic", "payload", "delay", "truncate", "tombstones", "shared", "refresh",
-		"format", "subject", "schema_id", "avro_unions", "key_format",
-	}
-	o.rejectKeys(onlyIfPublished, "with publish: false",
+	o.rejectKeys(o.spec.keysNarrowerThan(capturedRules), "with publish: false",
 		"remove either this setting or publish: false; the related tables under touches are published with the settings of their own rules")
 	return true
 }
