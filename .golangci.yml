@@ -99,6 +99,7 @@ linters:
             - github.com/kafkasync/kafkasync/source$
             - github.com/kafkasync/kafkasync/sink$
             - github.com/kafkasync/kafkasync/internal/datapath/route$
+            - github.com/kafkasync/kafkasync/internal/lib/findingid$
             - github.com/kafkasync/kafkasync/internal/lib/histogram$
             - github.com/kafkasync/kafkasync/internal/lib/glob$
             - github.com/kafkasync/kafkasync/internal/lib/slicesx$
@@ -108,6 +109,7 @@ linters:
           list-mode: lax
           allow:
             - github.com/kafkasync/kafkasync/internal/lib/awsiam
+            - github.com/kafkasync/kafkasync/internal/lib/findingid
             - github.com/kafkasync/kafkasync/internal/lib/gtid # MySQL positions, shared with consumer
             - github.com/kafkasync/kafkasync/internal/lib/human
             - github.com/kafkasync/kafkasync/internal/lib/pace

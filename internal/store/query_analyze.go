@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -39,7 +40,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
-		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
+		found = []kafkasync.Finding{kafkasync.FindingOf(findingid.Dependencies, err)}
 		found[0].Severity = kafkasync.SeverityWarning
 	}
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -38,15 +39,11 @@ type Topic struct {
 	Pipelines []string
 }
 
-// Check examines Kafka and the topics without changing them. Its findings are K01
-// (reachable), K02 (topics exist, or can be created, and written to), K03
-// (replicas), K04 (compaction), K05 (retention), K06 (timestamp type), K07
-// (partitions), K08 (record size), K09 (other writers), K10 (wide batches), K11 (group ACLs) and
-// K12 (joining a group).
+// Check examines Kafka and the topics without changing them. The ids of its findings begin with K.
 func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamily) []kafkasync.Finding {
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
+		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Brokers, err)}
 	}
 
 	brokers, findings := s.checkBrokersRespond(ctx)
@@ -58,7 +55,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 	}
 
 	if err := s.Close(); err != nil {
-		findings = append(findings, kafkasync.FindingOf("K01", err))
+		findings = append(findings, kafkasync.FindingOf(findingid.Brokers, err))
 	}
 	return findings
 }
@@ -73,11 +70,11 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 
 	brokers, err := s.contactAllBrokers(ctx, reach)
 	if err != nil {
-		return 0, []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
+		return 0, []kafkasync.Finding{kafkasync.FindingOf(findingid.Brokers, err)}
 	}
 
 	return brokers, []kafkasync.Finding{{
-		ID:       "K01",
+		ID:       findingid.Brokers,
 		Severity: kafkasync.SeverityOK,
 		What:     fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")),
 	}}
@@ -128,7 +125,7 @@ func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 	}
 
 	return []kafkasync.Finding{{
-		ID:       "K10",
+		ID:       findingid.WideBatches,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("%s: %v", whatFallback, err),
 		Why:      "with many busy tables, messages can take seconds instead of milliseconds; none are lost",
@@ -164,7 +161,7 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 		case isUnknownTopic(err):
 			findings = append(findings, a.checkMissingTopic(t, err)...)
 		case err != nil:
-			findings = append(findings, kafkasync.FindingOf("K02", a.explainTopicError(t.Name, err)))
+			findings = append(findings, kafkasync.FindingOf(findingid.TopicAccess, a.explainTopicError(t.Name, err)))
 		default:
 			findings = append(findings, a.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
 		}
@@ -180,7 +177,7 @@ func (a *topicAdmin) checkTopic(
 
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
-			ID:       "K02",
+			ID:       findingid.TopicAccess,
 			Severity: kafkasync.SeverityError,
 			What:     fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
 			Why:      why,
@@ -189,7 +186,7 @@ func (a *topicAdmin) checkTopic(
 	}
 
 	findings := []kafkasync.Finding{{
-		ID:       "K02",
+		ID:       findingid.TopicAccess,
 		Severity: kafkasync.SeverityOK,
 		What:     fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
 	}}
@@ -198,7 +195,7 @@ func (a *topicAdmin) checkTopic(
 	err := fetched.err
 	if err != nil {
 		return append(findings, kafkasync.Finding{
-			ID:       "K03",
+			ID:       findingid.TopicDurability,
 			Severity: kafkasync.SeverityWarning,
 			What:     fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			Why:      "the topic's durability and retention settings cannot be checked",
@@ -235,11 +232,11 @@ func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 
 func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Finding {
 	if !a.cfg.Topics.Create {
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", a.missingTopicFault(t.Name, missing))}
+		return []kafkasync.Finding{kafkasync.FindingOf(findingid.TopicAccess, a.missingTopicFault(t.Name, missing))}
 	}
 
 	findings := []kafkasync.Finding{{
-		ID:       "K02",
+		ID:       findingid.TopicAccess,
 		Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
 			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")),
@@ -255,7 +252,7 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 
 	if t.Truncates && strings.Contains(a.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
-			ID:       "K04",
+			ID:       findingid.TopicCompaction,
 			Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
 				"but a table rule sends truncate messages to the topic",
@@ -285,7 +282,7 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 	}
 
 	found := kafkasync.Finding{
-		ID:       "K07",
+		ID:       findingid.TopicPartitions,
 		Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",

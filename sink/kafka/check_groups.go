@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
 // GroupFamily describes consumer groups that kafkasync will use, for Check to verify their ACLs.
@@ -46,7 +47,7 @@ func (s *Sink) checkGroups(ctx context.Context, groups []GroupFamily) (findings 
 			continue
 		}
 		findings = append(findings, kafkasync.Finding{
-			ID:       "K11",
+			ID:       findingid.GroupACLs,
 			Severity: kafkasync.SeverityWarning,
 			What:     "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
 			Why:      g.Risk,
@@ -67,7 +68,7 @@ func (s *Sink) checkJoin(ctx context.Context, g GroupFamily) []kafkasync.Finding
 		return nil
 	}
 
-	found := kafkasync.Finding{ID: "K12", Severity: kafkasync.SeverityError, Why: g.Risk}
+	found := kafkasync.Finding{ID: findingid.DelayerGroup, Severity: kafkasync.SeverityError, Why: g.Risk}
 	switch err := client.TryJoin(ctx, g.Name, g.SessionTimeout); {
 	case err == nil:
 		return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -25,7 +26,7 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 
 	replicaCount := human.PluralizeWithoutCommas(replicas, "replica")
 	warn := func(what, why, fix string) []kafkasync.Finding {
-		return []kafkasync.Finding{{ID: "K03", Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
+		return []kafkasync.Finding{{ID: findingid.TopicDurability, Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
 	}
 
 	switch {
@@ -60,7 +61,7 @@ func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) [
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID:       "K03",
+		ID:       findingid.TopicDurability,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
 		Why:      "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
@@ -81,7 +82,7 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 	var all []kafkasync.Finding
 	if compacted && t.Truncates {
 		all = append(all, kafkasync.Finding{
-			ID:       "K04",
+			ID:       findingid.TopicCompaction,
 			Severity: kafkasync.SeverityWarning, // many tables are never truncated
 			What:     fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			Why:      whyTruncateWouldStop,
@@ -89,7 +90,7 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 		})
 	}
 
-	found := kafkasync.Finding{ID: "K04", Severity: kafkasync.SeverityWarning}
+	found := kafkasync.Finding{ID: findingid.TopicCompaction, Severity: kafkasync.SeverityWarning}
 	switch {
 	case t.Delay > 0 && t.Tombstones:
 		found.Severity = kafkasync.SeverityError
@@ -122,7 +123,7 @@ func (a *topicAdmin) checkTimestampType(t Topic, settings map[string]string) []k
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID:       "K06",
+		ID:       findingid.TopicTimestamps,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
 		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
@@ -139,7 +140,7 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 		return nil
 	}
 	found := kafkasync.Finding{
-		ID:       "K07",
+		ID:       findingid.TopicPartitions,
 		Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
 			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted),
@@ -159,7 +160,7 @@ func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID:       "K08",
+		ID:       findingid.TopicBatchSize,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		Why: "when a large transaction fills a batch beyond the topic's limit, " +
@@ -211,7 +212,7 @@ func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *ka
 	}
 
 	found := &kafkasync.Finding{
-		ID:       "K05",
+		ID:       findingid.TopicRetention,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
 		Why:      fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
@@ -236,7 +237,7 @@ func (a *topicAdmin) checkRetentionBytes(
 	}
 
 	found := &kafkasync.Finding{
-		ID:       "K05",
+		ID:       findingid.TopicRetention,
 		Severity: kafkasync.SeverityError,
 		What:     fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
 		Fix:      a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -47,7 +48,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 		}
 
 		findings = append(findings, kafkasync.Finding{
-			ID:       "K09",
+			ID:       findingid.SharedTopic,
 			Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),

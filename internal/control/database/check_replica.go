@@ -8,14 +8,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-const (
-	replicaFinding = "S40"
-	// replicaTimeout is how long the check waits for the replica to replay the primary's position.
-	replicaTimeout = 5 * time.Second
-)
+// replicaTimeout is how long the check waits for the replica to replay the primary's position.
+const replicaTimeout = 5 * time.Second
 
 // checkReplica checks that a pipeline's read replica catches up with the primary and can run the
 // stores' queries. A problem is only a warning, because the stores also work without the replica,
@@ -26,7 +24,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	}
 
 	if err := probeReadReplica(ctx, cfg, p); err != nil {
-		found := kafkasync.FindingOf(replicaFinding, err)
+		found := kafkasync.FindingOf(findingid.ReadReplica, err)
 		found.Severity = kafkasync.SeverityWarning
 		found.Why = "background passes wait for the replica, and other passes read the primary"
 		if errors.Is(err, errors.ErrUnsupported) {
@@ -37,7 +35,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	}
 
 	return []kafkasync.Finding{{
-		ID:       replicaFinding,
+		ID:       findingid.ReadReplica,
 		Severity: kafkasync.SeverityOK,
 		What:     "the replica at read_url follows the primary, and runs the stores' queries",
 	}}

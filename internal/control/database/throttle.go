@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -94,8 +95,6 @@ func summaryOf(err error) string {
 	return doing + fault.Summary()
 }
 
-const throttleFinding = "S41"
-
 // checkThrottle checks that a pipeline's throttle query runs.
 func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
 	if p.Throttle.Query == "" {
@@ -111,7 +110,7 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 
 	if err != nil {
 		return []kafkasync.Finding{{
-			ID:       throttleFinding,
+			ID:       findingid.Throttle,
 			Severity: kafkasync.SeverityError,
 			What:     "the throttle query fails: " + summaryOf(err),
 			Why:      "backfills and passes wait while it fails",
@@ -119,7 +118,7 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 		}}
 	}
 	return []kafkasync.Finding{{
-		ID:       throttleFinding,
+		ID:       findingid.Throttle,
 		Severity: kafkasync.SeverityOK,
 		What:     fmt.Sprintf("the throttle query runs, and is now %t", holds),
 	}}

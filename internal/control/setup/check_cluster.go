@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
 // peerTimeout is how long 'kafkasync check' waits for another node. It outlasts a stalled machine.
@@ -36,7 +37,7 @@ func checkClusterNetwork(ctx context.Context, cfg *config.Config, nodeIsRunning 
 	// must still be able to start.
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
 		findings = append(findings, kafkasync.Finding{
-			ID:       "C09",
+			ID:       findingid.NodeCount,
 			Severity: kafkasync.SeverityWarning,
 			What:     fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
 			Why:      fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
@@ -56,12 +57,14 @@ func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkas
 
 	switch {
 	case err == nil:
-		return okFinding("C06", fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
+		return okFinding(findingid.RaftAddress,
+			fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
 	case runs && errors.Is(err, syscall.EADDRINUSE):
-		return okFinding("C06", fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
+		return okFinding(findingid.RaftAddress,
+			fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
 	default:
 		return kafkasync.Finding{
-			ID:       "C06",
+			ID:       findingid.RaftAddress,
 			Severity: kafkasync.SeverityError,
 			What:     fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
 			Why:      "the node would fail to start",
@@ -74,11 +77,11 @@ func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkas
 func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	err := verifyNodeCertificate(files)
 	if err == nil {
-		return okFinding("C07", "the node certificate is signed by the CA in the config file")
+		return okFinding(findingid.NodeCertificate, "the node certificate is signed by the CA in the config file")
 	}
 
 	return kafkasync.Finding{
-		ID:       "C07",
+		ID:       findingid.NodeCertificate,
 		Severity: kafkasync.SeverityError,
 		What:     "cluster.tls cannot be used: " + err.Error(),
 		Why:      "the other nodes would reject this node",
@@ -144,12 +147,12 @@ func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
 	}
 	if err != nil {
 		return kafkasync.Finding{
-			ID:       "C01",
+			ID:       findingid.Peers,
 			Severity: kafkasync.SeverityWarning,
 			What:     fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
 			Why:      "a new cluster forms only when all of its nodes can reach each other",
 			Fix:      "start the node; or, if the node is running, allow connections from this machine",
 		}
 	}
-	return okFinding("C01", fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft))
+	return okFinding(findingid.Peers, fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft))
 }

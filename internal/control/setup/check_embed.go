@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -28,12 +29,12 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	}
 
 	if err := step.EmbedTrialDocument(ctx, sampleDoc); err != nil {
-		found = append(found, kafkasync.FindingOf("S30", err))
+		found = append(found, kafkasync.FindingOf(findingid.EmbeddingModel, err))
 		sampleDoc.Vectors = nil
 	}
 	for i, v := range sampleDoc.Vectors {
 		e := &one.Embed[i]
-		found = append(found, okFinding("S30",
+		found = append(found, okFinding(findingid.EmbeddingModel,
 			fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
 
@@ -43,7 +44,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 
 	keys, next, loads, err := loadSampleRepeatedly(ctx, one)
 	if err != nil {
-		return append(found, kafkasync.FindingOf("S31", err))
+		return append(found, kafkasync.FindingOf(findingid.EmbeddingText, err))
 	}
 
 	rows := int64(len(keys))
@@ -56,7 +57,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		var cut int
 		for n := range loads {
 			if texts[n], cut, err = textsToEmbed(ctx, step, e, loads[n]); err != nil {
-				return append(found, kafkasync.FindingOf("S31", err))
+				return append(found, kafkasync.FindingOf(findingid.EmbeddingText, err))
 			}
 		}
 
@@ -64,7 +65,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		found = append(found, estimateEmbeddingTokens(e, texts[0], cut, rows))
 		if one.Document != "" && cmp.Or(texts[0]...) == "" { // no column list reveals a typo
 			found = append(found, kafkasync.Finding{
-				ID:       "S31",
+				ID:       findingid.EmbeddingText,
 				Severity: kafkasync.SeverityWarning,
 				What:     fmt.Sprintf("no sample document has text in the field %q", e.From),
 				Why:      "such documents get no vector",
@@ -111,13 +112,7 @@ func checkVectorsAreReusable(
 	var cost target.EmbedCost
 	err := dest.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
 	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
-		return []kafkasync.Finding{{
-			ID:       "S32",
-			Severity: kafkasync.SeverityWarning,
-			What:     w.What,
-			Why:      w.Risk,
-			Fix:      w.Fix,
-		}}
+		return []kafkasync.Finding{warningOf(findingid.EmbeddingTokens, w)}
 	}
 	return nil
 }
@@ -128,7 +123,7 @@ func checkTextToEmbedIsStable(e embedding.Config, keys []string, texts [3][]stri
 	for i, key := range keys {
 		if texts[0][i] != texts[1][i] && texts[1][i] != texts[2][i] {
 			return []kafkasync.Finding{{
-				ID:       "S31",
+				ID:       findingid.EmbeddingText,
 				Severity: kafkasync.SeverityError,
 				What:     fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
 				Why:      "every write would send the text to the embedding provider again",
@@ -148,7 +143,8 @@ func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows 
 	}
 
 	perRow := float64(tokens) / float64(max(len(sample), 1))
-	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
+	f := okFinding(findingid.EmbeddingTokens,
+		fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
 	if rows > 0 {
 		total := int(perRow * float64(rows))
 		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Pluralize(total, "token"), human.Pluralize(int(rows), "row"))

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -22,7 +23,7 @@ import (
 func checkDataDir(dir string) kafkasync.Finding {
 	bad := func(what string, err error) kafkasync.Finding {
 		return kafkasync.Finding{
-			ID:       "C02",
+			ID:       findingid.DataDir,
 			Severity: kafkasync.SeverityError,
 			What:     fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
 			Why:      "the node would fail to start",
@@ -45,7 +46,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			if at != filepath.Clean(dir) {
 				what = "data_dir " + dir + " does not exist yet and can be created"
 			}
-			return okFinding("C02", what)
+			return okFinding(findingid.DataDir, what)
 		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 			return bad("the directory cannot be accessed", err)
 		}
@@ -56,7 +57,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 func checkPasswordsForLineBreaks(cfg *config.Config) []kafkasync.Finding {
 	return slicesx.Map(cfg.Inputs.WithLineBreak, func(name string) kafkasync.Finding {
 		return kafkasync.Finding{
-			ID:       "C12",
+			ID:       findingid.PasswordLineBreak,
 			Severity: kafkasync.SeverityWarning,
 			What:     "the environment variable " + name + " ends with a line break",
 			Why:      "the line break is sent as a part of the password, so the server probably rejects it",
@@ -79,7 +80,7 @@ func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafk
 	dirFinding := checkDataDir(dir)
 	if isDirLocked(dir) && !nodeRunning {
 		dirFinding = kafkasync.Finding{
-			ID:       "C02",
+			ID:       findingid.DataDir,
 			Severity: kafkasync.SeverityError,
 			What:     fmt.Sprintf("data_dir %s: another process is using the directory", dir),
 			Why:      "the node would fail to start",
@@ -138,9 +139,9 @@ func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked 
 
 	switch {
 	case err == nil:
-		return okFinding("C05", fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
+		return okFinding(findingid.HTTPAddress, fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
 	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && isNodeResponding(ctx, cfg):
-		return okFinding("C05", "the node is running at "+cfg.Listen), true
+		return okFinding(findingid.HTTPAddress, "the node is running at "+cfg.Listen), true
 	default:
 		return httpAddressFinding(err), false
 	}
@@ -156,7 +157,7 @@ func isNodeResponding(ctx context.Context, cfg config.HTTP) bool {
 }
 
 func httpAddressFinding(err error) kafkasync.Finding {
-	f := kafkasync.FindingOf("C05", err)
+	f := kafkasync.FindingOf(findingid.HTTPAddress, err)
 	f.Why = "the node would fail to start"
 	return f
 }

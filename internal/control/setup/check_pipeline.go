@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -28,8 +29,10 @@ import (
 func correctSlotFinding(
 	found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error),
 ) []kafkasync.Finding {
-	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
-	if at < 0 || hasFinding(found, "P39") {
+	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool {
+		return f.ID == findingid.SlotOwner && f.Severity == kafkasync.SeverityOK
+	})
+	if at < 0 || hasFinding(found, findingid.PatroniSlot) {
 		return found
 	}
 
@@ -39,18 +42,18 @@ func correctSlotFinding(
 	}
 
 	// Finding P16 reports the health of a slot, so it appears only if the slot exists.
-	exists := hasFinding(found, "P16")
+	exists := hasFinding(found, findingid.SlotHealth)
 	used := len(nodes) > 0
 	switch {
 	case exists && !used:
 		found[at] = unknownSlotFinding(p, dataDir, others)
 		if found[at].Severity == kafkasync.SeverityError {
 			// P07 would take the slot for ours, and report that its publication was dropped.
-			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P07" })
+			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == findingid.Publication })
 		}
-	case !exists && used && !hasFinding(found, "P18"): // P18 is reported only if a running node was queried
+	case !exists && used && !hasFinding(found, findingid.SlotPosition): // P18 is reported only if a running node was queried
 		found[at] = kafkasync.Finding{
-			ID:       "P15",
+			ID:       findingid.SlotOwner,
 			Severity: kafkasync.SeverityWarning,
 			What:     fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
 			Why: "if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; " +
@@ -68,7 +71,7 @@ func correctSlotFinding(
 // node is merely new or has lost its data. Dropping the slot would then lose changes, so the
 // finding suggests dropping it only if there is no checkpoint.
 func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
-	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
+	f := kafkasync.Finding{ID: findingid.SlotOwner, Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
 
 	status, err := others()
@@ -85,7 +88,8 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 	}
 
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		return okFinding("P15", fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's state when it starts", slot))
+		return okFinding(findingid.SlotOwner,
+			fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's state when it starts", slot))
 	}
 
 	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
@@ -155,7 +159,7 @@ func (t *topicCollector) sharedTopicWarnings(cfg *config.Config) (found []kafkas
 	}
 
 	for _, mixed := range route.FindMixedTopics(t.by) {
-		found = append(found, warningOf("K09", api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
+		found = append(found, warningOf(findingid.SharedTopic, api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
 	}
 	return found
 }
@@ -183,7 +187,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 
 		tables, fixes := describeGapsAndFixes(gaps)
 		f := kafkasync.Finding{
-			ID:       "C08",
+			ID:       findingid.Gaps,
 			Severity: severity,
 			What:     what + tables,
 			Why:      why,

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -28,7 +29,7 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, diagnoseDeniedQuery(err, one.Router, one.SourceQuery())...)
 	} else {
-		found = append(checkQueryDependencies(ctx, one), okFinding("S02", "the database accepts the query"))
+		found = append(checkQueryDependencies(ctx, one), okFinding(findingid.StoreQuery, "the database accepts the query"))
 		found = append(found, checkTenants(ctx, one)...)
 	}
 	if slices.ContainsFunc(found, isError) {
@@ -73,7 +74,7 @@ func checkUnusedColumns(ctx context.Context, one *worker.Store) []kafkasync.Find
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID:       "S02",
+		ID:       findingid.StoreQuery,
 		Severity: kafkasync.SeverityWarning,
 		What:     "the documents lack these columns of the query: " + joinFirstFewNames(unused),
 		Why:      "the column " + one.Document + " is the whole document",
@@ -97,7 +98,7 @@ func diagnoseDeniedQuery(err error, rules *route.Router, q source.Query) []kafka
 // findingForQueryError returns the finding for a query that cannot be loaded. queryStart is where
 // the query begins in its file, and is used to locate the mistake.
 func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding {
-	f := kafkasync.FindingOf("S02", err)
+	f := kafkasync.FindingOf(findingid.StoreQuery, err)
 	var mistake *source.QueryError
 	if !errors.As(err, &mistake) || queryStart.File == "" {
 		return f
@@ -119,7 +120,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.DiagnoseTablesReadByQuery(ctx, false)
 	if err != nil {
-		f := warningOf("S05", err)
+		f := warningOf(findingid.Dependencies, err)
 		f.Why = "the store picks up changes to the query's joined tables only by periodic reconciliation"
 		return []kafkasync.Finding{f}
 	}
@@ -133,10 +134,10 @@ func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.
 func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, target.Document) {
 	keys, _, loads, err := loadSampleRepeatedly(ctx, one)
 	if err != nil {
-		return kafkasync.FindingOf("S04", err), target.Document{}
+		return kafkasync.FindingOf(findingid.SampleDocuments, err), target.Document{}
 	}
 
-	f := kafkasync.Finding{ID: "S04"}
+	f := kafkasync.Finding{ID: findingid.SampleDocuments}
 	trial := target.Document{Version: 1}
 	documents := 0
 	for i, body := range loads[0] {
@@ -165,10 +166,11 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 		f.Why = "rows that the query does not return will be missing from the store"
 		f.Fix = "check the WHERE clause and the joins of the query"
 	case len(keys) == 0:
-		f = okFinding("S04", one.Table+" has no rows yet, so the query's documents were not tested")
+		f = okFinding(findingid.SampleDocuments, one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
-		f = okFinding("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
-			human.Pluralize(documents, "document"), human.Pluralize(len(keys), "row")))
+		f = okFinding(findingid.SampleDocuments,
+			fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
+				human.Pluralize(documents, "document"), human.Pluralize(len(keys), "row")))
 	}
 	return f, trial
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -23,7 +24,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	errors.As(cfg.StoresProblem, &problems)
 	for _, p := range problems {
 		found = append(found, kafkasync.Finding{
-			ID:       "S01",
+			ID:       findingid.StoreConfig,
 			Severity: kafkasync.SeverityError,
 			What:     fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
 			Why:      "no store runs until this is fixed",
@@ -32,21 +33,15 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	}
 
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		found = append(found, kafkasync.FindingOf("S01", worker.MissingHTTPTokenFault()))
+		found = append(found, kafkasync.FindingOf(findingid.StoreConfig, worker.MissingHTTPTokenFault()))
 	}
 	if many := api.TooManyStoresWarning(len(cfg.Stores)); many != nil {
-		found = append(found, kafkasync.Finding{
-			ID:       "S01",
-			Severity: kafkasync.SeverityWarning,
-			What:     many.What,
-			Why:      many.Risk,
-			Fix:      many.Fix,
-		})
+		found = append(found, warningOf(findingid.StoreConfig, many))
 	}
 
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
 	for _, err := range splitErrors(err) {
-		found = append(found, kafkasync.FindingOf("S01", err))
+		found = append(found, kafkasync.FindingOf(findingid.StoreConfig, err))
 	}
 	defer opened.Close(ctx)
 
@@ -73,8 +68,9 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 		}
 
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: okFinding("S05", "store "+s.Name+": measured lag from a table change to the store: "+
-				strings.Join(tables, ", "))})
+			found = append(found, Finding{Finding: okFinding(findingid.Dependencies,
+				"store "+s.Name+": measured lag from a table change to the store: "+
+					strings.Join(tables, ", "))})
 		}
 	}
 	return found
@@ -96,11 +92,12 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	case errors.Is(err, target.ErrQueryColumns) && slices.ContainsFunc(found, isError):
 		return found // checkQuery has reported the cause
 	case err != nil:
-		return append(found, kafkasync.FindingOf("S03", err))
+		return append(found, kafkasync.FindingOf(findingid.StoreTarget, err))
 	case trial.Body == nil:
-		return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds"))
+		return append(found, okFinding(findingid.StoreTarget, "the "+one.Store.Target.Kind+" target responds"))
 	}
-	return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
+	return append(found, okFinding(findingid.StoreTarget,
+		"the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
 // pipelineOf returns the pipeline of a configured store.
@@ -119,5 +116,5 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 	if fit.Hazard == nil {
 		return nil
 	}
-	return []kafkasync.Finding{warningOf("S03", fit.Hazard)}
+	return []kafkasync.Finding{warningOf(findingid.StoreTarget, fit.Hazard)}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -69,7 +70,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 	}
 
 	// Without finding T01, the database check failed before it listed the tables.
-	if !hasFinding(findings, "T01") {
+	if !hasFinding(findings, findingid.CapturedTables) {
 		return catalog{}, databaseCheckError(findings)
 	}
 
@@ -89,7 +90,7 @@ func databaseCheckError(findings []kafkasync.Finding) error {
 	}
 
 	err := configNotWrittenError(last)
-	if last.ID == "M02" {
+	if last.ID == findingid.Flavour {
 		return &flavourError{err}
 	}
 	return err
@@ -99,7 +100,10 @@ func databaseCheckError(findings []kafkasync.Finding) error {
 func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
-	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
+	ofTables := []string{
+		findingid.RuleColumns, findingid.ReplicaIdentity, findingid.IdentityKey, findingid.WALColumns,
+		findingid.TableKind, findingid.TableEngine, findingid.NullableKey, findingid.KeyEquality, findingid.CompressedColumns,
+	}
 
 	for _, f := range findings {
 		if !isError(f) || !slices.Contains(ofTables, f.ID) {
@@ -118,7 +122,7 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 
 	for _, table := range c.tables {
 		if _, err := router.Topics([]string{table}); err != nil && c.unpublishable[table].ID == "" {
-			c.unpublishable[table] = kafkasync.FindingOf("K02", err)
+			c.unpublishable[table] = kafkasync.FindingOf(findingid.TopicAccess, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
@@ -15,11 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
-const (
-	tenantsFinding = "S23"
-	// maxListedTenants is how many tenants a finding names.
-	maxListedTenants = 20
-)
+// maxListedTenants is how many tenants a finding names.
+const maxListedTenants = 20
 
 // checkTenants lists a store's tenants, and warns of those for which the query fails.
 func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
@@ -30,15 +28,15 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 
 	names, err := reader.Names(ctx)
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf(tenantsFinding, err)}
+		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Tenants, err)}
 	}
 
-	found := []kafkasync.Finding{okFinding(tenantsFinding, fmt.Sprintf("%s matches %s: %s",
+	found := []kafkasync.Finding{okFinding(findingid.Tenants, fmt.Sprintf("%s matches %s: %s",
 		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, maxListedTenants)))}
 
 	if slices.Contains(names, "public") {
 		found = append(found, kafkasync.Finding{
-			ID:       tenantsFinding,
+			ID:       findingid.Tenants,
 			Severity: kafkasync.SeverityWarning,
 			What:     "the schema public counts as a tenant",
 			Why:      "its rows become documents",
@@ -48,7 +46,7 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 
 	if lenders := slicesx.Without(reader.Lenders(), "public"); len(lenders) > 0 {
 		found = append(found, kafkasync.Finding{
-			ID:       tenantsFinding,
+			ID:       findingid.Tenants,
 			Severity: kafkasync.SeverityWarning,
 			What:     "the query uses a function or a type of " + human.DescribeTenants(lenders) + " for all tenants",
 			Why:      "dropping that schema would make the query fail for all tenants",
@@ -57,8 +55,7 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	}
 
 	for _, refusal := range reader.Refusals() {
-		f := kafkasync.FindingOf(tenantsFinding, refusal.Err)
-		f.Severity = kafkasync.SeverityWarning
+		f := warningOf(findingid.Tenants, refusal.Err)
 		f.What = "the query fails for " + human.DescribeTenants(refusal.Tenants) + ": " + f.What
 		f.Why = "those documents are not updated until this is fixed"
 		found = append(found, f)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -242,7 +243,13 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 
 	var found []kafkasync.Finding
 	report := func(severity kafkasync.Severity, why, fix, what string, args ...any) {
-		found = append(found, kafkasync.Finding{ID: "T04", Severity: severity, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
+		found = append(found, kafkasync.Finding{
+			ID:       findingid.Touches,
+			Severity: severity,
+			What:     fmt.Sprintf(what, args...),
+			Why:      why,
+			Fix:      fix,
+		})
 	}
 
 	for _, rule := range r.rules {

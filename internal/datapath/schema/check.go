@@ -8,16 +8,22 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
 // Check checks that the registry responds and would accept the payloads' schemas. It registers
 // nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.PayloadLayout) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.wrapRequestError("querying supported formats", err))}
+		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Registry,
+			r.client.wrapRequestError("querying supported formats", err))}
 	}
 
-	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " responds"}}
+	found := []kafkasync.Finding{{
+		ID:       findingid.Registry,
+		Severity: kafkasync.SeverityOK,
+		What:     "the schema registry at " + r.client.url + " responds",
+	}}
 	for i := range payloads {
 		found = append(found, r.checkPayloadSchema(ctx, &payloads[i]))
 	}
@@ -51,7 +57,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 		}
 
 		f := kafkasync.Finding{
-			ID:       "F02",
+			ID:       findingid.Schemas,
 			Severity: kafkasync.SeverityWarning,
 			What:     fmt.Sprintf("%s shares the subject %s with a table that needs a different schema (%s)", p.Table, subject, changes),
 			Why: "the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, " +
@@ -69,7 +75,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayout) kafkasync.Finding {
 	wanted, err := FromPayloadLayout(p)
 	if err != nil {
-		return kafkasync.FindingOf("F02", err)
+		return kafkasync.FindingOf(findingid.Schemas, err)
 	}
 
 	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
@@ -85,9 +91,9 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 
 	switch {
 	case err != nil:
-		return kafkasync.FindingOf("F02", err)
+		return kafkasync.FindingOf(findingid.Schemas, err)
 	case made.rejection != nil:
-		f := kafkasync.FindingOf("F02", made.rejection)
+		f := kafkasync.FindingOf(findingid.Schemas, made.rejection)
 		f.Why = "kafkasync keeps encoding rows with the previous schema; " +
 			"the first row that does not fit that schema blocks the whole pipeline"
 		return f
@@ -96,7 +102,7 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 		for i, name := range names {
 			if at := slices.IndexFunc(names[:i], func(other string) bool { return protobufNamesCollide(other, name) }); at >= 0 {
 				return kafkasync.Finding{
-					ID:       "F02",
+					ID:       findingid.Schemas,
 					Severity: kafkasync.SeverityWarning,
 					What:     fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
 					Why:      "protoc rejects the schema, and so do consumers that use protoc to load it",
@@ -106,5 +112,5 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 			}
 		}
 	}
-	return kafkasync.Finding{ID: "F02", Severity: kafkasync.SeverityOK, What: what}
+	return kafkasync.Finding{ID: findingid.Schemas, Severity: kafkasync.SeverityOK, What: what}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -99,7 +100,7 @@ func (x *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
 
 	reset := fmt.Sprintf(`POST /_aliases {"actions": [{"add": {"index": %q, "alias": %q}}]}`, index.name, x.alias)
 	return []kafkasync.Finding{{
-		ID:       "S16",
+		ID:       findingid.IndexMappings,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", x.alias, strings.Join(added, " and ")),
 		Why:      "searches of the alias may miss documents that the query returns",

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -64,7 +65,7 @@ func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[strin
 
 		if isInteger(field.Type) {
 			found = append(found, kafkasync.Finding{
-				ID:       "S21",
+				ID:       findingid.TruncatedFractions,
 				Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
 					subject, path, field.Type, fields[path].fraction),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -143,7 +144,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type
-			f := kafkasync.Finding{ID: "S16", Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
+			f := kafkasync.Finding{ID: findingid.IndexMappings, Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
 			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
 
 			switch {

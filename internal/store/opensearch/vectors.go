@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -147,7 +148,7 @@ func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
 		if ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
-				ID:       "S16",
+				ID:       findingid.IndexMappings,
 				Severity: kafkasync.SeverityWarning,
 				What:     fmt.Sprintf("the settings file does not map the vector %q", field),
 				Why:      "vector searches may fail on this field, unless an index template maps it",
@@ -169,7 +170,7 @@ func (x *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.
 
 		if mapped := info.Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
 			found = append(found, kafkasync.Finding{
-				ID:       "S16",
+				ID:       findingid.IndexMappings,
 				Severity: kafkasync.SeverityWarning,
 				What:     fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped),
 				Why:      "vector searches fail on this field",

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -15,7 +16,7 @@ func DiagnoseAggregates(sql, flavour string) (found []kafkasync.Finding) {
 	tokens, _ := sqltree.Lex(sql, syntax) // the analysis of the dependencies reports such a query
 	for _, name := range sqltree.UnorderedAggregates(tokens, syntax) {
 		found = append(found, kafkasync.Finding{
-			ID:       "S04",
+			ID:       findingid.SampleDocuments,
 			Severity: kafkasync.SeverityWarning,
 			What:     "the query uses " + strings.ToUpper(name) + " without ORDER BY",
 			Why: "the order of its values can change from one load to the next, so 'kafkasync store verify' reports differences, " +

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -28,20 +29,22 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	for i, t := range dependency.ClassifyQueryTables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
-			add("S05", ok, "a change to "+t.Name+" updates only the affected documents", "", "")
+			add(findingid.Dependencies, ok, "a change to "+t.Name+" updates only the affected documents", "", "")
 		case t.Unseen:
-			add("S05", ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents", t.Reason, "")
+			add(findingid.Dependencies, ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents",
+				t.Reason, "")
 		default:
 			// One construct, such as LIMIT, can affect all tables. It gets only one hint.
 			fix := trace.Tables[i].UntracedFix
 			if slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Fix == fix }) {
 				fix = ""
 			}
-			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
+			add(findingid.Dependencies, ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
 		}
 
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
-			add("S06", warning, "the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",
+			add(findingid.QueryReadsIgnored, warning,
+				"the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",
 				"if an update changes only these columns, the documents stay stale until the next periodic reconciliation",
 				"remove "+columns+" from the rule's ignore list")
 		}
@@ -56,11 +59,11 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 			switch {
 			case a.Fix != "" && a.Fix == scan.Fix: // whoever follows both findings would create two indexes
 			case a.Kind == source.AdviceIdentity:
-				add("S07", warning, a.What,
+				add(findingid.LookupIdentity, warning, a.What,
 					"each change triggers a reconciliation pass, which reads every document and is slower than looking up the affected documents",
 					a.Fix, a.SQL)
 			default:
-				add("S08", warning, a.What,
+				add(findingid.QueryIndexes, warning, a.What,
 					fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are throttled; "+
 						"if loading one document scans a whole table of more than %d rows, the store stops updating", source.MaxScannedRows),
 					a.Fix, a.SQL)
@@ -73,38 +76,38 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		reconciled = "the documents of " + human.DescribeTenants(trace.VolatileIn) + " are"
 	}
 	for _, why := range trace.VolatileDespiteCascades() {
-		add("S10", ok, "the query's results can change even if no captured table changes, so "+reconciled+" reconciled periodically", why, "")
+		add(findingid.VolatileQuery, ok,
+			"the query's results can change even if no captured table changes, so "+reconciled+" reconciled periodically", why, "")
 	}
 
 	for _, a := range trace.Warnings {
 		switch a.Kind {
 		case source.AdviceRows:
-			add(rowsOutsideTableID, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
-				"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
+			add(findingid.RowsOutsideTable, warning, a.What,
+				"a row gets a document only if "+q.Table+" has a row with the same key, "+
+					"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
 		case source.AdviceNamesake:
-			add(namesakeID, warning, a.What, "the documents have the keys of "+q.Table+", but the data of the other table, "+
-				"which may belong to another tenant", a.Fix)
+			add(findingid.NamesakeTable, warning, a.What,
+				"the documents have the keys of "+q.Table+", but the data of the other table, "+
+					"which may belong to another tenant", a.Fix)
 		default:
-			add(misplacedPlaceholderID, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
+			add(findingid.IDsPlaceholder, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
 				"and reconciliation does not correct the difference", a.Fix)
 		}
 	}
 
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == ScanID }) {
-		add(ScanID, ok, "loading one document needs no full scan of a large table", "", "")
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == findingid.TableScan }) {
+		add(findingid.TableScan, ok, "loading one document needs no full scan of a large table", "", "")
 	}
 	return found
 }
-
-// ScanID is the ID of the finding about full scans of a large table.
-const ScanID = "S09"
 
 // scanFinding returns the error for a large table that is scanned for each document. key is the
 // number of columns in a document's key.
 func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Finding {
 	index := firstFix(d, source.AdviceIndex)
 	f := kafkasync.Finding{
-		ID:       ScanID,
+		ID:       findingid.TableScan,
 		Severity: kafkasync.SeverityError,
 		What:     fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
 		Why:      "the store is blocked until this is fixed, because every change would repeat that scan",
@@ -119,17 +122,10 @@ func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Findin
 	return f
 }
 
-// The IDs of the warnings that a store's documents are wrong or missing.
-const (
-	misplacedPlaceholderID = "S11" // the filter with /*ids*/ changes the query's result
-	rowsOutsideTableID     = "S17" // the query returns keys that the store's table lacks
-	namesakeID             = "S18" // the query reads a table of the same name in another schema
-)
-
 // WarnsOfWrongDocuments reports whether a finding says that a store's documents are wrong or
 // missing, rather than slow to update.
 func WarnsOfWrongDocuments(f kafkasync.Finding) bool {
-	return slices.Contains([]string{misplacedPlaceholderID, rowsOutsideTableID, namesakeID}, f.ID)
+	return slices.Contains([]string{findingid.IDsPlaceholder, findingid.RowsOutsideTable, findingid.NamesakeTable}, f.ID)
 }
 
 // firstFix returns the first fix of a kind that is advised for a table, or "".

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -19,7 +20,7 @@ func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 	}
 
 	return []kafkasync.Finding{{
-		ID:       "S03",
+		ID:       findingid.StoreTarget,
 		Severity: kafkasync.SeverityError,
 		What:     "the store depends on its own target: its query reads " + strings.Join(path, ", whose query reads "),
 		Why:      "the store is blocked, because each write could cause another write",

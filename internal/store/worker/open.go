@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -180,7 +181,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	failsOnlyTenants := o.runsForSomeTenants()
 
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
-		if f.ID == query.ScanID && failsOnlyTenants {
+		if f.ID == findingid.TableScan && failsOnlyTenants {
 			return true
 		}
 		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
@@ -18,7 +19,7 @@ func (o *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Fi
 
 	for _, w := range o.overlapWarnings() {
 		found = append(found, kafkasync.Finding{
-			ID:       "S19",
+			ID:       findingid.TargetOverlap,
 			Severity: kafkasync.SeverityWarning,
 			What:     w.What,
 			Why:      w.Risk,

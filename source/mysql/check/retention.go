@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -27,7 +28,7 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	kept, err := f.BinlogRetention()
 	if err != nil {
-		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.name, err))
+		c.reportFailure(findingid.BinlogRetention, fmt.Errorf("reading the binlog retention period of %s: %w", f.name, err))
 		return
 	}
 
@@ -46,30 +47,36 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	switch {
 	case f.PurgesBinlogImmediately():
-		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name)
+		c.Errorf(findingid.BinlogRetention, why, fix,
+			"Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name)
 	case kept > 0 && kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.name, kept)
+		c.Errorf(findingid.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case early && limit != "":
-		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name, limit, f.oldestBinlogAge)
+		c.Warnf(findingid.BinlogRetention, why, more,
+			"%s keeps only %s of binlog, which covers the last %s", f.name, limit, f.oldestBinlogAge)
 	case early:
-		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/get-started/hosted.md). "+
-			"After a one-time purge, or if you recently raised the retention, ignore this warning",
+		c.Warnf(findingid.BinlogRetention, why,
+			"if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/get-started/hosted.md). "+
+				"After a one-time purge, or if you recently raised the retention, ignore this warning",
 			"%s has binlog files for only the last %s, although its retention settings allow more", f.name, f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name, kept)
+		c.Warnf(findingid.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case limit != "":
-		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.name, limit)
+		c.Hintf(findingid.BinlogRetention,
+			"after a period of heavy writes, the binlog covers less time than its retention period", more,
+			"%s keeps only %s of binlog", f.name, limit)
 	case kept == 0:
-		c.Okf("M13", "the server keeps its binlog until it is purged manually")
+		c.Okf(findingid.BinlogRetention, "the server keeps its binlog until it is purged manually")
 	default:
-		c.Okf("M13", "the server keeps its binlog for %d days", int(kept/(24*time.Hour)))
+		c.Okf(findingid.BinlogRetention, "the server keeps its binlog for %d days", int(kept/(24*time.Hour)))
 	}
 }
 
 // hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
 func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
 	if f.NeedsConnectedReplicasToPurge() {
-		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
+		c.Hintf(findingid.BinlogDiskUsage,
+			"if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name, f.Variables["slave_connections_needed_for_purge"])
@@ -86,19 +93,20 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 	hours, err := strconv.Atoi(f.RDS.Hours)
 	switch {
 	case f.RDS.Hidden:
-		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
+		c.Hintf(findingid.RDSRetention, why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.Host)
 	case f.RDS.Hours == "" && f.DetectProvider() == server.Aurora:
-		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
+		c.Errorf(findingid.RDSRetention, why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.RDS.Hours == "":
-		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
+		c.Errorf(findingid.RDSRetention, why, fix,
+			"RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
-		c.reportFailure("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
+		c.reportFailure(findingid.RDSRetention, fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:
-		c.Warnf("M14", why, fix, "RDS keeps its binlog for only %d hours", hours)
+		c.Warnf(findingid.RDSRetention, why, fix, "RDS keeps its binlog for only %d hours", hours)
 	default:
-		c.Okf("M14", "RDS keeps its binlog for %d hours", hours)
+		c.Okf(findingid.RDSRetention, "RDS keeps its binlog for %d hours", hours)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -195,11 +196,13 @@ func (p *Publication) Problems() (found []Problem) {
 	}
 
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
-		add("P07", "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE", "the omitted operations are not published")
+		add(findingid.Publication, "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE",
+			"the omitted operations are not published")
 	}
 	if !p.ViaRoot {
-		add("P10", "publishes partitions under their own names", "changes of partitions are not published, "+
-			"because rules match only the parent table")
+		add(findingid.PartitionRoot, "publishes partitions under their own names",
+			"changes of partitions are not published, "+
+				"because rules match only the parent table")
 	}
 	return found
 }

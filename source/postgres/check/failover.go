@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -20,7 +21,7 @@ import (
 // the standbys have received it. A slot without the failover option causes a warning. It causes
 // only a hint if the URL lists just one server, because failover may not be in use.
 func checkFailover(ctx context.Context, c *checker) {
-	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
+	if c.HasProblem(findingid.SlotOwner) || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
 	if c.server.DetectProvider().Name == server.Neon { // Neon's storage acts as a standby, and keeps slots
@@ -42,7 +43,7 @@ func checkFailover(ctx context.Context, c *checker) {
 	}
 
 	physical, listed, err := slot.ListPhysical(ctx, c.conn)
-	if c.failed("P22", err) {
+	if c.failed(findingid.SlotFailover, err) {
 		return
 	}
 
@@ -58,7 +59,8 @@ func checkFailover(ctx context.Context, c *checker) {
 		checkStandby(c, s)
 	}
 	if len(standbys) > 0 {
-		c.Okf("P22", "the slot is synchronized to %s for failover", human.PluralizeWithoutCommas(len(standbys), "standby server"))
+		c.Okf(findingid.SlotFailover,
+			"the slot is synchronized to %s for failover", human.PluralizeWithoutCommas(len(standbys), "standby server"))
 	}
 }
 
@@ -71,7 +73,7 @@ func checkOtherHosts(ctx context.Context, c *checker) {
 
 	watch := &slot.HostWatch{Slot: c.own, Settings: c.settings, Own: own}
 	for _, f := range watch.Check(ctx, time.Now()) {
-		c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
+		c.Warnf(findingid.Timeline, f.Risk, f.Fix, "%s", f.What)
 	}
 }
 
@@ -83,10 +85,10 @@ func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
-		c.Warnf("P22", riskSlotNotOnStandby, fix, "%s", what)
+		c.Warnf(findingid.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
 		return
 	}
-	c.Hintf("P22", riskSlotNotOnStandby, fix, "%s", what)
+	c.Hintf(findingid.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
 }
 
 // conninfoOfPrimary returns the libpq parameters that lead to the primary at the given address. If
@@ -132,7 +134,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
-			c.Errorf("P22", "the server sends no changes to kafkasync until a standby reads that slot",
+			c.Errorf(findingid.SlotFailover, "the server sends no changes to kafkasync until a standby reads that slot",
 				waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
@@ -145,12 +147,12 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 		"and their rows have to be repaired"
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
-		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
+		c.Warnf(findingid.SlotFailover, why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
 			"-- then set primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' on the primary",
 			"%s, and no standby has a slot", what)
 		return
 	}
-	c.Warnf("P22", why, waitFor(""), "%s", what)
+	c.Warnf(findingid.SlotFailover, why, waitFor(""), "%s", what)
 }
 
 // standby describes a server in the URL other than the primary.
@@ -174,29 +176,34 @@ func checkStandby(c *checker, s standby) {
 	}
 
 	if s.Err != nil {
-		warnOfUnreachableStandby(c, "P22", s)
+		warnOfUnreachableStandby(c, findingid.SlotFailover, s)
 		return
 	}
 
-	abandoned := warnOfAbandonedSlot(c, "P22", s)
+	abandoned := warnOfAbandonedSlot(c, findingid.SlotFailover, s)
 	switch {
 	case s.SyncOff:
-		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
+		c.Warnf(findingid.SlotFailover, why, switchOn("sync_replication_slots"),
+			"sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.hasDurableSlotCopy() && c.slot != nil && c.slot.Failover && !s.lacksSlotSyncSettings():
-		c.Warnf("P22", why, "no action is needed if the standby was just set up (it copies slots every few seconds); "+
-			"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
+		c.Warnf(findingid.SlotFailover, why,
+			"no action is needed if the standby was just set up (it copies slots every few seconds); "+
+				"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 
 	if !s.Feedback {
-		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
+		c.Warnf(findingid.SlotFailover, why, switchOn("hot_standby_feedback"),
+			"hot_standby_feedback is off on the standby %s", s.Address)
 	}
 	if s.SlotName == "" {
-		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then set primary_slot_name = 'standby_1' on "+s.Address,
+		c.Warnf(findingid.SlotFailover, why,
+			"SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then set primary_slot_name = 'standby_1' on "+s.Address,
 			"primary_slot_name is not set on the standby %s", s.Address)
 	}
 	if s.Shown && !s.HasDatabase {
-		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+server.ManagedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
+		c.Warnf(findingid.SlotFailover, why,
+			`SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
+				`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+server.ManagedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
 }
 
@@ -253,11 +260,12 @@ func checkSlotCopiesOnStandbys(c *checker, standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
-			warnOfUnreachableStandby(c, "P23", s)
+			warnOfUnreachableStandby(c, findingid.StandbySlot, s)
 		case s.Slot == nil:
-			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.own.Name, s.Address)
-		case !warnOfAbandonedSlot(c, "P23", s):
-			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
+			c.Warnf(findingid.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
+				"slot %s was not found on the standby %s", c.own.Name, s.Address)
+		case !warnOfAbandonedSlot(c, findingid.StandbySlot, s):
+			c.Okf(findingid.StandbySlot, "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
 	}
 }
@@ -281,8 +289,9 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 // which the primary cannot see.
 func hintIfStandbysMayLackSlot(ctx context.Context, c *checker) {
 	followed, err := server.QueryValue[bool](ctx, c.conn, "looking for standbys", hasStandbySQL)
-	if !c.failed("P23", err) && followed {
-		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
+	if !c.failed(findingid.StandbySlot, err) && followed {
+		c.Hintf(findingid.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
+			"the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.own.Name)
 	}
 }
@@ -306,8 +315,10 @@ func checkPatroni(c *checker) {
 	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.Name, c.server.Database)
 	if c.server.Version >= server.FailoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
-		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
+		c.Hintf(findingid.PatroniFailover, why, fix,
+			"Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 		return
 	}
-	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
+	c.Warnf(findingid.PatroniFailover, why, fix,
+		"Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 }

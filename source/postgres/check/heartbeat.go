@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -42,7 +43,8 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 	var transactions, spilled, total int64
 	var memory string
 	var raised bool
-	if err := c.conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); c.failed("P25", server.Classify(err, "reading the slot's decoding statistics")) {
+	err := c.conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised)
+	if c.failed(findingid.DecodingSpill, server.Classify(err, "reading the slot's decoding statistics")) {
 		return
 	}
 
@@ -54,7 +56,8 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 		// The advice puts the setting inside the URL's options parameter. kafkasync would also
 		// accept ?logical_decoding_work_mem=256MB, but other Postgres clients that use the same URL
 		// may not.
-		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
+		c.Warnf(findingid.DecodingSpill,
+			"large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				server.QuoteName(c.server.Role), server.QuoteName(c.server.Database)),
@@ -62,7 +65,8 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), slot.FormatBytes(spilled), slot.FormatBytes(total), memory)
 	}
 
-	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
+	c.Okf(findingid.DecodingSpill,
+		"logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
 }
 
 const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
@@ -74,7 +78,11 @@ const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
 	// publication or slot, or if the server is waiting for a standby.
-	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby || c.slot != nil && c.pub == nil {
+	blocked := c.HasProblem(
+		findingid.WALLevel, findingid.ReplicationRole, findingid.Publication, findingid.SlotOwner,
+		findingid.SlotHealth, findingid.SlotReader, findingid.SlotPosition, findingid.Timeline,
+	)
+	if blocked || c.heldByStandby || c.slot != nil && c.pub == nil {
 		return
 	}
 
@@ -82,25 +90,27 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	err := c.conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.ErrorWithSQLFixf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
+		c.ErrorWithSQLFixf(findingid.Heartbeat,
+			"without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
 			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+server.QuoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.failed("P26", server.Classify(err, "checking the privilege to write the heartbeat"))
+		c.failed(findingid.Heartbeat, server.Classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 
 	switch {
 	case c.slot == nil:
-		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
+		c.Okf(findingid.Heartbeat, "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
 		checkRunningNodeAcksHeartbeat(ctx, c)
 	case c.slot.ActivePID != 0:
-		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
+		c.Okf(findingid.Heartbeat, "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
-		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
+		c.Okf(findingid.Heartbeat,
+			"role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
 		checkSlotDeliversHeartbeat(ctx, c)
 	}
@@ -114,7 +124,8 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 	for err == nil && time.Since(started) < probeWait {
 		var confirmed pglogrepl.LSN
 		if confirmed, err = c.queryConfirmedLSN(ctx); confirmed >= at {
-			c.Okf("P26", "the running node confirmed a heartbeat within %s", time.Since(started).Round(time.Millisecond))
+			c.Okf(findingid.Heartbeat,
+				"the running node confirmed a heartbeat within %s", time.Since(started).Round(time.Millisecond))
 			return
 		}
 		if !wait.For(ctx, 50*time.Millisecond) {
@@ -122,10 +133,11 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 		}
 	}
 
-	if c.failed("P26", err) {
+	if c.failed(findingid.Heartbeat, err) {
 		return
 	}
-	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
+	c.Warnf(findingid.Heartbeat, "the node is lagging or blocked", "kafkasync status # shows the cause",
+		"the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
 // queryConfirmedLSN returns how far the running node has got, or 0. With synchronous replication,
@@ -157,7 +169,7 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 
 	started := time.Now()
 	replication, err := c.dialer.ConnectReplication(ctx)
-	if c.failed("P26", err) {
+	if c.failed(findingid.Heartbeat, err) {
 		return
 	}
 	defer c.releaseSlot(ctx, replication)
@@ -167,10 +179,11 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 		err = c.awaitMessage(ctx, replication, content)
 	}
 
-	if c.failed("P26", err) {
+	if c.failed(findingid.Heartbeat, err) {
 		return
 	}
-	c.Okf("P26", "a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
+	c.Okf(findingid.Heartbeat,
+		"a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
 }
 
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.

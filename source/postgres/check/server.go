@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -25,17 +26,17 @@ const (
 // can run.
 func checkIsSupportedPrimary(c *checker) bool {
 	s := c.server
-	if c.reportFaultIfAny("P01", s.RequireVersion()) {
+	if c.reportFaultIfAny(findingid.PostgresVersion, s.RequireVersion()) {
 		return false
 	}
 	if server.HasConcurrentDDLDecodingBug(s.Version) {
-		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
+		c.Warnf(findingid.PostgresVersion, "after a schema change that runs while other transactions are open, "+
 			"logical decoding may fail permanently, which stops the pipeline", server.FixDDLDecodingBug,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
-	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
+	c.Okf(findingid.PostgresVersion, "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
 
-	if c.reportFaultIfAny("P06", server.RejectStandby(s.Recovery)) {
+	if c.reportFaultIfAny(findingid.Primary, server.RejectStandby(s.Recovery)) {
 		return false
 	}
 	if s.ReadOnly {
@@ -45,37 +46,40 @@ func checkIsSupportedPrimary(c *checker) bool {
 		if p := s.DetectProvider(); p.Name != "" {
 			fix = p.FormatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
-		c.Errorf("P06", "the publication cannot be created or changed", fix, "the server is read-only: default_transaction_read_only is on in its configuration")
+		c.Errorf(findingid.Primary, "the publication cannot be created or changed", fix,
+			"the server is read-only: default_transaction_read_only is on in its configuration")
 	}
-	c.Okf("P06", "the server is a primary")
+	c.Okf(findingid.Primary, "the server is a primary")
 	return true
 }
 
 func checkSettings(c *checker) {
 	s := c.server
-	c.reportFaultIfAny("P02", s.RequireLogicalWAL())
-	c.Okf("P02", "wal_level is logical")
+	c.reportFaultIfAny(findingid.WALLevel, s.RequireLogicalWAL())
+	c.Okf(findingid.WALLevel, "wal_level is logical")
 
 	if s.Encoding == "SQL_ASCII" {
-		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
+		c.Warnf(findingid.Encoding, "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then copy the data into the new database with pg_dump",
 				server.QuoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
-	c.Okf("P28", "the database is encoded in %s", s.Encoding)
+	c.Okf(findingid.Encoding, "the database is encoded in %s", s.Encoding)
 }
 
 // checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
 func checkReplicationLimits(c *checker) {
 	s := c.server
-	c.reportFaultIfAny("P03", s.RequireFreeSlotAndSender(c.slot != nil))
-	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
+	c.reportFaultIfAny(findingid.FreeSlots, s.RequireFreeSlotAndSender(c.slot != nil))
+	c.Okf(findingid.FreeSlots,
+		"%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
-		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
+		c.Warnf(findingid.SenderTimeout,
+			"the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", server.QuoteName(s.Role), server.QuoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
-	c.Okf("P24", "wal_sender_timeout is %v", s.SenderTimeout)
+	c.Okf(findingid.SenderTimeout, "wal_sender_timeout is %v", s.SenderTimeout)
 }
 
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
@@ -85,7 +89,7 @@ func checkRetention(c *checker) {
 	keep := c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
 
 	if p.DropsSlotWhen != "" {
-		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
+		c.Hintf(findingid.WALRetention, "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
 			"%s drops an inactive slot %s", p.Name, p.DropsSlotWhen)
 	}
@@ -93,24 +97,27 @@ func checkRetention(c *checker) {
 	switch {
 	case s.SlotKeepMB < 0 && p.DropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
-		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
+		c.Warnf(findingid.WALRetention, "while kafkasync is down, the server retains WAL until the disk is full", keep,
+			"max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
-		c.Warnf("P20", "if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep,
+		c.Warnf(findingid.WALRetention,
+			"if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
-	c.Okf("P20", "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
+	c.Okf(findingid.WALRetention, "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
 
 	if s.Version < 180000 {
 		return
 	}
 
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
-		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
+		c.Warnf(findingid.IdleSlotTimeout,
+			"if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
 			s.AdviseSetting("idle_replication_slot_timeout", "259200", "259200 seconds is three days; or use 0 (no timeout), "+
 				"and rely on max_slot_wal_keep_size"),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
-	c.Okf("P21", "the server keeps an inactive slot for at least a day")
+	c.Okf(findingid.IdleSlotTimeout, "the server keeps an inactive slot for at least a day")
 }
 
 // reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
@@ -119,10 +126,10 @@ func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, server.ErrPooled) || server.HasSQLState(err, "08P01") {
 		// SQLSTATE 08P01 means that a pooler rejected a startup parameter, which Postgres itself
 		// always accepts.
-		c.failed("P05", err)
+		c.failed(findingid.Pooler, err)
 		return
 	}
-	c.failed("P04", err)
+	c.failed(findingid.ReplicationRole, err)
 }
 
 // checkReplicationConnection opens a replication connection, as the pipeline does, and returns
@@ -144,20 +151,21 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	}
 	if err != nil {
 		c.reportConnectError(err)
-		return !c.HasProblem("P05")
+		return !c.HasProblem(findingid.Pooler)
 	}
 
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.settings.Password != "" {
-		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
+		c.Warnf(findingid.ReplicationRole,
+			"once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			server.SQLToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
-	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
+	c.Okf(findingid.ReplicationRole, "role %s has the replication privilege", c.server.Role)
 
 	if server.IsProxied(conn) {
-		c.Okf("P05", "the proxy in front of the server gives each connection a dedicated backend")
+		c.Okf(findingid.Pooler, "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
-		c.Okf("P05", "the connection is direct")
+		c.Okf(findingid.Pooler, "the connection is direct")
 	}
 	return true
 }
@@ -166,12 +174,12 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 // works.
 func hintIfSuperuser(c *checker) {
 	if !c.server.Superuser {
-		c.Okf("P29", "role %s is not a superuser", c.server.Role)
+		c.Okf(findingid.Superuser, "role %s is not a superuser", c.server.Role)
 		return
 	}
 
 	const role = "kafkasync"
-	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
+	c.Hintf(findingid.Superuser, "the role's password is in the config file, and gives access to the whole server",
 		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+server.QuoteName(c.server.Database)+" TO "+role+"; "+
 			"-- then make the new role the owner of the tables, or have their owner create the publication",
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
@@ -189,19 +197,20 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 	var standbys, awaited string
 	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
-	if c.failed("P31", server.Classify(err, "reading the synchronous replication settings")) {
+	if c.failed(findingid.SyncReplication, server.Classify(err, "reading the synchronous replication settings")) {
 		return
 	}
 
 	if strings.Contains(standbys, "*") {
-		c.Warnf("P31", "another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
+		c.Warnf(findingid.SyncReplication,
+			"another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
 			"replace * with the application_name of each standby: "+c.server.AdviseSetting("synchronous_standby_names", "FIRST 1 (...)", ""),
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
 
 	if standbys == "" || awaited != "" {
-		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
+		c.Okf(findingid.SyncReplication, "rows become visible to queries at about the time that their messages are published")
 		return
 	}
 
@@ -211,16 +220,17 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 		fix = "set synchronized_standby_slots to the slots of these standbys, " +
 			"so that changes are published only after the standbys have received them; or " + fix
 	}
-	c.Hintf("P31", "while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
+	c.Hintf(findingid.SyncReplication,
+		"while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
 }
 
 func checkClock(ctx context.Context, c *checker) {
 	var clock source.Clock
-	if err := server.ObserveClock(ctx, c.conn, &clock); c.failed("P38", err) {
+	if err := server.ObserveClock(ctx, c.conn, &clock); c.failed(findingid.PostgresClock, err) {
 		return
 	}
-	c.CheckClock("P38", "the server", clock.Offset())
+	c.CheckClock(findingid.PostgresClock, "the server", clock.Offset())
 }
 
 // adviseWALRetention returns the advice to set max_slot_wal_keep_size.

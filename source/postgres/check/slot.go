@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -31,7 +32,7 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 
 	if at == "" && c.own.IsMadeForUsByPatroni(&c.server, c.slot, c.pub != nil) {
 		c.adoptsSlot = true
-		c.Okf("P39", "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
+		c.Okf(findingid.PatroniSlot, "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
 		return
 	}
 	if !known {
@@ -54,30 +55,31 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 func checkSlot(c *checker) {
 	s := c.slot
 	switch {
-	case c.reportFaultIfAny("P15", c.slotConflict):
+	case c.reportFaultIfAny(findingid.SlotOwner, c.slotConflict):
 		return
 	case s == nil:
-		c.Okf("P15", "slot %s will be created", c.own.Name)
+		c.Okf(findingid.SlotOwner, "slot %s will be created", c.own.Name)
 		return
 	}
 
-	c.reportFaultIfAny("P15", s.RequireTwoPhaseDisabled())
-	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
+	c.reportFaultIfAny(findingid.SlotOwner, s.RequireTwoPhaseDisabled())
+	c.Okf(findingid.SlotOwner,
+		"slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
 
-	if !c.failed("P16", s.RequireNotInvalidated()) {
+	if !c.failed(findingid.SlotHealth, s.RequireNotInvalidated()) {
 		checkWALHeadroom(c)
 	}
-	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
+	c.Okf(findingid.SlotHealth, "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
 
 	switch {
 	case s.ActivePID == 0:
-		c.Okf("P17", "slot %s is inactive", s.Name)
+		c.Okf(findingid.SlotReader, "slot %s is inactive", s.Name)
 	case strings.HasPrefix(s.Application, applicationPrefix):
 		// The slot's reader is a running kafkasync node, or a stale connection that the pipeline
 		// terminates when it next starts.
-		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
+		c.Okf(findingid.SlotReader, "slot %s is read by %s", s.Name, s.Application)
 	default:
-		c.reportFaultIfAny("P17", s.InUseFault(""))
+		c.reportFaultIfAny(findingid.SlotReader, s.InUseFault(""))
 	}
 }
 
@@ -90,7 +92,7 @@ func checkWALHeadroom(c *checker) {
 
 	switch slot.RiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case slot.Unreserved:
-		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
+		c.Warnf(findingid.SlotHealth, "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
 			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, slot.FormatBytes(s.Retained))
 	case slot.LowHeadroom:
@@ -98,7 +100,8 @@ func checkWALHeadroom(c *checker) {
 		if d := s.TimeToInvalidation(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
 		}
-		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
+		c.Warnf(findingid.WALRetention, "once the slot is invalidated, its unread changes are lost and recorded as a gap",
+			raise(4*c.server.SlotKeepMB),
 			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, slot.FormatBytes(s.Retained), left)
 	case slot.NoDanger, slot.Pinned, slot.Extended: // no WAL is lost in these states
 	}
@@ -118,7 +121,8 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 	if c.opts.Checkpoint == nil || c.serverPosition.System == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
-			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
+			c.Okf(findingid.SlotPosition,
+				"the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
 		}
 		return
 	}
@@ -145,21 +149,22 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 		if h, err = slot.ReadHistory(ctx, c.dialer); err == nil {
 			err = h.Prove(c.slot, slot.Progress{Checkpoint: at}).Err
 		}
-		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
+		c.Okf(findingid.SlotPosition, "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
 	}
 
-	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.Timeline, at.Timeline)
+	c.Okf(findingid.Timeline,
+		"the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.Timeline, at.Timeline)
 	if err == nil {
 		return
 	}
 
 	switch descends := c.serverPosition.System == at.System && c.serverPosition.Timeline >= at.Timeline; {
 	case descends && c.slot == nil:
-		c.failed("P15", err)
+		c.failed(findingid.SlotOwner, err)
 	case descends && c.slot.ConfirmedFlush > at.LSN:
-		c.failed("P18", err)
+		c.failed(findingid.SlotPosition, err)
 	default:
-		c.failed("P19", err)
+		c.failed(findingid.Timeline, err)
 	}
 }
 
@@ -168,16 +173,16 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 func (c *checker) fetchCheckpoint(ctx context.Context) (server.Position, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", server.OneLine(err))
+		c.Okf(findingid.SlotPosition, "the slot was not compared with the pipeline's checkpoint: %s", server.OneLine(err))
 		return server.Position{}, false
 	}
 	if position == "" {
-		c.Okf("P18", "the pipeline has no checkpoint yet")
+		c.Okf(findingid.SlotPosition, "the pipeline has no checkpoint yet")
 		return server.Position{}, false
 	}
 
 	at, err := server.ParseCheckpoint(position)
-	if c.failed("P18", err) {
+	if c.failed(findingid.SlotPosition, err) {
 		return server.Position{}, false
 	}
 	return at, true
@@ -203,12 +208,13 @@ func checkOpenTransactions(ctx context.Context, c *checker) {
 		}
 	}
 
-	c.failed("P27", err)
-	c.Okf("P27", "no open transaction blocks the creation of the slot")
+	c.failed(findingid.OpenTransactions, err)
+	c.Okf(findingid.OpenTransactions, "no open transaction blocks the creation of the slot")
 }
 
 func reportOpenTransaction(c *checker, t server.Transaction) {
-	c.Warnf("P27", "the slot cannot be created until the transaction ends", t.EndSQL(), "a transaction is open: %s", t.Holder)
+	c.Warnf(findingid.OpenTransactions, "the slot cannot be created until the transaction ends", t.EndSQL(),
+		"a transaction is open: %s", t.Holder)
 }
 
 // checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.
@@ -221,7 +227,7 @@ func reportOpenTransaction(c *checker, t server.Transaction) {
 // only a few times a day.
 func checkInactiveSlots(ctx context.Context, c *checker) {
 	names, err := c.own.InactiveOthers(ctx, c.conn)
-	if c.failed("P30", err) {
+	if c.failed(findingid.InactiveSlots, err) {
 		return
 	}
 
@@ -237,7 +243,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 		if slices.Contains(c.opts.Pipelines, pipeline) {
 			// Do not suggest `pipeline drop`: the pipeline now uses another slot, and the command
 			// would drop the new slot.
-			c.Warnf("P30", why,
+			c.Warnf(findingid.InactiveSlots, why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
 					"unless another kafkasync instance reads the old slot%s: SELECT pg_drop_replication_slot(%s);",
 					c.server.PatroniReminder(), server.QuoteText(name)),
@@ -245,7 +251,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 			continue
 		}
 
-		c.Warnf("P30", why,
+		c.Warnf(findingid.InactiveSlots, why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
 				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
 				pipeline, c.server.PatroniReminder()),
@@ -253,8 +259,9 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 	}
 
 	if len(others) > 0 {
-		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.PatroniReminder(),
+		c.Hintf(findingid.InactiveSlots, why,
+			"start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.PatroniReminder(),
 			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))
 	}
-	c.Okf("P30", "there are no inactive slots of other pipelines")
+	c.Okf(findingid.InactiveSlots, "there are no inactive slots of other pipelines")
 }

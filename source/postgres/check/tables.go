@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -29,7 +30,7 @@ func checkTableRules(ctx context.Context, c *checker) {
 	}
 
 	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, catalog.Names(c.tables))
-	if c.failed("T01", err) {
+	if c.failed(findingid.CapturedTables, err) {
 		return
 	}
 	for _, u := range unmatched {
@@ -37,13 +38,13 @@ func checkTableRules(ctx context.Context, c *checker) {
 	}
 
 	if len(c.captured) > 0 {
-		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
+		c.Okf(findingid.CapturedTables, "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
-		c.failed("T01", c.publisher.NoMatchingTablesFault())
+		c.failed(findingid.CapturedTables, c.publisher.NoMatchingTablesFault())
 	}
 
 	if len(left) > 0 {
-		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
+		c.Okf(findingid.UncapturedTables, "not captured: %s", findings.JoinNames(left))
 	}
 }
 
@@ -70,17 +71,17 @@ func checkTables(c *checker) {
 	uncaptured := slicesx.Filter(c.tables, func(t catalog.Table) bool { return !c.sel.Captures(t.Name) })
 	for _, t := range slices.Concat(uncaptured, c.publishedPartitions) {
 		if c.isInPublication(&t) && !t.HasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
+			c.reportFaultIfAny(findingid.ReplicaIdentity, c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
 		}
 	}
 
 	hintIfPostgres18BreaksDML(c)
 
-	c.Okf("T03", "the tables have the columns that the rules require")
-	c.Okf("P11", "the tables have a replica identity")
-	c.Okf("P12", "each table's replica identity includes its key columns")
-	c.Okf("P13", "the WAL contains the columns that the rules require")
-	c.Okf("P14", "the tables are WAL-logged")
+	c.Okf(findingid.RuleColumns, "the tables have the columns that the rules require")
+	c.Okf(findingid.ReplicaIdentity, "the tables have a replica identity")
+	c.Okf(findingid.IdentityKey, "each table's replica identity includes its key columns")
+	c.Okf(findingid.WALColumns, "the WAL contains the columns that the rules require")
+	c.Okf(findingid.TableKind, "the tables are WAL-logged")
 }
 
 // setFaultRisk sets f.Risk, the consequence shown to the operator, which depends on
@@ -104,7 +105,7 @@ func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.
 func checkForeignPartitions(c *checker, t *catalog.Table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
-			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
+			c.Warnf(findingid.TableKind, "the partition's changes are in another server's WAL, and are not published",
 				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.QuotedName(), h.QuotedName()),
 				"the partition %s of %s is a foreign table", h.Name, t.Name)
 		}
@@ -124,8 +125,9 @@ func hintIfPostgres18BreaksDML(c *checker) {
 	}
 
 	if len(names) > 0 && c.server.Version < 180000 {
-		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
-			"its generated columns",
+		c.Hintf(findingid.ReplicaIdentity,
+			"in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
+				"its generated columns",
 			"after you upgrade to Postgres 18, run this before you start the application: "+capture.PublishGeneratedColumnsSQL(c.publisher.Name)+capture.OtherPublicationsNote,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.JoinNames(names))
 	}
@@ -139,7 +141,8 @@ func (c *checker) isInPublication(t *catalog.Table) bool {
 // key, but stops at the first row whose key is NULL.
 func checkKeyNotNull(c *checker, t *catalog.Table) {
 	for _, a := range t.NullableColumns(t.MessageKey(c.sel)) {
-		c.Errorf("P12", "a row without a key cannot be published", t.EnforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
+		c.Errorf(findingid.IdentityKey, "a row without a key cannot be published", t.EnforceNotNullSQL(a),
+			"the key column %q of %s may be NULL", a.Name, t.Name)
 	}
 }
 
@@ -149,14 +152,15 @@ func checkKeyNotNull(c *checker, t *catalog.Table) {
 func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf("P34", "the replica identities include the columns that the touches settings require")
+		c.Okf(findingid.TouchOldValues, "the replica identities include the columns that the touches settings require")
 	}
 
 	for _, h := range t.LeafPartitionsOrSelf() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.InReplicaIdentity)
 		if len(missing) > 0 && h.ReplicaIdentityProblem() == "" {
-			c.ErrorWithSQLFixf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
-				"and resends all rows of the related tables instead",
+			c.ErrorWithSQLFixf(findingid.TouchOldValues,
+				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+					"and resends all rows of the related tables instead",
 				h.AdviseReplicaIdentity(slices.Concat(t.MessageKey(c.sel), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
 		}
@@ -170,7 +174,7 @@ func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	if !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
+	c.Okf(findingid.IgnoreOldValues, "the WAL contains the old row values that the table rules' ignore lists require")
 	warnOfMissingOldRow(c, t, "ignore", "the rule's ignore list has no effect: updates that change only these columns are still published",
 		"changed only the ignored columns ("+strings.Join(ignored, ", ")+")")
 }
@@ -183,7 +187,7 @@ func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
+	c.Okf(findingid.IgnoreOldValues, "the WAL contains the old row values that the changed settings under touches require")
 	warnOfMissingOldRow(c, t, "changed", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 		"has changed "+strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
 }
@@ -193,7 +197,8 @@ func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown string) {
 	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
-			c.WarnWithSQLFixf("P35", risk, h.AdviseLoggingFullOldRows(option), "the WAL does not show whether an update of %s %s", h.Name, unknown)
+			c.WarnWithSQLFixf(findingid.IgnoreOldValues, risk, h.AdviseLoggingFullOldRows(option),
+				"the WAL does not show whether an update of %s %s", h.Name, unknown)
 		}
 	}
 }
@@ -205,14 +210,16 @@ func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown str
 // UPDATE or DELETE fails if its WHERE clause rules out every partition.
 func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 	if t.Kind == 'p' && t.ReplicaIdentityProblem() != "" && c.server.Version < 140006 {
-		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
-			"of affecting zero rows",
+		c.Warnf(findingid.ReplicaIdentity,
+			"while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
+				"of affecting zero rows",
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 
 	if t.Kind == 'p' && len(t.PrimaryKey()) == 0 {
-		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
-			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
+		c.Hintf(findingid.ReplicaIdentity,
+			"if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
+				"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.QuotedName()+" (PRIMARY KEY (...)) ...",
 			"the partitioned table %s has no primary key for new partitions to inherit", t.Name)
 	}
@@ -233,7 +240,7 @@ type childTable struct {
 // the children.
 func checkInheritanceChildren(ctx context.Context, c *checker) {
 	found, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[childTable], childTablesSQL, catalog.OIDs(c.captured))
-	if c.failed("P14", server.Classify(err, "listing child tables")) {
+	if c.failed(findingid.TableKind, server.Classify(err, "listing child tables")) {
 		return
 	}
 
@@ -245,11 +252,12 @@ func checkInheritanceChildren(ctx context.Context, c *checker) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		filled, err := c.findUncapturedChildWithRows(ctx, t, children[t.OID])
-		if c.failed("P14", err) {
+		if c.failed(findingid.TableKind, err) {
 			return
 		}
 		if filled != "" {
-			c.Warnf("P14", "Postgres logs the changes under the names of the child tables, so no change is published",
+			c.Warnf(findingid.TableKind,
+				"Postgres logs the changes under the names of the child tables, so no change is published",
 				fmt.Sprintf("add a rule that matches the child tables; or set skip: true for %s", t.Name),
 				"%s is empty: its rows are in tables that inherit from it, such as %s, and no rule captures these child tables", t.Name, filled)
 		}
@@ -293,30 +301,31 @@ func checkPublication(c *checker) {
 
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
-		c.failed("P07", capture.MissingPublicationError(name))
+		c.failed(findingid.Publication, capture.MissingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFaultIfAny("P07", c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
-		c.Okf("P07", "publication %s will be created", name)
+		c.reportFaultIfAny(findingid.Publication, c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
+		c.Okf(findingid.Publication, "publication %s will be created", name)
 		return
 	}
 
 	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.IncludesTable(&t) })
 	if len(missing) == 0 {
-		c.Okf("P08", "publication %s includes the captured tables", name)
-	} else if !c.reportFaultIfAny("P08", p.RequirePermissionToAddTables(missing)) {
-		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
+		c.Okf(findingid.PublishedTables, "publication %s includes the captured tables", name)
+	} else if !c.reportFaultIfAny(findingid.PublishedTables, p.RequirePermissionToAddTables(missing)) {
+		c.Okf(findingid.PublishedTables,
+			"publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
 	}
 
 	for _, found := range p.Problems() {
 		c.reportFaultIfAny(found.ID, found.Fault)
 	}
 
-	c.Okf("P07", "publication %s includes all operations", name)
-	c.Okf("P09", "the publication does not filter out any required columns or rows")
-	c.Okf("P10", "partitions are published under the name of their parent table")
+	c.Okf(findingid.Publication, "publication %s includes all operations", name)
+	c.Okf(findingid.PublicationFilters, "the publication does not filter out any required columns or rows")
+	c.Okf(findingid.PartitionRoot, "partitions are published under the name of their parent table")
 }
 
 // ownersSQL returns the owners of tables, and whether they are superusers.
@@ -353,11 +362,11 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 		}
 		return nil
 	})
-	if c.failed("P37", server.Classify(err, "querying the owners of the tables")) {
+	if c.failed(findingid.NewTables, server.Classify(err, "querying the owners of the tables")) {
 		return
 	}
 
-	c.Hintf("P37", "a new table is not published until an administrator adds "+
+	c.Hintf(findingid.NewTables, "a new table is not published until an administrator adds "+
 		"it to the publication", strings.Join(append(fixes, remark), " "),
 		"role %s is not allowed to add tables to publication %s", c.server.Role, p.Name)
 }
