@@ -18,10 +18,12 @@ var yamlBlock = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 // manual's full example also appears with its second database instead of the first.
 func exampleFiles(t *testing.T) map[string]string {
 	t.Helper()
+
 	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	files := map[string]string{}
 	for _, page := range append(pages, "../README.md") {
 		for i, block := range yamlBlock.FindAllStringSubmatch(readText(t, page), -1) {
@@ -31,6 +33,7 @@ func exampleFiles(t *testing.T) map[string]string {
 			}
 			if !strings.Contains(file, "kafka:") {
 				file = "kafka: {brokers: [127.0.0.1:9092]}\n" + file
+
 			}
 			name := fmt.Sprintf("%s, block %d", page, i+1)
 			files[name] = file
@@ -40,13 +43,16 @@ func exampleFiles(t *testing.T) map[string]string {
 			}
 		}
 	}
+
 	if len(files) < 4 {
 		t.Errorf("got %d files, want those of README.md, configuration.md (two) and mysql.md", len(files))
 	}
+
 	examples, _ := filepath.Glob("../examples/*/kafkasync*.yaml")
 	for _, path := range append(examples, "../deploy/compose/kafkasync.yaml") {
 		files[path] = readText(t, path)
 	}
+
 	manifest := readText(t, "../deploy/kubernetes/kafkasync.yaml")
 	files["the ConfigMap"] = regexp.MustCompile(`(?s)kafkasync.yaml: \|\n(.*?)\n---`).FindStringSubmatch(manifest)[1]
 	return files
@@ -66,10 +72,13 @@ func TestParse_AcceptsExamplesInDocs(t *testing.T) {
 		if strings.HasPrefix(name, "../examples/") { // their own tests run them, with their variables
 			continue
 		}
-		if cfg, err := config.Parse(name, []byte(file), exampleVariable); err != nil {
-			t.Error(err)
-		} else if cfg.StoresProblem != nil {
-			t.Error(cfg.StoresProblem)
+
+		cfg, err := config.Parse(name, []byte(file), exampleVariable)
+		if err == nil {
+			err = cfg.StoresProblem
+		}
+		if err != nil {
+			t.Errorf("got %v, want a valid example", err)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package config_test
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -11,13 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 )
 
+// parseEmbed parses a file whose store has a target and the entries under embed.
 func parseEmbed(t *testing.T, target, entries string) *config.Config {
 	t.Helper()
-	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: a.b, "+target+", embed: ["+entries+"]}"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg
+	return mustParse(t, upToStores+"  - {name: s, table: a.b, "+target+", embed: ["+entries+"]}")
 }
 
 const (
@@ -27,19 +23,25 @@ const (
 )
 
 func TestParse_ReadsEmbeddingSettings(t *testing.T) {
-	cfg := parseEmbed(t, cacheTarget, embedStart+"to: v, ca: c, dimensions: 3, revision: 2, max_bytes: 99, batch_size: 8, concurrency: 1, "+
-		"tokens_per_minute: 5, tokens_per_day: 6}")
+	cfg := parseEmbed(t, cacheTarget, embedStart+"to: v, ca: c, dimensions: 3, revision: 2, "+
+		"max_bytes: 99, batch_size: 8, concurrency: 1, tokens_per_minute: 5, tokens_per_day: 6}")
+	if cfg.StoresProblem != nil {
+		t.Fatal(cfg.StoresProblem)
+	}
+
 	want := embedding.Config{
 		From: "text", To: "v", URL: "http://e/v1", APIKey: "hunter2", CA: "c", Model: "m", Dimensions: 3, Revision: "2",
 		MaxBytes: 99, BatchSize: 8, Concurrency: 1, TokensPerMinute: 5, TokensPerDay: 6,
 	}
-	if cfg.StoresProblem != nil || !reflect.DeepEqual(cfg.Stores[0].Embed[0], want) || strings.Contains(fmt.Sprint(cfg, cfg.Stores), "hunter2") {
-		t.Errorf("got %v and %v, want all keys, and the API key hidden", cfg.Stores, cfg.StoresProblem)
+	expect(t, "embed", cfg.Stores[0].Embed[0], want)
+
+	if printed := fmt.Sprint(cfg, cfg.Stores); strings.Contains(printed, "hunter2") {
+		t.Errorf("got %s, want the API key hidden", printed)
 	}
 }
 
 func TestParse_RejectsInvalidEmbeddingSettings(t *testing.T) {
-	for want, c := range map[string][2]string{
+	for want, tt := range map[string]struct{ target, entries string }{
 		"cannot be read back":           {"http: {url: http://s}", embedStart + "to: v}"},
 		`missing the required key "to"`: {cacheTarget, embedStart + "dimensions: 3}"},
 		"name a new field":              {cacheTarget, embedStart + `to: 'a"b'}`},
@@ -54,20 +56,24 @@ func TestParse_RejectsInvalidEmbeddingSettings(t *testing.T) {
 		"nested too deeply":             {cacheTarget, embedStart + "to: v, request: &a {b: *a, c: *a}}"},
 		"must begin with http://":       {cacheTarget, "{from: t, to: v, url: e, model: m}"},
 	} {
-		if got := fmt.Sprint(parseEmbed(t, c[0], c[1]).StoresProblem); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+		got := fmt.Sprint(parseEmbed(t, tt.target, tt.entries).StoresProblem)
+		if !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("got %s, want %q, and the API key hidden", got, want)
 		}
 	}
 }
 
 func TestParse_ReadsChunksHeadersAndRequestFields(t *testing.T) {
-	cfg := parseEmbed(t, indexTarget, embedStart+"to: v, chunk: {prefix: title}, headers: {X-Team: 7}, request: {a: [1, 0.5, '2', null], b: {c: true}}}")
+	cfg := parseEmbed(t, indexTarget, embedStart+"to: v, chunk: {prefix: title}, headers: {X-Team: 7}, "+
+		"request: {a: [1, 0.5, '2', null], b: {c: true}}}")
 	if cfg.StoresProblem != nil {
 		t.Fatal(cfg.StoresProblem)
 	}
+
 	e := cfg.Stores[0].Embed[0]
 	const want = `[{"size":1000,"max":1000,"prefix":"title"},{"X-Team":"7"},{"a":[1,0.5,"2",null],"b":{"c":true}}]`
-	if got, err := json.Marshal([]any{e.Chunk, e.Headers, e.Request}); err != nil || string(got) != want {
+	got, err := json.Marshal([]any{e.Chunk, e.Headers, e.Request})
+	if err != nil || string(got) != want {
 		t.Errorf("got %s and %v, want %s", got, err, want)
 	}
 }

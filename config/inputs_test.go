@@ -1,8 +1,8 @@
 package config_test
 
 import (
+	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +46,8 @@ stores:
 	}
 	slices.Sort(paths)
 
-	const want = "/db.pem ca.pem embed.pem kafka.key node.key node.pem password q.sql registry.pem s.json s.key s.pem web.key web.pem"
+	const want = "/db.pem ca.pem embed.pem kafka.key node.key node.pem password q.sql " +
+		"registry.pem s.json s.key s.pem web.key web.pem"
 	expect(t, "files", strings.Join(paths, " "), want)
 	expect(t, "variables", c.Inputs.Variables, []string{"TOKEN", "BROKERS"})
 }
@@ -84,10 +85,11 @@ func TestToken_LosesFinalLineBreakOfItsVariable(t *testing.T) {
 }
 
 func TestToken_WithInnerLineBreakIsRefusedByName(t *testing.T) {
-	_, err := config.Parse("k.yaml", []byte(withSecrets), env("SECRET", "s3cret\nmore", "PASSWORD", "p"))
+	_, err := parse(withSecrets, "SECRET", "s3cret\nmore", "PASSWORD", "p")
 
-	if err == nil || !strings.Contains(err.Error(), "http.token contains a line break") || strings.Contains(err.Error(), "s3cret") {
-		t.Errorf("got %v, want a problem with http.token that does not show it", err)
+	expectError(t, "parsing", err, "http.token contains a line break")
+	if strings.Contains(fmt.Sprint(err), "s3cret") {
+		t.Errorf("got %v, want the token hidden", err)
 	}
 }
 
@@ -100,10 +102,7 @@ func TestPassword_KeepsFinalLineBreakAndNamesItsVariable(t *testing.T) {
 }
 
 func TestLoadCopy_NamesTheOriginalInProblems(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "copy.yaml")
-	if err := os.WriteFile(path, []byte(minimal+"unknown: x\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := writeTempFile(t, minimal+"unknown: x\n")
 
 	_, err := config.LoadCopy(path, "/etc/original.yaml")
 

@@ -13,30 +13,40 @@ import (
 // Each of these files once took minutes, or would have.
 func TestParse_RejectsPathologicalFiles(t *testing.T) {
 	tier.Set(t, tier.Control)
+
 	var columns, rules strings.Builder
 	for i := range 1100 {
 		fmt.Fprintf(&columns, "c%d,", i)
 		fmt.Fprintf(&rules, ", {match: a.t%d, ignore: *c}", i)
 	}
-	aliases := "kafka: {brokers: [127.0.0.1:9092]}\npipelines:\n  - name: shop\n    source: {postgres: {url: 'postgres://cdc@db/shop'}}\n" +
-		"    tables: [{match: a.b, ignore: &c [" + columns.String() + "]}" + rules.String() + "]"
+	aliases := withRules("{match: a.b, ignore: &c [" + columns.String() + "]}" + rules.String())
+
 	for name, tt := range map[string]struct{ file, want string }{
 		"nested lists":  {"a: " + strings.Repeat("[", 200_000) + strings.Repeat("]", 200_000), "nests more than 100 levels"},
 		"many problems": {"pipelines: [" + strings.Repeat("[],", 20_000) + "]", "must be a mapping"},
 		"aliases":       {aliases, "more than a million values"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var problems config.Problems
-			_, err := config.Parse("f.yaml", []byte(tt.file), nil)
-			if !errors.As(err, &problems) || !strings.Contains(err.Error(), tt.want) || len(problems) > 100 || len(err.Error()) > 100_000 {
-				t.Errorf("got %d problems, %.300v, want at most 100 short ones, and %q", len(problems), err, tt.want)
+			_, err := parse(tt.file)
+
+			problems, ok := errors.AsType[config.Problems](err)
+			if !ok {
+				t.Fatalf("got %.300v, want problems", err)
+			}
+
+			text := err.Error()
+			if !strings.Contains(text, tt.want) {
+				t.Errorf("got %.300s, want %q", text, tt.want)
+			}
+			if len(problems) > 100 || len(text) > 100_000 {
+				t.Errorf("got %d problems in %d bytes, want at most 100 in 100,000", len(problems), len(text))
 			}
 		})
 	}
 }
 
 func TestLoad_RejectsInfinitelyLongFile(t *testing.T) {
-	if _, err := config.Load("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
-		t.Errorf("got %v, want the size limit", err)
-	}
+	_, err := config.Load("/dev/zero")
+
+	expectError(t, "loading", err, "larger than 1 MiB")
 }

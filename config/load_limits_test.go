@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/kafkasync/kafkasync/config"
 )
 
 func TestParse_LoadLimits(t *testing.T) {
+	const file = `kafka: {brokers: ['k:9092']}
+pipelines: [{name: shop, source: {postgres: {url: 'postgres://cdc@db/shop'%s}}, tables: [{match: public.t}], %s}]`
 	const replica = ", read_url: 'postgres://cdc@r/shop'"
+
+	// want is a part of the error, or of the printed StoreConnections, ReplicaLoads and Throttle.
 	for _, test := range []struct{ source, keys, want string }{
 		{replica, "backfill: all", "0 false {0s }"},
 		{replica, "bulk_loads: replica, store_connections: 8", "8 true {5s }"},
@@ -19,8 +21,8 @@ func TestParse_LoadLimits(t *testing.T) {
 		{"", "bulk_loads: replica", "needs a read replica"},
 		{"", "store_connections: 1", "from 2 to 64"},
 	} {
-		c, err := config.Parse("kafkasync.yaml", fmt.Appendf(nil, "kafka: {brokers: ['k:9092']}\n"+
-			"pipelines: [{name: shop, source: {postgres: {url: 'postgres://cdc@db/shop'%s}}, tables: [{match: public.t}], %s}]", test.source, test.keys), env())
+		c, err := parse(fmt.Sprintf(file, test.source, test.keys))
+
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(c.Pipelines[0].StoreConnections, c.Pipelines[0].ReplicaLoads, c.Pipelines[0].Throttle)

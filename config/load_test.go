@@ -29,6 +29,7 @@ pipelines:
     tables: [{match: public.products}]
 `
 
+// env returns an environment with the given pairs of a name and a value.
 func env(pairs ...string) func(string) (string, bool) {
 	return func(name string) (string, bool) {
 		for i := 0; i < len(pairs); i += 2 {
@@ -40,13 +41,43 @@ func env(pairs ...string) func(string) (string, bool) {
 	}
 }
 
-func mustParse(t *testing.T, text string, pairs ...string) *config.Config {
+// parse parses a file in an environment with the given pairs of a name and a value.
+func parse(text string, variables ...string) (*config.Config, error) {
+	return config.Parse("kafkasync.yaml", []byte(text), env(variables...))
+}
+
+func mustParse(t *testing.T, text string, variables ...string) *config.Config {
 	t.Helper()
-	c, err := config.Parse("kafkasync.yaml", []byte(text), env(pairs...))
+
+	c, err := parse(text, variables...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// withRules returns the minimal file with other table rules.
+func withRules(rules string) string {
+	return strings.Replace(minimal, "{match: public.products}", rules, 1)
+}
+
+// writeTempFile returns the path of a new file with the content.
+func writeTempFile(t *testing.T, content string) string {
+	t.Helper()
+
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// expectError checks that the text of err contains want.
+func expectError(t *testing.T, what string, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got %v, want an error with %q", what, err, want)
+	}
 }
 
 // expect compares one field of a Config. A whole Config cannot be compared, because a test cannot
@@ -62,10 +93,12 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 	t.Setenv("KAFKASYNC_TOKEN", "write-token")
 	t.Setenv("READ_TOKEN", "read-token")
 	t.Setenv("PGPASSWORD", "p@ss/word?")
+
 	c, err := config.Load("testdata/full.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	expect(t, "name", c.Name, "kafkasync")
 	expect(t, "data_dir", c.DataDir, "/var/lib/kafkasync")
 	expect(t, "cluster", c.Cluster, config.Cluster{
@@ -77,22 +110,28 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 		TLS:             config.ClusterTLS{Cert: "node.pem", Key: "node.key", CA: "ca.pem"},
 		ElectionTimeout: 750 * time.Millisecond,
 	})
+
 	expect(t, "node before one is chosen", c.NodeID, "")
 	if err := c.UseNode("c"); err != nil {
 		t.Fatal(err)
 	}
+
 	expect(t, "node", c.NodeID, "c")
 	expect(t, "raft", []string{c.RaftAddress, c.RaftListen}, []string{"10.0.0.3:7400", "10.0.0.3:7400"})
 	expect(t, "http", c.HTTP, config.HTTP{
 		Listen: ":7480", Token: "write-token", ReadToken: "read-token", TLS: config.TLS{Cert: "web.pem", Key: "web.key"},
 	})
+
 	expect(t, "kafka", c.Kafka, kafka.Config{
-		Brokers: []string{"127.0.0.1:9092"}, Topics: kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute},
+		Brokers: []string{"127.0.0.1:9092"},
+		Topics:  kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute},
 	})
+
 	expect(t, "postgres", c.Pipelines[0].Postgres, postgres.Config{
 		URL:      "postgres://cdc@db1,db2/shop?target_session_attrs=read-write",
 		Password: "p@ss/word?", Slot: "kafkasync_shop", Publication: "kafkasync_shop",
 	})
+
 	expect(t, "rules", c.Pipelines[0].Rules, []route.Rule{
 		{Match: "public.schema_migrations", Skip: true, Topic: "{table}"},
 		{
@@ -105,16 +144,21 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 
 func TestParse_AppliesDefaults(t *testing.T) {
 	c := mustParse(t, minimal)
+
 	expect(t, "name", c.Name, "kafkasync")
 	expect(t, "data_dir", c.DataDir, "./data")
 	expect(t, "node", c.NodeID, "a")
 	expect(t, "cluster", c.Cluster, config.Cluster{ElectionTimeout: 500 * time.Millisecond})
 	expect(t, "http", c.HTTP, config.HTTP{Listen: "127.0.0.1:7480"})
-	expect(t, "topics", c.Kafka.Topics, kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute})
+	expect(t, "topics", c.Kafka.Topics,
+		kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute})
+
 	expect(t, "slot", c.Pipelines[0].Postgres.Slot, "kafkasync_shop")
 	expect(t, "publication", c.Pipelines[0].Postgres.Publication, "kafkasync_shop")
 	expect(t, "encoding", c.Pipelines[0].Encoding, route.Encoding{})
-	expect(t, "rules", c.Pipelines[0].Rules, []route.Rule{{Match: "public.products", Topic: "{table}", Delay: 5 * time.Minute}})
+	expect(t, "rules", c.Pipelines[0].Rules, []route.Rule{
+		{Match: "public.products", Topic: "{table}", Delay: 5 * time.Minute},
+	})
 }
 
 func TestParse_SetsEveryField(t *testing.T) {
@@ -143,6 +187,7 @@ pipelines:
         truncate: skip
       - {match: shop.items, delay: 0, tombstones: true}
 `, "PARTITIONS", "24")
+
 	expect(t, "name", c.Name, "shop-sync")
 	expect(t, "data_dir", c.DataDir, "/data")
 	expect(t, "listen", c.HTTP.Listen, ":80")
@@ -151,25 +196,33 @@ pipelines:
 		Properties: map[string]string{
 			"linger.ms": "5", "socket.keepalive.enable": "true", "compression.type": "zstd", "sasl.password": "x",
 		},
-		Topics: kafka.Topics{Partitions: 24, Replication: 3, Config: map[string]string{"retention.ms": "86400000"}, Delay: 36 * time.Hour},
+		Topics: kafka.Topics{
+			Partitions: 24, Replication: 3, Config: map[string]string{"retention.ms": "86400000"}, Delay: 36 * time.Hour,
+		},
 	})
+
 	p := c.Pipelines[0]
 	expect(t, "postgres", p.Postgres, postgres.Config{
 		URL: "postgresql://u%40x@[::1]:5433,h2:5434/db?sslmode=verify-full", Slot: "s_1", Publication: "Pub",
 	})
 	expect(t, "encoding", p.Encoding, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
+
 	expect(t, "rules", p.Rules, []route.Rule{
 		{
 			Match: "*.orders_?", Topic: "{pipeline}.{schema}.{table}",
-			Payload: []route.Column{{Name: "id", Source: "id"}, {Name: "title", Source: "name"}, {Name: "n", Source: "count"}, {Name: "state", Source: "state"}},
-			Key:     []string{"tenant", "id"}, Delay: 36 * time.Hour, Truncate: route.SkipTruncate,
+			Payload: []route.Column{
+				{Name: "id", Source: "id"},
+				{Name: "title", Source: "name"},
+				{Name: "n", Source: "count"},
+				{Name: "state", Source: "state"},
+			},
+			Key: []string{"tenant", "id"}, Delay: 36 * time.Hour, Truncate: route.SkipTruncate,
 		},
 		{Match: "shop.items", Topic: "{table}", Tombstones: true},
 	})
 }
 
-func TestParse_SetsMySQLFields(t *testing.T) {
-	const file = `
+const mysqlCluster = `
 name: sync
 kafka: {brokers: ["127.0.0.1:9092"]}
 cluster:
@@ -186,30 +239,52 @@ pipelines:
     source: {mariadb: {url: "mariadb://c%40c@db1:3307"}}
     tables: [{match: "*.*"}, {match: "mysql.user"}]
 `
-	c := mustParse(t, file, "PASSWORD", "p@ss/word?")
-	expect(t, "what a wildcard does not match", c.Pipelines[0].Rules[0].Spares, mysql.SystemSchemas())
-	expect(t, "mysql", c.Pipelines[0].MySQL, mysql.Config{
-		Flavour: "mysql", URL: "mysql://cdc@db1:3307,[::1]/?tls=verify-full&ssl-ca=ca.pem", Password: "p@ss/word?", ServerID: 7400,
+
+func TestParse_SetsMySQLFields(t *testing.T) {
+	c := mustParse(t, mysqlCluster, "PASSWORD", "p@ss/word?")
+
+	shop := c.Pipelines[0]
+	expect(t, "schemas that a wildcard does not match", shop.Rules[0].Spares, mysql.SystemSchemas())
+	expect(t, "mysql", shop.MySQL, mysql.Config{
+		Flavour:  "mysql",
+		URL:      "mysql://cdc@db1:3307,[::1]/?tls=verify-full&ssl-ca=ca.pem",
+		Password: "p@ss/word?",
+		ServerID: 7400,
 	})
-	expect(t, "postgres", c.Pipelines[0].Postgres, postgres.Config{})
-	crm := c.Pipelines[1].MySQL
-	expect(t, "flavour", crm.Flavour, "mariadb")
-	if crm.ServerID < 1<<30 || crm.ServerID >= 1<<31 || crm.ServerID%16 != 0 {
-		t.Errorf("got the server id %d, want one from 2^30 to 2^31 with room for 16 nodes", crm.ServerID)
+	expect(t, "postgres", shop.Postgres, postgres.Config{})
+
+	crm := c.Pipelines[1]
+	expect(t, "flavour", crm.MySQL.Flavour, "mariadb")
+	if err := validateMySQL(crm.MySQL); err != nil {
+		t.Errorf("validating the source: got %v, want no error", err)
 	}
-	if err := validateMySQL(crm); err != nil {
-		t.Errorf("the source refuses it: %v", err)
+}
+
+func TestParse_DerivesServerIDFromInstallationName(t *testing.T) {
+	serverIDOf := func(name, password string) uint32 {
+		file := strings.Replace(mysqlCluster, "name: sync", "name: "+name, 1)
+		return mustParse(t, file, "PASSWORD", password).Pipelines[1].MySQL.ServerID
 	}
-	for renamed, same := range map[string]bool{"name: sync": true, "name: sync2": false} {
-		again := mustParse(t, strings.Replace(file, "name: sync", renamed, 1), "PASSWORD", "x").Pipelines[1].MySQL.ServerID
-		if (again == crm.ServerID) != same {
-			t.Errorf("with %s: got the server id %d after %d", renamed, again, crm.ServerID)
-		}
+
+	id := serverIDOf("sync", "p@ss/word?")
+	if id < 1<<30 || id >= 1<<31 || id%16 != 0 {
+		t.Errorf("got the server id %d, want one from 2^30 to 2^31 with room for 16 nodes", id)
 	}
+
+	expect(t, "server id with the same name", serverIDOf("sync", "x"), id)
+	if renamed := serverIDOf("sync2", "x"); renamed == id {
+		t.Errorf("another name: got the server id %d again, want a different one", id)
+	}
+}
+
+func TestNodeNumber_IsPositionInNodeList(t *testing.T) {
+	c := mustParse(t, mysqlCluster, "PASSWORD", "x")
+
 	for id, want := range map[string]int{"a": 0, "b": 1, "c": 2} {
-		if err := c.UseNode(id); err != nil || c.NodeNumber() != want {
-			t.Errorf("node %s: got number %d and %v, want %d", id, c.NodeNumber(), err, want)
+		if err := c.UseNode(id); err != nil {
+			t.Fatal(err)
 		}
+		expect(t, "number of node "+id, c.NodeNumber(), want)
 	}
 }
 
@@ -230,15 +305,17 @@ func TestParse_AcceptsSameMySQLURLsAsBinlogReader(t *testing.T) {
 		"mysql://db/":                                              false,
 		"http://cdc@db/":                                           false,
 	} {
-		c, err := config.Parse("f", []byte(strings.Replace(minimal, `postgres: {url: "postgres://cdc@db/shop"}`, `mysql: {url: "`+url+`"}`, 1)), env())
-		if got := err == nil; got != want {
-			t.Errorf("%s: the file: got %v, want it taken: %v", url, err, want)
+		c, err := parse(strings.Replace(minimal, `postgres: {url: "postgres://cdc@db/shop"}`, `mysql: {url: "`+url+`"}`, 1))
+		if (err == nil) != want {
+			t.Errorf("parsing %s: got %v, want valid: %t", url, err, want)
 		}
+
 		if err == nil {
 			url = c.Pipelines[0].MySQL.URL
 		}
-		if err := validateMySQL(mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1}); (err == nil) != want {
-			t.Errorf("%s: the source: got %v, want it taken: %v", url, err, want)
+		err = validateMySQL(mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1})
+		if (err == nil) != want {
+			t.Errorf("giving %s to the source: got %v, want valid: %t", url, err, want)
 		}
 	}
 }
@@ -255,7 +332,14 @@ pipelines:
     source: {postgres: {url: "postgres://cdc@db:5432/shop", password: "W"}}
     tables: [{match: "*.products", topic: "{schema}.{table}", payload: ["id", {"title": "name"}]}, {match: "*.*", topic: "{pipeline}-{table}"}]
 `
-	vars := []string{"HOST", "h1", "SECOND", "h2:9093", "BOTH", "h1:9092,h2:9093", "LIST", `[ "h1:9092", 'h2:9093' ]`, "P", "P"}
+	vars := []string{
+		"HOST", "h1",
+		"SECOND", "h2:9093",
+		"BOTH", "h1:9092,h2:9093",
+		"LIST", `[ "h1:9092", 'h2:9093' ]`,
+		"P", "P",
+	}
+
 	for name, replace := range map[string][]string{ // pairs of the old text and the new one
 		"brokers in a list":                   {`["h1:9092", "h2:9093"]`, `[h1:9092, h2:9093]`},
 		"brokers as one text":                 {`["h1:9092", "h2:9093"]`, `"h1:9092, h2:9093"`},
@@ -265,16 +349,19 @@ pipelines:
 		"a list on lines of its own":          {`["h1:9092", "h2:9093"]`, "[\n  h1:9092,\n  h2:9093\n  ]"},
 		"a URL":                               {`"postgres://cdc@db:5432/shop"`, `postgres://cdc@db:5432/shop`},
 		"patterns":                            {`"*.products"`, `*.products`, `"*.*"`, `*.*`},
-		"placeholders":                        {`"{schema}.{table}"`, `{schema}.{table}`, `"{pipeline}-{table}"`, `{pipeline}-{table}`},
-		"a column renamed without a blank":    {`{"title": "name"}`, `title:name`},
-		"a reference for a password":          {`"P"`, `${P}`},
-		"a switch as Python writes it":        {`create: true`, `create: True`},
-		"a switch as older YAML has it":       {`create: true`, `create: yes`},
-		"a choice in capitals":                {`bigint: string`, `bigint: STRING`},
+		"placeholders": {
+			`"{schema}.{table}"`, `{schema}.{table}`,
+			`"{pipeline}-{table}"`, `{pipeline}-{table}`,
+		},
+		"a column renamed without a blank": {`{"title": "name"}`, `title:name`},
+		"a reference for a password":       {`"P"`, `${P}`},
+		"a switch as Python writes it":     {`create: true`, `create: True`},
+		"a switch as older YAML has it":    {`create: true`, `create: yes`},
+		"a choice in capitals":             {`bigint: string`, `bigint: STRING`},
 	} {
 		file := strings.NewReplacer(replace...).Replace(quoted)
 		if file == quoted {
-			t.Errorf("%s: nothing was replaced", name)
+			t.Errorf("%s: got an unchanged file, want a replacement", name)
 		}
 
 		got := mustParse(t, file, vars...)
@@ -284,11 +371,17 @@ pipelines:
 }
 
 func TestParse_KeepsPasswordVerbatim(t *testing.T) {
-	for _, written := range []string{"@x", "%x", "*.x", "x@y%z*", "0123", "1e3", "1_000", "true", "a{b}c", ".5", "$${x}", "x!", ",x"} {
+	passwords := []string{"@x", "%x", "*.x", "x@y%z*", "0123", "1e3", "1_000", "true", "a{b}c", ".5", "$${x}", "x!", ",x"}
+
+	for _, written := range passwords {
 		want := strings.ReplaceAll(written, "$$", "$")
-		expect(t, "on a line of its own", mustParse(t, minimal+"http:\n  token: "+written+"\n").HTTP.Token, want)
-		if !strings.ContainsAny(written, ",") && written != "a{b}c" {
-			expect(t, "in braces", mustParse(t, minimal+"http: {token: "+written+", listen: \":1\"}\n").HTTP.Token, want)
+
+		c := mustParse(t, minimal+"http:\n  token: "+written+"\n")
+		expect(t, "on a line of its own", c.HTTP.Token, want)
+
+		if !strings.Contains(written, ",") && written != "a{b}c" {
+			c := mustParse(t, minimal+"http: {token: "+written+", listen: \":1\"}\n")
+			expect(t, "in braces", c.HTTP.Token, want)
 		}
 	}
 }
@@ -298,16 +391,17 @@ func TestParse_ReadsDelayInAllDurationUnits(t *testing.T) {
 		"0": 0, "0s": 0, "1s": time.Second, "1500ms": 1500 * time.Millisecond, "1.5s": 1500 * time.Millisecond,
 		"1h30m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "1d1s": 24*time.Hour + time.Second,
 	} {
-		c := mustParse(t, strings.Replace(minimal, "match: public.products", "match: public.products, delay: "+written, 1))
-		if got := c.Pipelines[0].Rules[0].Delay; got != want {
-			t.Errorf("delay: %s: got %v, want %v", written, got, want)
-		}
+		c := mustParse(t, withRules("{match: public.products, delay: "+written+"}"))
+		expect(t, "delay: "+written, c.Pipelines[0].Rules[0].Delay, want)
 	}
-	for _, written := range []string{"300", "-5m", "999ms", "7d1s", "8d", "1.0001s", "5 m", "d", "1d-1s", "1000000d", "true"} {
-		_, err := config.Parse("f", []byte(strings.Replace(minimal, "match: public.products", "match: public.products, delay: "+written, 1)), env())
-		if err == nil || !strings.Contains(err.Error(), "1s to 7d") {
-			t.Errorf("delay: %s: got %v, want an error that names the bounds", written, err)
-		}
+}
+
+func TestParse_InvalidDelayErrorNamesBounds(t *testing.T) {
+	delays := []string{"300", "-5m", "999ms", "7d1s", "8d", "1.0001s", "5 m", "d", "1d-1s", "1000000d", "true"}
+
+	for _, written := range delays {
+		_, err := parse(withRules("{match: public.products, delay: " + written + "}"))
+		expectError(t, "delay: "+written, err, "1s to 7d")
 	}
 }
 
@@ -319,36 +413,40 @@ func TestParse_RecordsLongestDelay(t *testing.T) {
 `
 	c := mustParse(t, strings.TrimSpace(minimal)+more)
 	expect(t, "longest delay", c.Kafka.Topics.Delay, 2*time.Hour)
-	c = mustParse(t, strings.Replace(minimal, "match: public.products", "match: public.products, delay: 0", 1))
+
+	c = mustParse(t, withRules("{match: public.products, delay: 0}"))
 	expect(t, "longest delay without any", c.Kafka.Topics.Delay, time.Duration(0))
 }
 
 func TestParse_DoesNotExpandEnvReferencesRecursively(t *testing.T) {
-	dir := t.TempDir()
-	for name, content := range map[string]string{"unix": "from file\n", "windows": "from file\r\n", "two": "from file\n\n", "bare": "from file", "empty": "\n"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	fileWith := func(content string) string { return "${file:" + writeTempFile(t, content) + "}" }
+
 	for written, want := range map[string]string{
-		"${A}":                        "x${B}",
-		"a${A}b${A}c":                 "ax${B}bx${B}c",
-		"$${A}":                       "${A}",
-		"$$${A}":                      "$${A}",
-		"$A $ {A}":                    "$A $ {A}",
-		"${file:" + dir + "/unix}":    "from file",
-		"${file:" + dir + "/windows}": "from file",
-		"${file:" + dir + "/two}":     "from file\n",
-		"${file:" + dir + "/bare}-1":  "from file-1",
+		"${A}":                       "x${B}",
+		"a${A}b${A}c":                "ax${B}bx${B}c",
+		"$${A}":                      "${A}",
+		"$$${A}":                     "$${A}",
+		"$A $ {A}":                   "$A $ {A}",
+		fileWith("from file\n"):      "from file",
+		fileWith("from file\r\n"):    "from file",
+		fileWith("from file\n\n"):    "from file\n",
+		fileWith("from file") + "-1": "from file-1",
 	} {
 		c := mustParse(t, minimal+"data_dir: '"+written+"'\n", "A", "x${B}")
-		if c.DataDir != want {
-			t.Errorf("%s: got %q, want %q", written, c.DataDir, want)
-		}
+		expect(t, written, c.DataDir, want)
 	}
-	for _, written := range []string{"${B}", "${}", "${A-B}", "${A:-x}", "${A", "${file:}", "${file:" + dir + "}", "${file:" + dir + "/none}", "${file:" + dir + "/empty}", "${file:/dev/zero}"} {
-		if _, err := config.Parse("f", []byte(minimal+"http: {token: '"+written+"'}\n"), env("A", "x")); err == nil {
-			t.Errorf("%s: got no error", written)
+}
+
+func TestParse_RejectsReferencesThatCannotBeExpanded(t *testing.T) {
+	dir := t.TempDir()
+	empty := writeTempFile(t, "\n")
+
+	for _, written := range []string{
+		"${B}", "${}", "${A-B}", "${A:-x}", "${A",
+		"${file:}", "${file:" + dir + "}", "${file:" + dir + "/none}", "${file:" + empty + "}", "${file:/dev/zero}",
+	} {
+		if _, err := parse(minimal+"http: {token: '"+written+"'}\n", "A", "x"); err == nil {
+			t.Errorf("%s: got no error, want one", written)
 		}
 	}
 }
@@ -364,31 +462,44 @@ pipelines:
     source: {postgres: {url: *url}}
     tables: [{match: "crm.*"}]
 `)
+
 	expect(t, "url", c.Pipelines[1].Postgres.URL, "postgres://cdc@db/shop")
+}
+
+func inUTF16(text string, order binary.AppendByteOrder) string {
+	var encoded []byte
+	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+		encoded = order.AppendUint16(encoded, unit)
+	}
+	return string(encoded)
 }
 
 func TestParse_AcceptsOtherEncodingsAndLineEndings(t *testing.T) {
 	want := mustParse(t, minimal)
-	expect(t, "without quotes, behind a comment", mustParse(t, strings.Replace(minimal, `["127.0.0.1:9092"]`, "# a comment\n  [127.0.0.1:9092]", 1)), want)
-	expect(t, "with CRLF", mustParse(t, strings.ReplaceAll(minimal, "\n", "\r\n")), want)
-	expect(t, "with a byte order mark", mustParse(t, "\ufeff"+minimal), want)
-	for name, order := range map[string]binary.AppendByteOrder{"as UTF-16": binary.LittleEndian, "as UTF-16, the high byte first": binary.BigEndian} {
-		var file []byte
-		for _, unit := range utf16.Encode([]rune("\ufeff" + minimal)) {
-			file = order.AppendUint16(file, unit)
-		}
-		expect(t, name, mustParse(t, string(file)), want)
+
+	for name, file := range map[string]string{
+		"unquoted, behind a comment": strings.Replace(minimal, `["127.0.0.1:9092"]`, "# a comment\n  [127.0.0.1:9092]", 1),
+		"with CRLF":                  strings.ReplaceAll(minimal, "\n", "\r\n"),
+		"with a byte order mark":     "\ufeff" + minimal,
+		"as little-endian UTF-16":    inUTF16(minimal, binary.LittleEndian),
+		"as big-endian UTF-16":       inUTF16(minimal, binary.BigEndian),
+		"with a document start":      "---\n" + minimal + "...\n",
+	} {
+		expect(t, name, mustParse(t, file), want)
 	}
-	expect(t, "with a document start", mustParse(t, "---\n"+minimal+"...\n"), want)
 }
 
 func TestProblem_LineAndColumnAreOneBased(t *testing.T) {
+	const file = "# ours\n\nhttp: # of one node\n  listen: ü\n\n" + minimal
+
 	for _, end := range []string{"\n", "\r\n", "\r"} {
-		_, err := config.Parse("f", []byte(strings.ReplaceAll("# ours\n\nhttp: # of one node\n  listen: ü\n\n"+minimal, "\n", end)), env())
+		_, err := config.Parse("f", []byte(strings.ReplaceAll(file, "\n", end)), env())
+
 		var problems config.Problems
 		if !errors.As(err, &problems) || len(problems) != 1 {
 			t.Fatalf("lines that end with %q: got %v, want one problem", end, err)
 		}
+
 		if p := problems[0]; p.Line != 4 || p.Column != 11 || p.File != "f" {
 			t.Errorf("lines that end with %q: got %s:%d:%d, want f:4:11", end, p.File, p.Line, p.Column)
 		}
@@ -400,19 +511,23 @@ func TestUseNode_ValidatesNodeID(t *testing.T) {
 	if err := c.UseNode("b"); err != nil || c.NodeID != "b" {
 		t.Errorf("without cluster: got %v and node %q, want node b", err, c.NodeID)
 	}
+
 	if err := c.UseNode("../b"); err == nil {
-		t.Error("a node whose folder is outside: got no error")
+		t.Error("an id that leaves data_dir: got no error, want one")
 	}
-	c = mustParse(t, minimal+"cluster: {nodes: [{id: n1}]}\n")
+}
+
+func TestUseNode_AcceptsOnlyListedNode(t *testing.T) {
+	c := mustParse(t, minimal+"cluster: {nodes: [{id: n1}]}\n")
 	expect(t, "node", c.NodeID, "n1")
+
 	for _, id := range []string{"n1", ""} {
 		if err := c.UseNode(id); err != nil || c.NodeID != "n1" {
 			t.Errorf("choosing %q of one: got %v and node %q, want n1", id, err, c.NodeID)
 		}
 	}
-	if err := c.UseNode("n2"); err == nil || !strings.Contains(err.Error(), `only node "n1"`) {
-		t.Errorf("a node that is not listed: got %v, want an error that names n1", err)
-	}
+
+	expectError(t, "a node that is not listed", c.UseNode("n2"), `only node "n1"`)
 }
 
 func TestUseNode_RequiresNodeIDIfFileListsSeveralNodes(t *testing.T) {
@@ -422,18 +537,23 @@ func TestUseNode_RequiresNodeIDIfFileListsSeveralNodes(t *testing.T) {
     - {id: b, raft: "h2:7400", http: "h2:7480", raft_listen: ":7400", http_listen: "127.0.0.1:80"}
     - {id: c, raft: "h3:7400", http: "h3:7480"}
 `)
+
 	for id, want := range map[string]string{
-		"":  `the config file lists nodes "a", "b" and "c" under cluster.nodes: specify which node to run with --node or KAFKASYNC_NODE`,
+		"": `the config file lists nodes "a", "b" and "c" under cluster.nodes: ` +
+			`specify which node to run with --node or KAFKASYNC_NODE`,
 		"d": `choosing node "d": the config file lists only nodes "a", "b" and "c" under cluster.nodes`,
 	} {
-		if err := c.UseNode(id); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("choosing %q: got %v, want %q", id, err, want)
-		}
+		expectError(t, fmt.Sprintf("choosing %q", id), c.UseNode(id), want)
 	}
+
 	if err := c.UseNode("b"); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "what is chosen", []string{c.NodeID, c.RaftAddress, c.RaftListen, c.HTTP.Listen}, []string{"b", "h2:7400", ":7400", "127.0.0.1:80"})
+
+	expect(t, "node", c.NodeID, "b")
+	expect(t, "raft", c.RaftAddress, "h2:7400")
+	expect(t, "raft_listen", c.RaftListen, ":7400")
+	expect(t, "http_listen", c.HTTP.Listen, "127.0.0.1:80")
 }
 
 // A cluster has two nodes once one of three was removed, and four once one was added.
@@ -443,6 +563,7 @@ func TestParse_AcceptsAnyNumberOfNodes(t *testing.T) {
 		for i := range n {
 			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: 'h%[1]d:7400', http: 'h%[1]d:7480'}", i))
 		}
+
 		c := mustParse(t, minimal+"cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}\n")
 		expect(t, "number of nodes", len(c.Cluster.Nodes), n)
 	}
@@ -450,56 +571,62 @@ func TestParse_AcceptsAnyNumberOfNodes(t *testing.T) {
 
 func TestLoad_ErrorIncludesPathOfUnreadableFile(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "kafkasync.yaml")
-	if _, err := config.Load(missing); err == nil || !strings.Contains(err.Error(), missing) {
-		t.Errorf("no file: got %v, want its path", err)
-	}
+	_, err := config.Load(missing)
+	expectError(t, "a missing file", err, missing)
+
 	if _, err := config.Load(t.TempDir()); err == nil {
-		t.Error("a folder: got no error")
+		t.Error("a directory: got no error, want one")
 	}
 }
 
-func TestLoadPart_IgnoresUnsetEnvVarsInUnusedKeys(t *testing.T) {
-	data, err := os.ReadFile("testdata/full.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	whole := string(data)
+// fullFileWithoutReferences returns the full example, with a text in place of each variable.
+func fullFileWithoutReferences(t *testing.T) string {
+	t.Helper()
+
+	text := readText(t, "testdata/full.yaml")
 	for _, name := range []string{"KAFKASYNC_TOKEN", "READ_TOKEN", "PGPASSWORD"} {
-		whole = strings.ReplaceAll(whole, "${"+name+"}", "secret")
+		text = strings.ReplaceAll(text, "${"+name+"}", "secret")
 	}
-	part := func(text string, keys ...string) (*config.Config, error) {
-		file := filepath.Join(t.TempDir(), "kafkasync.yaml")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return config.LoadPart(file, keys...)
-	}
+	return text
+}
+
+// Every value of the file in turn is a reference that cannot be expanded.
+func TestLoadPart_IgnoresUnsetEnvVarsInUnusedKeys(t *testing.T) {
 	t.Setenv("EMPTY", "")
-	// Every value of the file in turn is a reference that cannot be replaced.
-	values := regexp.MustCompile(`(?m)^[^#\n]*?[a-z_]: ([^\s#{}\[\],]+)|, [a-z_]+: ([^\s#{}\[\],]+)`).FindAllStringSubmatchIndex(whole, -1)
-	if len(values) < 40 {
-		t.Fatalf("got %d values, want those of the whole file", len(values))
+	file := fullFileWithoutReferences(t)
+
+	value := regexp.MustCompile(`(?m)^[^#\n]*?[a-z_]: ([^\s#{}\[\],]+)|, [a-z_]+: ([^\s#{}\[\],]+)`)
+	matches := value.FindAllStringSubmatchIndex(file, -1)
+	if len(matches) < 40 {
+		t.Fatalf("got %d values, want at least 40", len(matches))
 	}
-	for _, at := range values {
+
+	for _, at := range matches {
 		from, to := max(at[2], at[4]), max(at[3], at[5])
 		for _, reference := range []string{"${NOT_SET}", "${file:/no/such/file}", "${EMPTY}"} {
-			text := whole[:from] + reference + whole[to:]
-			if _, err := part(text); err != nil {
-				t.Errorf("%s in place of %s: got %v, want no error", reference, whole[from:to], err)
+			path := writeTempFile(t, file[:from]+reference+file[to:])
+			if _, err := config.LoadPart(path); err != nil {
+				t.Errorf("%s in place of %s: got %v, want no error", reference, file[from:to], err)
 			}
 		}
 	}
+}
 
-	text := strings.Replace(whole, "token: secret", "token: ${NOT_SET}", 1)
-	c, err := part(text, "http.read_token", "pipelines.name")
+func TestLoadPart_RequiresEnvVarsOnlyInUsedKeys(t *testing.T) {
+	file := strings.Replace(fullFileWithoutReferences(t), "token: secret", "token: ${NOT_SET}", 1)
+
+	c, err := config.LoadPart(writeTempFile(t, file), "http.read_token", "pipelines.name")
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "what is used", []string{c.HTTP.ReadToken, c.Pipelines[0].Name}, []string{"secret", "shop"})
-	text = strings.Replace(text, "name: shop", "name: ${NOT_SET}", 1)
+	expect(t, "read_token", c.HTTP.ReadToken, "secret")
+	expect(t, "pipeline", c.Pipelines[0].Name, "shop")
+
+	path := writeTempFile(t, strings.Replace(file, "name: shop", "name: ${NOT_SET}", 1))
 	for _, key := range []string{"http", "http.token", "pipelines.name"} {
-		if _, err := part(text, key); err == nil || strings.Count(err.Error(), "NOT_SET is not set") != 1 {
-			t.Errorf("%s is used: got %v, want one problem", key, err)
+		_, err := config.LoadPart(path, key)
+		if err == nil || strings.Count(err.Error(), "NOT_SET is not set") != 1 {
+			t.Errorf("using %s: got %v, want one problem", key, err)
 		}
 	}
 }
@@ -507,9 +634,10 @@ func TestLoadPart_IgnoresUnsetEnvVarsInUnusedKeys(t *testing.T) {
 // Release v0.1.0 has accepted these files, so an upgrade must not keep a node from
 // starting.
 func TestParse_AcceptsFilesOfFirstRelease(t *testing.T) {
-	compacted := strings.Replace(minimal, `["127.0.0.1:9092"]`, `["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}`, 1)
-	// and truncates
-	mustParse(t, strings.Replace(compacted, "match: public.products", "match: public.products, delay: 0, tombstones: true", 1))
+	// The rule sends truncates to a compacted topic.
+	tombstones := withRules("{match: public.products, delay: 0, tombstones: true}")
+	mustParse(t, strings.Replace(tombstones, `9092"]`, `9092"], topics: {config: {cleanup.policy: compact}}`, 1))
+
 	mustParse(t, "data_dir: “data”\n"+minimal)
 
 	const pipeline = `kafka: {brokers: ["k:9092"]}
@@ -518,9 +646,11 @@ pipelines:
   - {name: crm, source: {postgres: {url: "postgres://cdc@db/crm"}}, tables: [{match: crm.people, payload: &ids [id, title:name]}]}
 `
 	c := mustParse(t, pipeline)
+
 	expect(t, "publication", c.Pipelines[0].Postgres.Publication, "“kafkasync_shop”")
 	expect(t, "match", c.Pipelines[0].Rules[0].Match, "public.products")
-	expect(t, "payload", c.Pipelines[1].Rules[0].Payload, []route.Column{{Name: "id", Source: "id"}, {Name: "title", Source: "name"}})
+	expect(t, "payload", c.Pipelines[1].Rules[0].Payload,
+		[]route.Column{{Name: "id", Source: "id"}, {Name: "title", Source: "name"}})
 }
 
 // The file is valid once all of its references are expanded.
@@ -545,11 +675,8 @@ pipelines:
     tables: [{match: shop.b, delay: 0, truncate: skip}]
 `
 	mustParse(t, text, "STAGE", "live", "TRUNCATE", "skip")
-	file := filepath.Join(t.TempDir(), "kafkasync.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := config.LoadPart(file, "http.read_token"); err != nil {
+
+	if _, err := config.LoadPart(writeTempFile(t, text), "http.read_token"); err != nil {
 		t.Errorf("got %v, want no error", err)
 	}
 }

@@ -21,33 +21,29 @@ func TestProblems_MatchGoldenFiles(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("got %d files and %v, want the golden files", len(files), err)
 	}
+
 	for _, file := range files {
 		name := filepath.Base(file)
 		t.Run(name, func(t *testing.T) {
-			data, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, err = config.Parse(name, data, env("SECRET", secret, "EMPTY", ""))
+			_, err := config.Parse(name, []byte(readText(t, file)), env("SECRET", secret, "EMPTY", ""))
 			var problems config.Problems
 			if !errors.As(err, &problems) {
 				t.Fatalf("got %v, want problems", err)
 			}
+
 			got := problems.Error() + "\n"
 			if strings.Contains(got, "hunter2") || strings.Contains(got, "secret-with") {
-				t.Errorf("a secret shows:\n%s", got)
+				t.Errorf("got:\n%s\nwant no secret", got)
 			}
+
 			golden := strings.TrimSuffix(file, ".yaml") + ".txt"
 			if *update {
 				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
-			want, err := os.ReadFile(golden)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got != string(want) {
+
+			if want := readText(t, golden); got != want {
 				t.Errorf("got:\n%s\nwant:\n%s", got, want)
 			}
 		})

@@ -3,31 +3,19 @@ package config_test
 import (
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
 )
 
-const storeWithoutQuery = oneTable + "  - name: s\n    table: public.products\n    http: {url: http://s}\n"
-
-func writeQueryFile(t *testing.T, content string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "q.sql")
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
+const storeWithoutQuery = upToStores + "  - name: s\n    table: public.products\n    http: {url: http://s}\n"
 
 // parseStore parses a store with further keys.
 func parseStore(t *testing.T, keys string) (config.Store, error) {
 	t.Helper()
-	cfg, err := config.Parse("f.yaml", []byte(storeWithoutQuery+keys), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+
+	cfg := mustParse(t, storeWithoutQuery+keys)
 	if cfg.StoresProblem != nil {
 		return config.Store{}, cfg.StoresProblem
 	}
@@ -47,9 +35,13 @@ func TestParse_DecodesAndValidatesQueryFile(t *testing.T) {
 		"UTF-16 without BOM": {content: "S\x00E\x00", problem: "line 1 is not UTF-8"},
 		"too large":          {content: strings.Repeat("é", 256<<10), problem: "larger than 256 KiB"},
 	} {
-		s, err := parseStore(t, "    query_file: "+writeQueryFile(t, tt.content))
-		if s.Query != tt.query || (err != nil) != (tt.problem != "") || err != nil && !strings.Contains(err.Error(), tt.problem) {
-			t.Errorf("%s: got %q, %v, want %q, %q", name, s.Query, err, tt.query, tt.problem)
+		s, err := parseStore(t, "    query_file: "+writeTempFile(t, tt.content))
+
+		expect(t, name, s.Query, tt.query)
+		if tt.problem != "" {
+			expectError(t, name, err, tt.problem)
+		} else if err != nil {
+			t.Errorf("%s: got %v, want no error", name, err)
 		}
 	}
 }
@@ -60,22 +52,20 @@ func TestParse_RejectsUnusableQueryFile(t *testing.T) {
 		"    query_file: " + os.DevNull:              "not a regular file",
 		"    query_file: q.sql\n    query: SELECT 1": "both query and query_file",
 	} {
-		if _, err := parseStore(t, keys); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", keys, err, want)
-		}
+		_, err := parseStore(t, keys)
+		expectError(t, keys, err, want)
 	}
 }
 
 func TestParse_LocatesQueryInItsFile(t *testing.T) {
-	path := writeQueryFile(t, "\n    SELECT\n      1\n")
+	path := writeTempFile(t, "\n    SELECT\n      1\n")
 	s, err := parseStore(t, "    query_file: "+path)
+	if err != nil {
+		t.Fatal(err)
+	}
 
-	if want := (config.Place{File: path, Line: 1, Column: 5, Block: true}); err != nil || s.QueryAt != want {
-		t.Errorf("got %+v, %v, want %+v", s.QueryAt, err, want)
-	}
-	if got := s.ReferencedFilePaths(); len(got) != 1 || got[0] != path {
-		t.Errorf("got the watched files %q, want %s", got, path)
-	}
+	expect(t, "place", s.QueryAt, config.Place{File: path, Line: 1, Column: 5, Block: true})
+	expect(t, "watched files", s.ReferencedFilePaths(), []string{path})
 }
 
 // A store's hash covers its query without the whitespace at both ends.
@@ -97,8 +87,10 @@ func TestParse_QueryMovedToFileKeepsItsText(t *testing.T) {
 		}
 
 		newline := pick("\n", "\r\n")
-		content := pick("", "\ufeff") + pick("", newline) + indented(pick("", "  ", "      "), newline) + pick("", newline, newline+newline)
-		moved, err := parseStore(t, "    query_file: "+writeQueryFile(t, content))
+		start := pick("", "\ufeff") + pick("", newline)
+		content := start + indented(pick("", "  ", "      "), newline) + pick("", newline, newline+newline)
+
+		moved, err := parseStore(t, "    query_file: "+writeTempFile(t, content))
 		if err != nil || strings.TrimSpace(moved.Query) != strings.TrimSpace(inline.Query) {
 			t.Fatalf("%q: got %q, %v, want %q", content, moved.Query, err, inline.Query)
 		}
@@ -108,14 +100,14 @@ func TestParse_QueryMovedToFileKeepsItsText(t *testing.T) {
 // Any other text would reindex the stores that were loaded with it.
 func TestParse_FileReferenceInQueryIsNotNormalized(t *testing.T) {
 	const query = "  SELECT id\r\n  FROM products"
-	s, err := parseStore(t, "    query: ${file:"+writeQueryFile(t, query+"\r\n")+"}")
+	s, err := parseStore(t, "    query: ${file:"+writeTempFile(t, query+"\r\n")+"}")
 	if err != nil || s.Query != query {
 		t.Errorf("got %q, %v, want %q", s.Query, err, query)
 	}
 }
 
 func TestLoadPart_SkipsQueryFileThatIsNotNeeded(t *testing.T) {
-	file := writeQueryFile(t, storeWithoutQuery+"    query_file: /no/such.sql\n")
+	file := writeTempFile(t, storeWithoutQuery+"    query_file: /no/such.sql\n")
 	cfg, err := config.LoadPart(file, "stores.name")
 	if err != nil || len(cfg.Stores) != 1 {
 		t.Errorf("got %+v, %v, want the store", cfg, err)

@@ -113,6 +113,7 @@ func withAlternatives(path string, schema object) object {
 		return anyOf(schema, object{"const": "embedded"})
 	case "kafka.brokers":
 		return anyOf(schema, object{"type": "string"})
+
 	case "pipelines[0].source":
 		maps.Copy(schema, object{"type": "object", "minProperties": 1, "maxProperties": 1})
 	case "pipelines[0].tables[0].payload[0]":
@@ -121,6 +122,7 @@ func withAlternatives(path string, schema object) object {
 		columns := mapOf(ref("text"))
 		columns["properties"] = object{"where": ref("text"), "changed": arrayOf(ref("text"))}
 		return mapOf(columns)
+
 	case "stores":
 		maps.Copy(schema, object{"type": []string{"array", "null"}, "minItems": 0})
 	case "stores[0]":

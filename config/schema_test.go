@@ -28,15 +28,19 @@ func keyDescriptions(t *testing.T) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines, index, found := strings.Split(text, "\n"), regexp.MustCompile(`\[\d+\]`), map[string]string{}
+
+	lines := strings.Split(text, "\n")
+	listIndex := regexp.MustCompile(`\[\d+\]`)
+	descriptions := map[string]string{}
 	for _, node := range ast.FilterFile(ast.MappingValueType, file) {
 		key := node.(*ast.MappingValueNode).Key
 		line := strings.TrimLeft(lines[key.GetToken().Position.Line-1], " -")
 		if strings.HasPrefix(line, key.GetToken().Value+":") && strings.Contains(line, " # ") {
-			found[index.ReplaceAllString(strings.TrimPrefix(key.GetPath(), "$."), "[0]")] = strings.Join(strings.Fields(line), " ")
+			path := listIndex.ReplaceAllString(strings.TrimPrefix(key.GetPath(), "$."), "[0]")
+			descriptions[path] = strings.Join(strings.Fields(line), " ")
 		}
 	}
-	return found
+	return descriptions
 }
 
 func TestSchema_MatchesParserAndManual(t *testing.T) {
@@ -46,13 +50,15 @@ func TestSchema_MatchesParserAndManual(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if readText(t, schemaFile) != want {
-		t.Errorf("%s is outdated: run go test ./config -run TestSchema -update", schemaFile)
+		t.Errorf("got an outdated %s, want the generated one: run go test ./config -run TestSchema -update", schemaFile)
 	}
+
 	manual := allKeys(t)
 	for _, key := range config.KeyNames() {
 		if !regexp.MustCompile(`\b` + key + `\b`).MatchString(manual) {
-			t.Errorf(`"All keys" in docs/reference/configuration.md lacks %s`, key)
+			t.Errorf(`got no %s under "All keys" in docs/reference/configuration.md, want every key`, key)
 		}
 	}
 }
@@ -62,6 +68,7 @@ func schemaValidator(t *testing.T) func(file string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return func(file string) error {
 		var value any
 		if err := yaml.Unmarshal([]byte(file), &value); err != nil {
@@ -75,28 +82,31 @@ func TestSchema_AcceptsExamples(t *testing.T) {
 	validate := schemaValidator(t)
 	for name, file := range exampleFiles(t) {
 		if err := validate(file); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want a valid file", name, err)
 		}
 	}
 }
 
 func TestSchema_RejectsEveryMisspeltKey(t *testing.T) {
 	validate := schemaValidator(t)
+
 	// The keys under touches are the user's own names.
 	file := regexp.MustCompile(` # .*|touches:.*\n.*`).ReplaceAllString(allKeys(t), "")
 	keys := regexp.MustCompile(`\w+:\s`).FindAllStringIndex(file, -1)
 	if err := validate(file); err != nil || len(keys) < 70 {
 		t.Fatalf("got %d keys and %v, want a valid file with all keys", len(keys), err)
 	}
+
 	for _, at := range keys {
 		if validate(file[:at[0]]+"x"+file[at[0]:]) == nil {
-			t.Errorf("got no error for x%s", file[at[0]:at[1]])
+			t.Errorf("x%s: got no error, want one", file[at[0]:at[1]])
 		}
 	}
 }
 
 func TestSchema_JudgesValuesLikeParser(t *testing.T) {
 	validate := schemaValidator(t)
+
 	for _, c := range []struct {
 		from, to string
 		valid    bool
@@ -118,12 +128,17 @@ func TestSchema_JudgesValuesLikeParser(t *testing.T) {
 		{"# redis:", "redis:", false},
 	} {
 		file := strings.Replace(allKeys(t), c.from, c.to, 1)
+
 		cfg, err := config.Parse("", []byte(file), func(string) (string, bool) { return "4", true })
 		if err == nil {
 			err = cfg.StoresProblem
 		}
-		if invalid := validate(file); (err == nil) != c.valid || (invalid == nil) != c.valid {
-			t.Errorf("%q for %q: got %v from the parser and %v from the schema, want valid: %t", c.to, c.from, err, invalid, c.valid)
+		if (err == nil) != c.valid {
+			t.Errorf("%q for %q: got %v from the parser, want valid: %t", c.to, c.from, err, c.valid)
+		}
+
+		if err := validate(file); (err == nil) != c.valid {
+			t.Errorf("%q for %q: got %v from the schema, want valid: %t", c.to, c.from, err, c.valid)
 		}
 	}
 }

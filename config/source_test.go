@@ -4,48 +4,60 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"reflect"
-	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
+// withURLs returns a file with a source, and a store whose Postgres target has the URL target.
 func withURLs(source, target string) string {
 	return "kafka: {brokers: [k:9092]}\npipelines: [{name: p, source: {" + source + "}}]\n" +
 		"stores: [{name: s, table: products, postgres: {url: " + target + ", table: a.b}}]\n"
 }
 
 func TestParse_TranslatesURLsOfSourceReplicaAndTarget(t *testing.T) {
-	c := mustParse(t, withURLs(`mysql: {url: "mysql2://cdc:Za1@db/shop?pool=5&ssl_mode=required", read_url: "jdbc:mysql://r/shop?user=ro"}`,
-		`"host=w user=writer dbname=search"`))
+	c := mustParse(t, withURLs(
+		`mysql: {url: "mysql2://cdc:Za1@db/shop?pool=5&ssl_mode=required", read_url: "jdbc:mysql://r/shop?user=ro"}`,
+		`"host=w user=writer dbname=search"`,
+	))
+
 	source := c.Pipelines[0].MySQL
 	expect(t, "url", source.URL, "mysql://cdc:Za1@db/shop?tls=required")
-	expect(t, "read_url", source.ReadURL+" "+source.ReadPassword, "mysql://ro@r/shop?tls=required Za1")
+	expect(t, "read_url", source.ReadURL, "mysql://ro@r/shop?tls=required")
+	expect(t, "password of the replica", source.ReadPassword, "Za1")
 	expect(t, "table", c.Stores[0].Table, "shop.products")
 	expect(t, "target", c.Stores[0].Target.TextSetting("url"), "postgres://writer@w/search")
 }
 
 func TestParse_HidesPasswordInEverySpellingOfURL(t *testing.T) {
 	for _, url := range []string{
-		"jdbc:mysql://db/shop?user=cdc&password=Za1", "jdbc:postgresql://db/shop?user=cdc@x&password=Za1", "mysql://cdc@db/shop?Password=Za1",
-		"host=db user=cdc@x dbname=shop password=Za1", "host=db password=Za1 Zb1", "cdc:Za1@tcp(db)/shop", "postgis://cdc:Za1?Zb1=Zc1@db/shop",
-		"mysql://cdc@db/shop?ssl=Za1", "postgres://cdc@db/shop?PASSWORD=Za1", "postgres://cdc@db/shop?pool=Za1",
+		"jdbc:mysql://db/shop?user=cdc&password=Za1",
+		"jdbc:postgresql://db/shop?user=cdc@x&password=Za1",
+		"mysql://cdc@db/shop?Password=Za1",
+		"host=db user=cdc@x dbname=shop password=Za1",
+		"host=db password=Za1 Zb1",
+		"cdc:Za1@tcp(db)/shop",
+		"postgis://cdc:Za1?Zb1=Zc1@db/shop",
+		"mysql://cdc@db/shop?ssl=Za1",
+		"postgres://cdc@db/shop?PASSWORD=Za1",
+		"postgres://cdc@db/shop?pool=Za1",
 	} {
 		for _, kind := range []string{"mysql", "postgres"} {
 			// The unknown key makes the error quote the line.
-			_, err := config.Parse("f", []byte(withURLs(fmt.Sprintf("%s: {url: %q, nope: 1}", kind, url), "x")), env())
-			if err == nil || !strings.Contains(err.Error(), "nope") || leak(err.Error()) != "" {
-				t.Errorf("%s under %s: got %v, want an error without the password", url, kind, err)
-			}
+			_, err := parse(withURLs(fmt.Sprintf("%s: {url: %q, nope: 1}", kind, url), "x"))
+			expectErrorWithoutSecret(t, url+" under "+kind, err, "nope")
 		}
 	}
 }
 
 func TestParse_RotatedPasswordFileNeedsNoReload(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	text := withURLs(`mysql: {url: "mysql://cdc@db/shop", read_url: "mysql://ro@r/", password: &p "${file:`+file+`}"}`, `"postgres://w@db/a", password: *p`)
+	text := withURLs(
+		`mysql: {url: "mysql://cdc@db/shop", read_url: "mysql://ro@r/", password: &p "${file:`+file+`}"}`,
+		`"postgres://w@db/a", password: *p`,
+	)
+
 	var loaded []*config.Config
 	for _, password := range []string{"Za1", "Zb1"} {
 		if err := os.WriteFile(file, []byte(password+"\n"), 0o600); err != nil {
@@ -53,13 +65,15 @@ func TestParse_RotatedPasswordFileNeedsNoReload(t *testing.T) {
 		}
 		loaded = append(loaded, mustParse(t, text))
 	}
+
 	source := loaded[0].Pipelines[0].MySQL
-	for _, setting := range []string{source.Password, source.ReadPassword, loaded[0].Stores[0].Target.TextSetting("password")} {
+	target := loaded[0].Stores[0].Target
+	for _, setting := range []string{source.Password, source.ReadPassword, target.TextSetting("password")} {
 		expect(t, "password", renewed.Secret(setting)(), "Zb1")
 	}
-	if !reflect.DeepEqual(loaded[0].Pipelines, loaded[1].Pipelines) || !reflect.DeepEqual(loaded[0].Stores, loaded[1].Stores) {
-		t.Error("got a changed config, want the same one")
-	}
+
+	expect(t, "pipelines after the rotation", loaded[1].Pipelines, loaded[0].Pipelines)
+	expect(t, "stores after the rotation", loaded[1].Stores, loaded[0].Stores)
 }
 
 func TestParse_TranslatesOrRefusesURLsOfOtherTargets(t *testing.T) {
@@ -74,8 +88,8 @@ func TestParse_TranslatesOrRefusesURLsOfOtherTargets(t *testing.T) {
 		c := mustParse(t, minimal+"stores: [{name: s, table: a.b, "+target+"}]\n")
 		if err := c.StoresProblem; err == nil {
 			expect(t, target, c.Stores[0].Target.TextSetting("url"), want)
-		} else if !strings.Contains(err.Error(), want) || leak(err.Error()) != "" {
-			t.Errorf("%s: got %v, want %q and no password", target, err, want)
+		} else {
+			expectErrorWithoutSecret(t, target, err, want)
 		}
 	}
 }

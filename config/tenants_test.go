@@ -1,7 +1,6 @@
 package config_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -10,7 +9,7 @@ import (
 
 func parseTenantStores(t *testing.T, rules, stores string) *config.Config {
 	t.Helper()
-	text := strings.Replace(oneTable, "[{match: public.products}]", "["+rules+"{match: public.orders}]", 1)
+	text := strings.Replace(upToStores, "[{match: public.products}]", "["+rules+"{match: public.orders}]", 1)
 	return mustParse(t, text+stores)
 }
 
@@ -24,40 +23,55 @@ func TestTenants_ExcludeReservedSchemasAndTheTarget(t *testing.T) {
 	store := cfg.Stores[0]
 	expect(t, "the table", store.Table, "*.products")
 	expect(t, "the field", store.Tenants.Field, "tenant")
-	for _, schema := range []string{"public", "test_1", "search", "kafkasync", "pg_catalog", "pg_temp_3", "information_schema"} {
+
+	reserved := []string{"public", "test_1", "search", "kafkasync", "pg_catalog", "pg_temp_3", "information_schema"}
+	for _, schema := range reserved {
 		expect(t, schema, store.Tenants.Has(schema), false)
 	}
 	expect(t, "acme", store.Tenants.Has("acme"), true)
 }
 
-func TestTenants_MistakesAreExplained(t *testing.T) {
-	const (
-		redis = "redis: {url: redis://r, prefix: 'p:'}"
-		valid = "tenants: {match: 't_*'}, table: products, " + redis
-	)
+const (
+	redisTarget = "redis: {url: redis://r, prefix: 'p:'}"
+	tenantStore = "tenants: {match: 't_*'}, table: products, " + redisTarget
+)
 
+func TestTenants_MistakesAreExplained(t *testing.T) {
 	for _, tt := range []struct{ rules, store, want string }{
-		{"", "tenants: {match: acme}, table: products, " + redis, "with * or ?"},
-		{"", "tenants: {except: [a]}, table: products, " + redis, "with * or ?"},
-		{"", "tenants: {match: 't_*', field: 'a b'}, table: products, " + redis, "a-z, 0-9 and _"},
-		{"", "tenants: {match: 't_*'}, table: t_a.products, " + redis, "must have no schema"},
-		{"", "table: 't_*.products', " + redis, `write tenants: {match: "t_*"}`},
+		{"", "tenants: {match: acme}, table: products, " + redisTarget, "with * or ?"},
+		{"", "tenants: {except: [a]}, table: products, " + redisTarget, "with * or ?"},
+		{"", "tenants: {match: 't_*', field: 'a b'}, table: products, " + redisTarget, "a-z, 0-9 and _"},
+		{"", "tenants: {match: 't_*'}, table: t_a.products, " + redisTarget, "must have no schema"},
+		{"", "table: 't_*.products', " + redisTarget, `write tenants: {match: "t_*"}`},
 		{"", "tenants: {match: 't_*'}, table: products, http: {url: http://s}", "cannot be read back"},
-		{"", "tenants: {match: 't_*'}, table: products, redstream: {url: redis://r, stream: b, consumers: [c]}", "cannot be read back"},
-		{"{match: t_a.products, topic: a}, ", valid, "only some of the store's tenants"},
-		{"{match: 't_a*.tags', skip: true}, ", valid, "only some of the store's tenants"},
-		{"{match: 't_*.products', topic: '{schema}.{table}'}, ", valid, "one topic for all tenants"},
-		{"{match: 't_*.*', skip: true}, ", valid, "one topic for all tenants"},
-		{"", valid + "}\n  - {name: one, table: t_a.products, redis: {url: redis://r, prefix: 'q:'}", "belongs to a tenant of store s"},
+		{
+			"",
+			"tenants: {match: 't_*'}, table: products, redstream: {url: redis://r, stream: b, consumers: [c]}",
+			"cannot be read back",
+		},
+
+		{"{match: t_a.products, topic: a}, ", tenantStore, "only some of the store's tenants"},
+		{"{match: 't_a*.tags', skip: true}, ", tenantStore, "only some of the store's tenants"},
+		{"{match: 't_*.products', topic: '{schema}.{table}'}, ", tenantStore, "one topic for all tenants"},
+		{"{match: 't_*.*', skip: true}, ", tenantStore, "one topic for all tenants"},
+		{
+			"",
+			tenantStore + "}\n  - {name: one, table: t_a.products, redis: {url: redis://r, prefix: 'q:'}",
+			"belongs to a tenant of store s",
+		},
 	} {
 		cfg := parseTenantStores(t, tt.rules, "  - {name: s, "+tt.store+"}")
-		if got := fmt.Sprint(cfg.StoresProblem); !strings.Contains(got, tt.want) {
-			t.Errorf("%s%s: got %s, want %q", tt.rules, tt.store, got, tt.want)
-		}
+		expectError(t, tt.rules+tt.store, cfg.StoresProblem, tt.want)
 	}
+}
 
-	for _, rules := range []string{"{match: 't_*.products', topic: products}, ", "{match: '*.products', topic: products}, ", "{match: 'audit_*.*', skip: true}, "} {
-		if problem := parseTenantStores(t, rules, "  - {name: s, "+valid+"}").StoresProblem; problem != nil {
+func TestTenants_AllowRulesThatTreatAllTenantsAlike(t *testing.T) {
+	for _, rules := range []string{
+		"{match: 't_*.products', topic: products}, ",
+		"{match: '*.products', topic: products}, ",
+		"{match: 'audit_*.*', skip: true}, ",
+	} {
+		if problem := parseTenantStores(t, rules, "  - {name: s, "+tenantStore+"}").StoresProblem; problem != nil {
 			t.Errorf("%s: got %v, want no problem", rules, problem)
 		}
 	}

@@ -20,13 +20,19 @@ pipelines:
         publish: no
         touches: [{shop.products: {where: category_id = $id, changed: [name]}}]
 `)
+
 	p := c.Pipelines[0]
 	expect(t, "touches", p.Rules[1].Touches, []route.TouchRule{{
-		Table: "shop.products", Columns: []route.Column{{Name: "id", Source: "product_id"}, {Name: "tenant", Source: "tenant"}},
+		Table:   "shop.products",
+		Columns: []route.Column{{Name: "id", Source: "product_id"}, {Name: "tenant", Source: "tenant"}},
 	}})
-	expect(t, "condition", p.Rules[2].Touches, []route.TouchRule{{Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"}}})
-	expect(t, "publish", []bool{p.Rules[0].Unpublished, p.Rules[1].Unpublished, p.Rules[2].Unpublished}, []bool{false, false, true})
-	expect(t, "SQL", p.Encoding.MySQL, true)
+	expect(t, "condition", p.Rules[2].Touches, []route.TouchRule{{
+		Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"},
+	}})
+
+	unpublished := []bool{p.Rules[0].Unpublished, p.Rules[1].Unpublished, p.Rules[2].Unpublished}
+	expect(t, "unpublished", unpublished, []bool{false, false, true})
+	expect(t, "MySQL encoding", p.Encoding.MySQL, true)
 }
 
 func TestParse_AcceptsQuotedTableNameInTouchRule(t *testing.T) {
@@ -41,6 +47,7 @@ pipelines:
           - '"public"."v1.orders"': {id: order_id}
       - match: public.*
 `)
+
 	var names []string
 	for _, touch := range c.Pipelines[0].Rules[0].Touches {
 		names = append(names, touch.Table)

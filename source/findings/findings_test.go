@@ -3,6 +3,7 @@ package findings_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 
 func TestNearestName_PicksSmallestEditDistance(t *testing.T) {
 	names := []string{"public.products", "public.product_tags", "sales.orders"}
+
 	for name, want := range map[string]string{
 		"public.prodcuts": "public.products",
 		"public.Products": "public.products",
@@ -34,40 +36,49 @@ func TestList_CheckWithProblemIsNotListedAsPassed(t *testing.T) {
 	l.Errorf("A3", "why", "fix", "broken")
 	l.Hintf("A4", "why", "fix", "could be better")
 	l.Okf("A4", "is as good as can be")
+
 	var got []string
 	for _, f := range l.All() {
 		got = append(got, fmt.Sprintf("%s %s %s", f.ID, f.Severity, f.What))
 	}
+
 	want := "A1 warning 7 is wrong|A3 error broken|A2 ok this is well|A4 ok could be better"
 	if text := strings.Join(got, "|"); text != want {
 		t.Errorf("got %s, want %s", text, want)
 	}
-	if !l.HasProblem("A9", "A3") || l.HasProblem("A2") {
-		t.Error("want A3 reported, and not A2, which passed")
+
+	if !l.HasProblem("A9", "A3") {
+		t.Error("A9 or A3: got no problem, want one")
+	}
+	if l.HasProblem("A2") {
+		t.Error("A2: got a problem, want none")
 	}
 }
 
 func TestReportFailure_ConvertsErrorToFinding(t *testing.T) {
+	fillPlaceholders := func(fix string) string { return strings.ReplaceAll(fix, "PIPELINE", "shop") }
+	fault := &kafkasync.Fault{What: "gone", Err: errors.New("1236"), Fix: "recover PIPELINE"}
+
 	var l findings.List
-	command := func(fix string) string { return strings.ReplaceAll(fix, "PIPELINE", "shop") }
-	l.ReportFailure("A1", errors.New("no route"), command)
-	l.ReportFailure("A2", fmt.Errorf("asking: %w", &kafkasync.Fault{What: "gone", Err: errors.New("1236"), Fix: "recover PIPELINE"}), command)
-	all := l.All()
+	l.ReportFailure("A1", errors.New("no route"), fillPlaceholders)
+	l.ReportFailure("A2", fmt.Errorf("asking: %w", fault), fillPlaceholders)
+
 	want := []kafkasync.Finding{
 		{ID: "A1", Severity: kafkasync.SeverityError, What: "no route", Fix: "run kafkasync check again"},
 		{ID: "A2", Severity: kafkasync.SeverityError, What: "gone", Why: "1236", Fix: "recover shop"},
 	}
-	if len(all) != 2 || all[0] != want[0] || all[1] != want[1] {
-		t.Errorf("got %+v, want %+v", all, want)
+	if got := l.All(); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestJoinNames_TruncatesLongList(t *testing.T) {
-	long := strings.Split(strings.Repeat("t,", 52)+"t", ",")
+	long := slices.Repeat([]string{"t"}, 53)
+
 	if got := findings.JoinNames(long); !strings.HasSuffix(got, "t, t and 3 more") {
-		t.Errorf("got %q, want 3 more", got)
+		t.Errorf("got %q, want a list that ends with 3 more", got)
 	}
 	if got := findings.JoinNames(long[:2]); got != "t, t" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want %q", got, "t, t")
 	}
 }
