@@ -101,8 +101,8 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 		t.Errorf("Barrier while the node is down: got %v, want no error", err)
 	}
 
-	if err := barrierAt(pos, time.Second); !errors.Is(err, context.DeadlineExceeded) ||
-		!strings.Contains(err.Error(), "until everything up to") {
+	err = barrierAt(pos, time.Second)
+	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "until everything up to") {
 		t.Errorf("BarrierAt while the node is down: got %v, want a timeout", err)
 	}
 

@@ -22,6 +22,7 @@ type fault struct {
 // faults returns one fault of each kind.
 func faults() []fault {
 	const ms = time.Millisecond
+
 	return []fault{
 		{"kill -9 of the leader", (*chaos).killLeader, 0, 3000 * ms, true, false},
 		{"kill -9 of a follower", (*chaos).killFollower, 0, 3000 * ms, true, false},

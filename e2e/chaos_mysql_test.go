@@ -55,9 +55,10 @@ func (m *mysqlDatabase) restart(ctx context.Context, crash bool) error {
 
 func (m *mysqlDatabase) pipeline(address string, version int) string {
 	delays := [...]struct{ items, pairs string }{{"3s", "0"}, {"6s", "4s"}}[version%2]
-	return mysqlPipelineAt(chaosName, m.server.Flavour(),
-		strings.Replace(m.server.URL(""), m.server.Addr(), address, 1),
-		strings.NewReplacer("{items}", delays.items, "{pairs}", delays.pairs, "{p}", m.topics, "{db}", chaosName).Replace(`
+	url := strings.Replace(m.server.URL(""), m.server.Addr(), address, 1)
+	fill := strings.NewReplacer("{items}", delays.items, "{pairs}", delays.pairs, "{p}", m.topics, "{db}", chaosName)
+
+	return mysqlPipelineAt(chaosName, m.server.Flavour(), url, fill.Replace(`
 - {match: {db}.items, topic: '{p}-items', delay: {items}}
 - {match: {db}.pairs, topic: '{p}-pairs', delay: {pairs}}
 - {match: {db}.draft, skip: true}

@@ -36,7 +36,8 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 
 	signs := []string{
 		"LOST", "(ledger row: false", "EARLY", "and went back to", ": seq ", "the mirror of",
-		// A leader with an outdated checkpoint finds the slot further on: free, or held by a frozen leader.
+		// A leader with an outdated checkpoint finds the slot further on: free, or held by a frozen
+		// leader.
 		"beyond the pipeline's checkpoint", "which is ahead of this pipeline",
 	}
 

@@ -117,10 +117,9 @@ func (p *postgresDatabase) confirmedPosition() func(context.Context) (uint64, er
 // lease.
 func (p *postgresDatabase) reader(t testing.TB) func() string {
 	t.Helper()
-	ask := func() string {
-		return query[string](t, p.url, fmt.Sprintf(`SELECT coalesce((SELECT format('%%s since %%s, %%s', pid, backend_start, application_name)
-			FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid WHERE slot_name = '%s'), 'nobody')`, p.slot))
-	}
+	const sql = `SELECT coalesce((SELECT format('%%s since %%s, %%s', pid, backend_start, application_name)
+		FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid WHERE slot_name = '%s'), 'nobody')`
+	ask := func() string { return query[string](t, p.url, fmt.Sprintf(sql, p.slot)) }
 
 	var before string
 	eventually(t, time.Minute, func() string {

@@ -113,8 +113,8 @@ func (l *load) present(name string) tableLifetime {
 	return tableLifetime{}
 }
 
-// isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which reuses
-// a name, converts a key and attaches a partition. Such a gap excuses no logged change.
+// isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which
+// reuses a name, converts a key and attaches a partition. Such a gap excuses no logged change.
 func isGapOfAlteredTable(g api.Gap) bool {
 	return strings.HasPrefix(g.Cause, source.CauseMigration) &&
 		slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)

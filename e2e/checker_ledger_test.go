@@ -266,7 +266,8 @@ func (p verifiedCounts) add(c change, n int) {
 	p[c.topic][c.op] += n
 }
 
-// earlyConfirmations finds positions that were confirmed before all earlier transactions were in Kafka.
+// earlyConfirmations finds positions that were confirmed before all earlier transactions were in
+// Kafka.
 func (e *evidence) earlyConfirmations(whole []completedTx) []string {
 	slices.SortFunc(whole, func(a, b completedTx) int { return cmp.Compare(a.lsn, b.lsn) })
 	slowest := make([]completedTx, len(whole)) // the last to complete among whole[:i+1]

@@ -22,8 +22,8 @@ type watcher struct {
 	samples []sample
 }
 
-// watchPositions polls the slot and the node's checkpoint as often as it can without adding noticeable load.
-// Either may be unavailable for a while.
+// watchPositions polls the slot and the node's checkpoint as often as it can without adding
+// noticeable load. Either may be unavailable for a while.
 func watchPositions(t testing.TB, url, slot string, s *sandbox) *watcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -80,7 +80,8 @@ func (w *watcher) take() []sample {
 	return samples
 }
 
-// confirmedLSNReader returns a function that reads the slot's confirmed_flush_lsn. It reuses one connection.
+// confirmedLSNReader returns a function that reads the slot's confirmed_flush_lsn. It reuses one
+// connection.
 func confirmedLSNReader(url, slot string) func(context.Context) (uint64, error) {
 	var conn *pgx.Conn
 	return func(ctx context.Context) (uint64, error) {

@@ -20,7 +20,7 @@ type checkpointObserver struct {
 	mu     sync.Mutex
 	epoch  uint64
 	maxLSN uint64
-	output string // which node reported maxLSN, and when
+	origin string // which node reported maxLSN, and when
 	back   []string
 }
 
@@ -64,7 +64,7 @@ func (o *checkpointObserver) inspectAt(ctx context.Context, s *sandbox) (uint64,
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	output := fmt.Sprintf("epoch %d, held by %s, as %s says that leads, at %s",
+	origin := fmt.Sprintf("epoch %d, held by %s, as %s says that leads, at %s",
 		p.Epoch, p.Holder, status.Cluster.Leader, time.Now().Format(time.StampMilli))
 
 	switch {
@@ -72,9 +72,9 @@ func (o *checkpointObserver) inspectAt(ctx context.Context, s *sandbox) (uint64,
 		return 0, errors.New("it does not know the newest lease yet")
 	case lsn < o.maxLSN:
 		o.back = append(o.back, fmt.Sprintf("the position was %s (%s), and went back to %s (%s)",
-			formatLSN(o.maxLSN), o.output, formatLSN(lsn), output))
+			formatLSN(o.maxLSN), o.origin, formatLSN(lsn), origin))
 	default:
-		o.maxLSN, o.output = lsn, output
+		o.maxLSN, o.origin = lsn, origin
 	}
 	o.epoch = p.Epoch
 	return lsn, nil

@@ -174,7 +174,8 @@ func (h *lanHost) write(t testing.TB, name, text string) string {
 // forward makes a server on the loopback interface appear at an address of the host.
 func (h *lanHost) forward(t *testing.T, address, server string) {
 	t.Helper()
-	// The thread must return to our namespace, and not end: Pdeathsig would kill what it has started.
+	// The thread must return to our namespace, and not end: Pdeathsig would kill what it has
+	// started.
 	enter := func(pid string) {
 		namespace, err := os.Open("/proc/" + pid + "/ns/net")
 		must(t, err)

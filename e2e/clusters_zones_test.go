@@ -111,7 +111,8 @@ func (z *zones) startPostgres() string {
 	must(z.t, err)
 
 	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialPostgres}
-	z.db.start(z.t, "sh", "-c", `"$0/initdb" -N -D data -U postgres -A trust -E UTF8 --locale=C && echo host all all samenet trust >> data/pg_hba.conf &&
+	z.db.start(z.t, "sh", "-c", `"$0/initdb" -N -D data -U postgres -A trust -E UTF8 --locale=C &&
+		echo host all all samenet trust >> data/pg_hba.conf &&
 		exec "$0/postgres" -D data -h "$1" -k "" -c wal_level=logical -c fsync=off -c dynamic_shared_memory_type=sysv`,
 		bin, z.db.ip)
 	z.blocked = "SELECT count(*) FROM pg_stat_activity WHERE client_addr = '%s' AND wait_event = 'ClientWrite'"

@@ -153,8 +153,9 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 	if f.IgnoresDelayed {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
-	// Slow inserts make a bulk change a backlog for edits to overtake. Other messages must be quick:
-	// the load sends thousands a second, and one process has to keep up while the other is frozen.
+	// Slow inserts make a bulk change a backlog for edits to overtake. Other messages must be
+	// quick: the load sends thousands a second, and one process has to keep up while the other is
+	// frozen.
 	if f.Options {
 		inserts := slices.DeleteFunc(slices.Clone(batch), func(m kafkasync.Message) bool {
 			return m.Op != kafkasync.Created || m.Delayed > 0

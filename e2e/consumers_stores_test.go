@@ -43,7 +43,8 @@ func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int,
 		SELECT id, content, version, delayed, delayed AND content IS NOT NULL 
 		FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) 
 			AS n (id, content, version, delayed) ORDER BY id
-		ON CONFLICT (id) DO UPDATE SET content = excluded.content, version = excluded.version, delayed = excluded.delayed,
+		ON CONFLICT (id) DO UPDATE
+		SET content = excluded.content, version = excluded.version, delayed = excluded.delayed,
 			healed = excluded.delayed AND (old.healed OR old.content IS DISTINCT FROM excluded.content)
 		WHERE old.version <= excluded.version`, ids, rows, versions, delayed)
 	return len(all) - int(written), err

@@ -50,7 +50,8 @@ func takeChunks(docs map[string]map[string]any) (problem string) {
 // tableChunkProblem checks the vectors and chunks of a table. The full join also finds chunks that
 // lack a document.
 func tableChunkProblem(ctx context.Context, url, table string) string {
-	docs, err := queryDocuments(ctx, url, fmt.Sprintf(`SELECT id, text, embedding::json, passages FROM %[1]s FULL JOIN (SELECT id,
+	docs, err := queryDocuments(ctx, url, fmt.Sprintf(`SELECT id, text, embedding::json, passages
+		FROM %[1]s FULL JOIN (SELECT id,
 		json_agg(json_build_object('index', chunk_index, 'start', chunk_start, 'text', chunk_text, 
 			'vector', passages::json) ORDER BY chunk_index) AS passages
 		FROM %[1]s_passages GROUP BY id) c USING (id)`, table))

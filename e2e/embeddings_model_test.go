@@ -24,8 +24,8 @@ const catalogSchema = `
 	CREATE INDEX ON products (category_id);
 	ALTER TABLE categories REPLICA IDENTITY FULL;
 	INSERT INTO categories VALUES (1, 'kitchen'), (2, 'clothing'), (3, 'furniture'), (4, 'miscellaneous');
-	INSERT INTO products VALUES (1, 'porcelain teapot', 1), (2, 'waterproof jacket', 2), (3, 'oak table', 3), (4, 'model X200', 4),
-		(5, 'piano stool', 3)`
+	INSERT INTO products VALUES (1, 'porcelain teapot', 1), (2, 'waterproof jacket', 2), (3, 'oak table', 3),
+		(4, 'model X200', 4), (5, 'piano stool', 3)`
 
 // startModel returns a database with pgvector, and llama.cpp with a real model.
 func startModel(t *testing.T) (string, searchIndex) {

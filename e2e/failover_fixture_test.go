@@ -160,7 +160,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 	return l
 }
 
-// sandbox returns a site whose node repairs gaps automatically. Tables go to the topics
+// sandbox returns a sandbox whose node repairs gaps automatically. Tables go to the topics
 // "<topic>-<table>".
 func (l *failoverDB) sandbox(t *testing.T, f buildVariant, topic, more string) *sandbox {
 	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)

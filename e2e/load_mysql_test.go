@@ -19,7 +19,8 @@ import (
 // mysqlSchema has the ledger table, a table whose rows each belong to one writer, and a table with
 // a two-column key.
 const mysqlSchema = `CREATE TABLE ledger (id BIGINT PRIMARY KEY);
-	CREATE TABLE items (id BIGINT PRIMARY KEY, owner INT NOT NULL, n INT NOT NULL DEFAULT 0, name VARCHAR(40) CHARACTER SET latin1, KEY (owner));
+	CREATE TABLE items (id BIGINT PRIMARY KEY, owner INT NOT NULL, n INT NOT NULL DEFAULT 0,
+		name VARCHAR(40) CHARACTER SET latin1, KEY (owner));
 	CREATE TABLE pairs (tenant VARCHAR(20) COLLATE utf8mb4_bin, n BIGINT, PRIMARY KEY (tenant, n))`
 
 // mysqlLoad writes transactions to a MySQL or MariaDB.

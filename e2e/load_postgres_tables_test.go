@@ -22,11 +22,13 @@ ALTER TABLE entries ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL;
 CREATE TABLE coded (code text NOT NULL UNIQUE, n bigint NOT NULL DEFAULT 0);
 ALTER TABLE coded REPLICA IDENTITY USING INDEX coded_code_key;
 CREATE SCHEMA "Shop Floor";
-CREATE TABLE "Shop Floor"."Work Orders" ("Tag" text, "No" bigint, n bigint NOT NULL DEFAULT 0, PRIMARY KEY ("No", "Tag"));
+CREATE TABLE "Shop Floor"."Work Orders" ("Tag" text, "No" bigint, n bigint NOT NULL DEFAULT 0,
+	PRIMARY KEY ("No", "Tag"));
 CREATE SCHEMA leaves;
 CREATE TABLE sales (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0) PARTITION BY RANGE (id);
 CREATE TABLE leaves.sales_0 PARTITION OF sales FOR VALUES FROM (0) TO (5000);
-CREATE TABLE stock (region text, line bigint, n bigint NOT NULL DEFAULT 0, PRIMARY KEY (region, line)) PARTITION BY LIST (region);
+CREATE TABLE stock (region text, line bigint, n bigint NOT NULL DEFAULT 0, PRIMARY KEY (region, line))
+	PARTITION BY LIST (region);
 CREATE TABLE leaves.stock_eu PARTITION OF stock FOR VALUES IN ('eu', 'asia');
 CREATE TABLE leaves.stock_us PARTITION OF stock FOR VALUES IN ('us');
 CREATE TABLE bent (id bigint PRIMARY KEY, first text DEFAULT 'x', note text DEFAULT 'y', n bigint NOT NULL DEFAULT 0);
@@ -67,6 +69,7 @@ const (
 func loadTables() []*loadTable {
 	docs := singleKeyTable("docs", "docs", "id", "$1")
 	docs.columns, docs.values = "id, body", "$1, "+body
+
 	return []*loadTable{
 		singleKeyTable("items", "items", "id", "$1"),
 		singleKeyTable("orders", `"Order Items"`, `"SKU"`, regions+" || ' ' || $1"),
@@ -97,8 +100,8 @@ func loadTables() []*loadTable {
 	}
 }
 
-// sqlWithBigintParams formats a statement and casts its parameters, whose inferred type would otherwise depend
-// on their use.
+// sqlWithBigintParams formats a statement and casts its parameters, whose inferred type would
+// otherwise depend on their use.
 func sqlWithBigintParams(format string, args ...any) string {
 	return strings.NewReplacer("$1", "$1::bigint", "$2", "$2::bigint").Replace(fmt.Sprintf(format, args...))
 }

@@ -58,7 +58,7 @@ func (f buildVariant) with(patches string) buildVariant {
 	return f
 }
 
-// binaryCache builds each flavour at most once, into a directory that is removed when the tests
+// binaryCache builds each variant at most once, into a directory that is removed when the tests
 // end.
 type binaryCache struct {
 	mu    sync.Mutex
@@ -68,7 +68,7 @@ type binaryCache struct {
 
 var binaries binaryCache
 
-// path returns the path of a flavour's binary, and whether it has been built.
+// path returns the path of a variant's binary, and whether it has been built.
 func (w *binaryCache) path(f buildVariant) (path string, built bool, err error) {
 	path, built = w.built[f]
 	if built {
@@ -90,7 +90,7 @@ func removeBinaries() error {
 	return os.RemoveAll(binaries.dir)
 }
 
-// need names the flavour for tier.Claim.
+// need names the variant for tier.Claim.
 func (f buildVariant) need() string {
 	if f == raceBuild {
 		return "binary kafkasync"
@@ -107,6 +107,7 @@ func binary(t testing.TB, f buildVariant) string {
 	if f.hurried {
 		f = f.with("testdata/hurried.patch")
 	}
+
 	binaries.mu.Lock()
 	defer binaries.mu.Unlock()
 

@@ -70,8 +70,8 @@ var migrationOutages = []migrationOutage{
 	}},
 }
 
-// assignKinds gives each kind to a table that it fits, as far as there are any. In the first round, each
-// table gets the kind that it was drawn for.
+// assignKinds gives each kind to a table that it fits, as far as there are any. In the first round,
+// each table gets the kind that it was drawn for.
 func (w *migrationFixture) assignKinds(kinds []migrationKind) {
 	if w.round == 1 {
 		return

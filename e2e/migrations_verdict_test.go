@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// verifyRound compares what each table's migrations have caused with what they had to cause. It ends the
-// test after a round with a failure, because later rounds would repeat it.
+// verifyRound compares what each table's migrations have caused with what they had to cause. It
+// ends the test after a round with a failure, because later rounds would repeat it.
 func (w *migrationFixture) verifyRound() {
 	status := w.awaitRepairs()
 

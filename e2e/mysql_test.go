@@ -60,16 +60,14 @@ func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
 			n = sandbox.start(t)
 			n.awaitState(t, "stopped", "purged", "kafkasync recover shop --new-slot")
 
-			if out, errs, code := sandbox.command(t, "recover", "shop", "--adopt-slot"); code != 1 ||
-				!strings.Contains(errs, "has no replication slots") {
+			out, errs, code := sandbox.command(t, "recover", "shop", "--adopt-slot")
+			if code != 1 || !strings.Contains(errs, "has no replication slots") {
 				t.Errorf("adopting a slot: got exit status %d, want 1 and an error that MySQL has no slots:\n%s%s",
 					code, out, errs)
 			}
 
-			out, errs, code := sandbox.command(t, "recover", "shop", "--new-slot")
-			if code != 0 ||
-				!strings.Contains(strings.Join(strings.Fields(out), " "),
-					"will start from scratch at the end of the binlog") {
+			out, errs, code = sandbox.command(t, "recover", "shop", "--new-slot")
+			if code != 0 || !strings.Contains(oneLine(out), "will start from scratch at the end of the binlog") {
 				t.Fatalf("recovering: got exit status %d, want 0 and a start at the end of the binlog:\n%s%s",
 					code, out, errs)
 			}

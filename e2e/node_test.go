@@ -34,8 +34,8 @@ type sandbox struct {
 	pid    atomic.Int64 // of the node that was started last
 }
 
-// newSandbox writes the config file of a single node. kafka and pipelines are the unindented contents
-// of those sections.
+// newSandbox writes the config file of a single node. kafka and pipelines are the unindented
+// contents of those sections.
 func newSandbox(t testing.TB, f buildVariant, kafka, pipelines string) *sandbox {
 	t.Helper()
 	s := &sandbox{binary: binary(t, f), dir: t.TempDir(), http: devtest.FreeAddress(t)}

@@ -41,7 +41,8 @@ type promQuery struct {
 }
 
 // Prometheus scrapes a node and a consumer. Each dashboard query must return data. So must each
-// metric that an alert uses, since the alert conditions themselves return nothing on a healthy node.
+// metric that an alert uses, since the alert conditions themselves return nothing on a healthy
+// node.
 func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()

@@ -57,6 +57,7 @@ func startDedicatedPostgres(t *testing.T, version string) *devstack.Postgres {
 func serverLossCases() []lossCase {
 	data := func(s *scenario) string { return filepath.Join(s.server.Dir(), "data") }
 	backup := func(s *scenario) string { return filepath.Join(s.server.Dir(), "copy-of-"+s.name) }
+
 	return []lossCase{
 		{
 			name: "slot invalidated", cause: (*scenario).overflowSlot, keepsRunning: true, command: "--new-slot",

@@ -26,7 +26,8 @@ func TestPeriodicBackfill_RepairsChangesMissingFromBinlog(t *testing.T) {
 				CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20), owner BIGINT, 
 					FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE);
 				INSERT INTO owners VALUES (1), (2);
-				INSERT INTO items VALUES (1, 'old', 1), (2, 'old', 1), (101, 'old', 1), (102, 'old', 2), (103, 'old', 2)`)
+				INSERT INTO items VALUES (1, 'old', 1), (2, 'old', 1),
+					(101, 'old', 1), (102, 'old', 2), (103, 'old', 2)`)
 
 			topic := devtest.Topic(t)
 			brokers := devtest.Kafka(t).Brokers()

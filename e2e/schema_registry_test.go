@@ -110,8 +110,8 @@ func (s *registryFixture) valuesOf(topic, key string) (values []string) {
 	return values
 }
 
-// deadLetterRow runs a consumer of the library, without a registry, until it has given up on the row
-// with this id. It returns the dead letter's value.
+// deadLetterRow runs a consumer of the library, without a registry, until it has given up on the
+// row with this id. It returns the dead letter's value.
 func (s *registryFixture) deadLetterRow(id int) (value string) {
 	dead := s.topic + "-dead"
 	createTopic(s.t, s.brokers, dead)

@@ -300,8 +300,8 @@ func (c *mixedCluster) awaitOutput(parts ...string) {
 
 				for _, command := range []string{"status", "store list"} {
 					out, errs, _ := asking.command(c.t, strings.Fields(command)...)
-					if problem := missingText(command+" of "+cli+" on "+node,
-						oneLine(out+errs), parts...); problem != "" {
+					problem := missingText(command+" of "+cli+" on "+node, oneLine(out+errs), parts...)
+					if problem != "" {
 						return problem
 					}
 				}

@@ -136,9 +136,9 @@ func (s *damageFixture) remove(ids []string) {
 	}
 }
 
-// checkReportedAndRepaired checks what follows the deletion of a random fifth of the documents. damage
-// deletes them, and returns the time from which the store could notice that. It calls poll whenever
-// it has time to.
+// checkReportedAndRepaired checks what follows the deletion of a random fifth of the documents.
+// damage deletes them, and returns the time from which the store could notice that. It calls poll
+// whenever it has time to.
 func (s *damageFixture) checkReportedAndRepaired(how string, damage func(ids []string, poll func()) time.Time) {
 	s.t.Helper()
 	before := s.store()

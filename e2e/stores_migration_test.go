@@ -25,6 +25,7 @@ func storeMigrations() map[string]storeMigration {
 		return fmt.Sprintf("SELECT i.id, (SELECT CONCAT('n', %s) FROM %s j WHERE j.id = i.id) AS text FROM items i",
 			text, name)
 	}
+
 	return map[string]storeMigration{
 		"column": {
 			"postgres mysql mariadb",

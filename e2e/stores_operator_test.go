@@ -250,8 +250,8 @@ func (s *replicaFixture) awaitReindexBackfill() (found api.Backfill) {
 	return found
 }
 
-// renameAllAndAwait renames all products, and waits for the documents. There are no delay messages, so
-// while passes are throttled, a wrong write would stay.
+// renameAllAndAwait renames all products, and waits for the documents. There are no delay messages,
+// so while passes are throttled, a wrong write would stay.
 func (s *replicaFixture) renameAllAndAwait(name string) {
 	s.t.Helper()
 	s.db.exec("UPDATE products SET name = '" + name + "'")
@@ -260,7 +260,8 @@ func (s *replicaFixture) renameAllAndAwait(name string) {
 	eventually(s.t, time.Minute, func() string { return diffTexts(cachedTexts(s.t, s.cache, "p:", 1000), want) })
 }
 
-// renameAllUntilReplicaRejected makes bulk changes until a batch has tried the replica and refused it.
+// renameAllUntilReplicaRejected makes bulk changes until a batch has tried the replica and refused
+// it.
 func (s *replicaFixture) renameAllUntilReplicaRejected(why string) {
 	s.t.Helper()
 	round := 0

@@ -111,9 +111,9 @@ func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 	s.edit("stores:", stores)
 
 	s.edit("SELECT id, price", "SELECT id, misspelled")
-	if output := s.expectOutput(1, []string{"check"}); strings.Count(oneLine(output),
-		`"misspelled" does not exist`) != 1 {
-		t.Errorf("got\n%s\nwant the query's error once", output)
+	checked := s.expectOutput(1, []string{"check"})
+	if strings.Count(oneLine(checked), `"misspelled" does not exist`) != 1 {
+		t.Errorf("got\n%s\nwant the query's error once", checked)
 	}
 
 	s.edit("misspelled", "price")

@@ -80,8 +80,8 @@ func (s *replicaFixture) checkReplicaFinding(text string) {
 func (s *replicaFixture) rowsRead() int {
 	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] +
 		".global_status"
-	// A session reports its statistics when it ends, or after 10 idle seconds. So end the backfill's
-	// session too, or its rows may be counted during a later verification.
+	// A session reports its statistics when it ends, or after 10 idle seconds. So end the
+	// backfill's session too, or its rows may be counted during a later verification.
 	if s.flavour == "postgres" {
 		s.db.exec(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'
 			OR application_name LIKE 'kafkasync %' AND query LIKE '%FROM ONLY "public"."products"%'`)

@@ -39,8 +39,8 @@ func hostileSettings(flavour string) []string {
 		"tx_isolation = 'READ-UNCOMMITTED'", "max_recursive_iterations = 1")
 }
 
-// applyHostileSettings applies hostileSettings to all of kafkasync's sessions, and to none of the test's.
-// The server runs init_connect only for ordinary users.
+// applyHostileSettings applies hostileSettings to all of kafkasync's sessions, and to none of the
+// test's. The server runs init_connect only for ordinary users.
 func (db *tenantDB) applyHostileSettings() {
 	settings := hostileSettings(db.flavour)
 	if !db.mysql {

@@ -314,8 +314,8 @@ func (l *shapesFixture) dropAllStores() {
 	})
 }
 
-// checkNoPassNeeded checks that messages alone have kept the traced stores current, and that the status
-// tells them from the others.
+// checkNoPassNeeded checks that messages alone have kept the traced stores current, and that the
+// status tells them from the others.
 func (l *shapesFixture) checkNoPassNeeded(except ...string) {
 	l.t.Helper()
 	status, err := l.fullStatus(l.t.Context())

@@ -27,7 +27,8 @@ import (
 
 const shopSchema = `
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name TEXT NOT NULL);
-	CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT NOT NULL, price NUMERIC(14, 2), category_id BIGINT, tags TEXT[]);
+	CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT NOT NULL, price NUMERIC(14, 2),
+		category_id BIGINT, tags TEXT[]);
 	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL, sku TEXT NOT NULL);
 	CREATE INDEX ON variants (product_id);
 	CREATE INDEX ON products (category_id);
@@ -199,10 +200,7 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	// The settings map a decimal column as an integer, which is reported. A deleted alias is
 	// restored.
 	s.awaitStatusText(`maps the field "price" as integer`)
-	if problem := missingText("check", s.mustRun(t, "check"), "S16",
-		`maps the field "price" as integer`); problem != "" {
-		t.Error(problem)
-	}
+	checkContains(t, "check", s.mustRun(t, "check"), "S16", `maps the field "price" as integer`)
 
 	s.search.mustRequest(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
 	s.awaitEqual(shopQuery)

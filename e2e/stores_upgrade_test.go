@@ -140,8 +140,8 @@ func (w *storeCluster) reload(query string) {
 	}}, 150)
 }
 
-// awaitTracedTables waits until the stores follow exactly these tables, the pipeline captures no others, and
-// the index has no pass pending.
+// awaitTracedTables waits until the stores follow exactly these tables, the pipeline captures no
+// others, and the index has no pass pending.
 func (w *storeCluster) awaitTracedTables(tables ...string) {
 	w.t.Helper()
 	for i := range tables {

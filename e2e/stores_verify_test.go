@@ -10,11 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// checkVerifyFindsPlantedDifferences changes the targets behind the back of their stores. Call it before any
-// truncate, and without delay messages or background passes. The pass of a truncate can come again
-// after the status has shown none pending, and would repair the differences before they are
-// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of
-// the messages withholds its deletes.
+// checkVerifyFindsPlantedDifferences changes the targets behind the back of their stores. Call it
+// before any truncate, and without delay messages or background passes. The pass of a truncate can
+// come again after the status has shown none pending, and would repair the differences before they
+// are counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead
+// of the messages withholds its deletes.
 func (w *storeCluster) checkVerifyFindsPlantedDifferences() {
 	t := w.t
 	reconciled := false
@@ -51,8 +51,8 @@ func (w *storeCluster) checkVerifyFindsPlantedDifferences() {
 	w.awaitEqual("a repair")
 }
 
-// checkVerifyUnderLoad checks that a verification reports no difference for documents whose messages
-// are in flight.
+// checkVerifyUnderLoad checks that a verification reports no difference for documents whose
+// messages are in flight.
 func (w *storeCluster) checkVerifyUnderLoad() {
 	code, order, response := w.anyNode().post(w.t, "/api/stores/search/verify", "{}")
 	if code != http.StatusOK {

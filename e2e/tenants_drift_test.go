@@ -65,7 +65,8 @@ func (db *tenantDB) dropIndex(tenant, table, index string) {
 func (db *tenantDB) pricedDocuments(tenants ...string) tenantDocuments {
 	id := db.either("p.id::bigint", "p.id") // a prepared statement must keep its types
 	return db.documentsOf(`SELECT `+id+`, concat_ws('|', p.name, c.name, max(concat(x.currency))) FROM $.products p
-		JOIN $.categories c ON c.id = p.category_id JOIN $.prices x ON x.product_id = p.id GROUP BY p.id, p.name, c.name`,
+		JOIN $.categories c ON c.id = p.category_id JOIN $.prices x ON x.product_id = p.id
+		GROUP BY p.id, p.name, c.name`,
 		tenants...)
 }
 
@@ -254,7 +255,7 @@ func (r *driftRun) compare(step string) {
 	for id, d := range got {
 		isOwn := func(value string) bool { return strings.HasPrefix(value, d.Tenant) }
 		if !slicesx.All([]string{d.Name, d.Category, d.Currency}, isOwn) {
-			r.t.Fatalf("%s: document %s: got %v, want only its own tenant's values", step, id, d)
+			r.t.Fatalf("%s: a document holds another tenant's value: %s is %v", step, id, d)
 		}
 	}
 

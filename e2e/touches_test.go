@@ -49,6 +49,7 @@ const catalogueRules = `- match: %[1]s.products
 // changeCatalogue returns one random statement.
 func changeCatalogue(r *rand.Rand, n int) string {
 	const products, variants, categories = 200, 600, 10
+
 	switch r.IntN(14) {
 	case 0:
 		return fmt.Sprintf("UPDATE categories SET name = 'category %d' WHERE id = %d", n, r.IntN(categories))
