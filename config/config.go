@@ -81,8 +81,8 @@ type Pipeline struct {
 	Encoding route.Encoding
 	Backfill Backfill
 
-	// BackgroundShare limits background reconciliation (comparing documents with the database) to
-	// this fraction of the time, for all stores of the pipeline. Zero turns it off.
+	// BackgroundShare limits background passes to this fraction of the time, for all stores of the
+	// pipeline. Zero turns it off.
 	BackgroundShare float64
 	// StoreConnections is how many connections each store process may open for loading documents.
 	// Zero selects the default.

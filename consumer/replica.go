@@ -139,8 +139,8 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 	return all
 }
 
-// positionAfter returns the position with which a message that follows earlier makes AwaitReplica
-// wait for pos, without hiding a later position among them.
+// positionAfter returns the position for a message that is appended to earlier. With it,
+// AwaitReplica waits for pos, and also for any later position of the earlier messages.
 func positionAfter(earlier []kafkasync.Message, pos string) string {
 	server, _, isMySQL := strings.Cut(pos, ":")
 	domain, _, hasDomain := strings.Cut(pos, "-")

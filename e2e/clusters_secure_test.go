@@ -116,7 +116,7 @@ func (c securedStore) run(t *testing.T) {
 func (s *sandbox) awaitNewGeneration(t *testing.T, old string) (generation string) {
 	t.Helper()
 	s.awaitStores(t, "a complete load", func(stores []api.Store) bool {
-		if len(stores) != 1 || stores[0].State != api.StoreFollowing || stores[0].Filling != nil {
+		if len(stores) != 1 || stores[0].State != api.StoreFollowing || stores[0].Loading != nil {
 			return false
 		}
 		generation = stores[0].Generation

@@ -154,7 +154,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
+func TestEmbeddedBroker_LostDelayMessagesTriggerPass(t *testing.T) {
 	tier.Set(t, tier.Control)
 	t.Parallel()
 

@@ -252,7 +252,7 @@ func (e *embedFixture) checkProviderOutage() {
 
 	execute(e.t, e.database,
 		"UPDATE products SET name = CASE id WHEN 7 THEN '"+devembed.Poison+"' ELSE name || '?' END WHERE id <= 20")
-	e.awaitAll("a refused text", func(s *api.Store) bool { return len(s.Refused) == 1 && s.Refused[0].ID == "7" })
+	e.awaitAll("a refused text", func(s *api.Store) bool { return len(s.Rejected) == 1 && s.Rejected[0].ID == "7" })
 
 	execute(e.t, e.database, "UPDATE products SET name = 'harmless' WHERE id = 7")
 	e.checkTextsEmbedded("a refused text", 20)

@@ -287,7 +287,7 @@ func (s *migrationStatus) pendingWork(table string) string {
 		}
 	}
 
-	for _, u := range s.Pipelines[0].Uncovered {
+	for _, u := range s.Pipelines[0].Uncaptured {
 		if u.Table == table {
 			return "a table that is not captured: " + u.Why
 		}

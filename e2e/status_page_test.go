@@ -85,7 +85,7 @@ func startTroubledShop(t *testing.T) *sandbox {
 		func([]kafkasync.Message) {})
 
 	execute(t, database, "UPDATE products SET pieces = 0 WHERE id = 42")
-	node.awaitStores(t, "a rejected document", func(all []api.Store) bool { return len(all[0].Refused) == 1 })
+	node.awaitStores(t, "a rejected document", func(all []api.Store) bool { return len(all[0].Rejected) == 1 })
 
 	node.mustRun(t, "store", "pause", "prices")
 	execute(t, database, "UPDATE products SET price = 18 WHERE id <= 10")

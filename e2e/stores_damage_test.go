@@ -248,7 +248,7 @@ func TestDamage_IsNotReportedForChangesRejectionsOrReindex(t *testing.T) {
 	var first []api.Store
 	areChecked := func(all []api.Store) bool {
 		return len(all) == len(targets) && !slices.ContainsFunc(all, func(one api.Store) bool {
-			return one.State != api.StoreFollowing || len(one.Refused) == 0 || one.SpotChecks == nil ||
+			return one.State != api.StoreFollowing || len(one.Rejected) == 0 || one.SpotChecks == nil ||
 				one.SpotChecks.Sampled < 32
 		})
 	}

@@ -81,8 +81,8 @@ func diffTexts(got, want map[int64]string) string {
 }
 
 // The time bound is tested in simulated time:
-// TestBackgroundReconcile_RepairsAndReportsStaleDocuments.
-func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
+// TestBackgroundPass_RepairsAndReportsStaleDocuments.
+func TestBackgroundPass_RepairsUntrackedChanges(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
 

@@ -155,7 +155,7 @@ func (s *operatorFixture) checkPause() {
 		})
 	}
 
-	s.awaitStores(t, "a lag", func(all []api.Store) bool { return all[0].BehindSeconds > 3 })
+	s.awaitStores(t, "a lag", func(all []api.Store) bool { return all[0].LagSeconds > 3 })
 	if got := statements(); got != "" {
 		t.Errorf("got these statements during the pause, want none: %s", got)
 	}

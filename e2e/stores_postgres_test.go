@@ -45,7 +45,7 @@ func (w *storeCluster) addTableStores() storeFault {
 		if name == "table" {
 			url = sharePool(t, server, "postgres")
 		}
-		// The reconciliation after a crash must not delay the test.
+		// The pass after a crash must not delay the test.
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n"+
 			"  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
 			name, w.db.schema, indent(indent(storeQuery)), url)
@@ -187,7 +187,7 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 
 	execute(t, s.database, "ALTER TABLE search.products ADD CONSTRAINT cheap CHECK (price < 1000)",
 		"UPDATE products SET price = 1000 WHERE id = 7")
-	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return len(all[0].Refused) > 0 })
+	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return len(all[0].Rejected) > 0 })
 	if out, _, _ := s.command(t, "store", "list"); !strings.Contains(out, "cheap") { // the reason needs the token
 		t.Errorf("got\n%s\nwant the violated constraint", out)
 	}

@@ -59,6 +59,6 @@ func TestStores_KeepIndexInSyncWithUnionQueryAndPostgresTableInheritance(t *test
 	execute(t, s.database, "TRUNCATE ONLY articles")
 	s.awaitEqual(union)
 	s.mustRun(t, "store", "rebuild", "pages")
-	s.awaitStores(t, "no reindex", func(stores []api.Store) bool { return stores[1].Filling == nil })
+	s.awaitStores(t, "no reindex", func(stores []api.Store) bool { return stores[1].Loading == nil })
 	s.awaitEqual(union)
 }

@@ -137,7 +137,7 @@ func (s *sandbox) awaitFollowing(t testing.TB) {
 	t.Helper()
 	s.awaitStores(t, "all following, without rejected documents", func(stores []api.Store) bool {
 		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one api.Store) bool {
-			return one.State != api.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
+			return one.State != api.StoreFollowing || len(one.Rejected) > 0 || one.MoreRejected
 		})
 	})
 }
@@ -324,7 +324,7 @@ func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
 	s.run(shopQuery)
 
 	s.awaitStores(t, "a first document of the initial load", func(stores []api.Store) bool {
-		return stores[0].Filling != nil && stores[0].Documents > 0
+		return stores[0].Loading != nil && stores[0].Documents > 0
 	})
 
 	s.baseConfig = strings.Replace(s.baseConfig, "backfill_rate: 1", "backfill_rate: max", 1)

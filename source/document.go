@@ -185,7 +185,7 @@ type Documents interface {
 	// The callback may run more than once for a key, and the last call wins. It must not block,
 	// because the statement holds locks. If it fails, Load returns that error unchanged. Without
 	// keys, Load only prepares the statement, which validates the query.
-	Load(ctx context.Context, keys []string, onDocument func(i int, fields []Field, refused error) error) error
+	Load(ctx context.Context, keys []string, onDocument func(i int, fields []Field, rejected error) error) error
 	// Keys returns one page of the table's row keys, with at most the given number of keys. Rows of
 	// child tables are included if the query reads them. All pages together contain the key of
 	// every document.

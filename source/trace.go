@@ -75,7 +75,7 @@ type Trace struct {
 	// table name.
 	Children bool `json:"children,omitempty"`
 	// Volatile lists the reasons why documents can change without a WAL or binlog entry, such as
-	// "the query calls now()". Such a query needs regular reconciliation passes.
+	// "the query calls now()". Such a query needs regular passes.
 	Volatile []string `json:"volatile,omitempty"`
 	// Warnings are mistakes in the query that the database accepts, such as the key filter /*ids*/
 	// restricting the input of a window function.
@@ -235,8 +235,7 @@ type Lookup struct {
 	// another width. A row with NULL in one of them affects no document.
 	Direct bool `json:"direct,omitempty"`
 	// LacksOld is set if the WAL or binlog lacks the old value of a column in Inputs. The affected
-	// documents can then be found only for an insert. An update or a delete needs a reconciliation
-	// pass.
+	// documents can then be found only for an insert. An update or a delete needs a pass pass.
 	LacksOld bool `json:"lacks_old,omitempty"`
 	// Scans is set if this lookup scans a large table. The lookup then costs about as much for one
 	// changed row as for many.

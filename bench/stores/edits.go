@@ -110,7 +110,7 @@ func (t *trial) measureEditsInReindex(ctx context.Context) (err error) {
 
 	t.got[rebuildEdit], err = t.slowestEditUntil(ctx, func() (bool, error) {
 		store, err := t.Node.Store(ctx)
-		return store != nil && store.Filling == nil, err
+		return store != nil && store.Loading == nil, err
 	})
 	return err
 }

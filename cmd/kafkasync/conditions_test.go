@@ -17,12 +17,12 @@ import (
 // reindexingStore returns the leader's status of a store whose process reports one condition for the
 // live generation, and one for the next.
 func reindexingStore(name string, onLive, onNext condition.Kind) api.Store {
-	one := api.Store{Name: name, Pipeline: "shop", Table: "public.items", State: api.StoreFilling, Processes: 1}
+	one := api.Store{Name: name, Pipeline: "shop", Table: "public.items", State: api.StoreLoading, Processes: 1}
 	pair := condition.Set{conditiontest.New(name, onLive, "1"), conditiontest.New(name, onNext, "2")}
 
 	one.SetConditions(diagnosis.Conditions(&diagnosis.Facts{
 		Store:   &one,
-		Record:  &record.Record{Served: &record.Generation{Name: "1"}, Next: &record.Generation{Name: "2"}},
+		Record:  &record.Record{Live: &record.Generation{Name: "1"}, Next: &record.Generation{Name: "2"}},
 		Reports: record.Reports{{Conditions: pair}},
 	}))
 	return one

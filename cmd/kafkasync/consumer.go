@@ -238,15 +238,15 @@ func topicsOf(all []consumer.PartitionLag) []string {
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }
 
 // partitionLagJSON is the --json form of a partition's lag. Done is -1 if the consumer has
-// committed nothing. If the partition has no leader, Begin and End are -1. Behind is then 0, so
-// that it does not distort the total lag of the other partitions.
+// committed nothing. If the partition has no leader, Begin and End are -1. Lag is then 0, so that
+// it does not distort the total lag of the other partitions.
 type partitionLagJSON struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Begin     int64  `json:"begin"`
 	Done      int64  `json:"done"`
 	End       int64  `json:"end"`
-	Behind    int64  `json:"behind"`
+	Lag       int64  `json:"behind"`
 }
 
 func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.PartitionLag) error {

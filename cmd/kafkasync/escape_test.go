@@ -23,7 +23,7 @@ func TestOutput_EscapesControlCharactersInRowValues(t *testing.T) {
 			LastError: api.LastErrorOf(&kafkasync.Fault{What: row}),
 		}},
 		Stores: []api.Store{{
-			Name: "search", Refused: []record.Rejection{{ID: row, Why: row}, {ID: row, Why: row}},
+			Name: "search", Rejected: []record.Rejection{{ID: row, Why: row}, {ID: row, Why: row}},
 			Verification: &record.Verification{
 				ID:     1,
 				Began:  fixedNow(),
@@ -56,7 +56,7 @@ func TestOutput_EscapesControlCharactersInRowValues(t *testing.T) {
 
 	var stores []api.Store
 	got := runCommand(t.Context(), "store", "list", "--json", "-c", file)
-	if err := json.Unmarshal([]byte(got.stdout), &stores); err != nil || stores[0].Refused[0].ID != row {
+	if err := json.Unmarshal([]byte(got.stdout), &stores); err != nil || stores[0].Rejected[0].ID != row {
 		t.Errorf("got %s, %v, want the value unchanged in JSON", got.stdout, err)
 	}
 }

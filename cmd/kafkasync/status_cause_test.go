@@ -20,7 +20,7 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 			What: "publication p lacks " + table + ", and " + cause,
 			Fix:  "ALTER PUBLICATION p ADD TABLE " + table + ";",
 		}
-		shop.Uncovered = append(shop.Uncovered, api.NewUncapturedTable(table, fault))
+		shop.Uncaptured = append(shop.Uncaptured, api.NewUncapturedTable(table, fault))
 		tables = append(tables, api.StoreTable{
 			Name: table, Mode: api.TableReconciled, Reason: api.ReasonNotCaptured + ": " + fault.What,
 		})

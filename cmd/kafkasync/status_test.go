@@ -31,7 +31,7 @@ func unhealthyStatus() api.Status {
 			{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
 			{
 				ID: "bravo", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400",
-				Role: "follower", Behind: 3, Reachable: true,
+				Role: "follower", Lag: 3, Reachable: true,
 				LastError: lastError("its file does not mention public.t of pipeline shop, which is covered", "",
 					"start it with the file of the others"),
 			},
@@ -47,7 +47,7 @@ func unhealthyStatus() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered: []api.UncapturedTable{
+				Uncaptured: []api.UncapturedTable{
 					api.NewUncapturedTable("public.notes", &kafkasync.Fault{
 						What: "public.notes cannot be published: it has no primary key",
 						Fix:  "ALTER TABLE public.notes ADD PRIMARY KEY (id);",
@@ -240,7 +240,7 @@ func TestStatus_HeadlineSaysWhetherClusterHasQuorum(t *testing.T) {
 	nodes := func(roles ...string) (all []api.Node) {
 		for i, role := range roles {
 			role, away := strings.CutSuffix(role, " away")
-			all = append(all, api.Node{ID: string(rune('a' + i)), Role: role, Reachable: !away, Behind: uint64(i)})
+			all = append(all, api.Node{ID: string(rune('a' + i)), Role: role, Reachable: !away, Lag: uint64(i)})
 		}
 		return all
 	}

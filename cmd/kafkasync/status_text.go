@@ -245,7 +245,7 @@ func consumerTableRows(s *api.Status) [][]string {
 	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
 	worst, more := s.MostLaggingConsumers()
 	for i := range worst {
-		rows = append(rows, []string{worst[i].Group, human.WithCommas(worst[i].Behind), health.ConsumerState(&worst[i])})
+		rows = append(rows, []string{worst[i].Group, human.WithCommas(worst[i].Lag), health.ConsumerState(&worst[i])})
 	}
 	if more > 0 {
 		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists every consumer"})

@@ -54,13 +54,13 @@ func newStoreListCmd() *cobra.Command {
 // appendStores prints the stores as a table, and below it each store's current activities and
 // rejected documents.
 func appendStores(text *strings.Builder, stores []api.Store) {
-	const maxRefused = 10
+	const maxRejected = 10
 
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES", "STALE"}}
 	for i := range stores {
 		s := &stores[i]
 		rows = append(rows, []string{
-			s.Name, s.Table, s.Shown(), s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes), s.StaleText(),
+			s.Name, s.Table, s.Shown(), s.DocumentsText(), human.Seconds(s.LagSeconds), strconv.Itoa(s.Processes), s.StaleText(),
 		})
 	}
 	appendTableIfNotEmpty(text, rows)
@@ -72,7 +72,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
 		// Skip the first rejected document, which the list of problems already shows.
-		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] {
+		for _, r := range s.Rejected[min(1, len(s.Rejected)):min(maxRejected, len(s.Rejected))] {
 			lines = append(lines, fmt.Sprintf("Store %s also rejected document %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {

@@ -50,7 +50,7 @@ func TestStoreVerify_SuggestsNoRepairForRejectedDocuments(t *testing.T) {
 		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
 			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{{
-				Name: "search", Refused: []record.Rejection{{ID: "7", Why: "out of range"}},
+				Name: "search", Rejected: []record.Rejection{{ID: "7", Why: "out of range"}},
 				Verification: &record.Verification{
 					ID:     1,
 					Began:  fixedNow(),

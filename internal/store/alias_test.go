@@ -41,9 +41,9 @@ func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
 			{"b", "b", ""},
 			{"", "b", "b"}, // a rollback
 		} {
-			e.Record.Served.AdoptAlias, alias.holder = c.consent, c.holder
+			e.Record.Live.AdoptAlias, alias.holder = c.consent, c.holder
 			err := e.run(t.Context(), (&monitor{gen: e.generation}).checkAlias)
-			if left := e.Record.Served.AdoptAlias; alias.holder != c.want || left != "" {
+			if left := e.Record.Live.AdoptAlias; alias.holder != c.want || left != "" {
 				t.Errorf("step %d: got the holder %q and the consent %q, want %q and none",
 					i, alias.holder, left, c.want)
 			}

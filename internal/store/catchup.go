@@ -14,7 +14,7 @@ import (
 // the messages now in the topic, and makes the documents searchable. It then acknowledges the
 // request (record.Answer.CatchUp) to the leader.
 func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
+	if known != answer.Record.Live || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}
 
@@ -51,7 +51,7 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 // It does not refresh the index: acknowledged writes are durable, and on a busy search engine a
 // refresh may take longer than the shutdown can wait.
 func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
+	if known != answer.Record.Live || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
 		return nil
 	}
 	if err := gen.AwaitHandled(ctx); err != nil {

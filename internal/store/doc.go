@@ -19,7 +19,7 @@
 //  2. Created: the leader sets the consumer group's offsets, and starts a backfill.
 //  3. Backfilling: the leader waits until the backfill has published all rows.
 //  4. Sent: a process sweeps the documents whose rows no longer exist. It then points the alias at
-//     the new index, and the generation becomes Record.Served.
+//     the new index, and the generation becomes Record.Live.
 //
 // Stages 3 and 4 wait for an operator if the result would have less than half of the previous
 // documents. This is the delete guard.
@@ -31,7 +31,7 @@
 //     never cleared, and a reindex replaces the generation.
 //   - Resending: the embedded Kafka broker has restarted, and may have lost messages. The field is
 //     cleared once the index has recovered: see control/leader.
-//   - MoreRefused: over 100 documents were rejected. Only 100 are listed and retried. Once those
+//   - MoreRejected: over 100 documents were rejected. Only 100 are listed and retried. Once those
 //     succeed, a pass or a backfill loads all rows again, which clears the field.
 //   - Passes: a change has no Kafka message, so the whole target must be compared with the query.
 //     See package compare.

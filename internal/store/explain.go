@@ -69,7 +69,7 @@ func (s *Store) explain(ctx context.Context, request record.ExplainRequest) (rec
 	defer cancel()
 
 	state := &s.leader.CachedState().Record
-	known := cmp.Or(state.Served, state.Next)
+	known := cmp.Or(state.Live, state.Next)
 	if known == nil || known.Stage == record.Planned || known.Definition.Place != s.cfg.Definition.Place {
 		if request.Repair {
 			return record.Explanation{}, errors.New("the store has not been loaded yet, so there is nothing to repair")

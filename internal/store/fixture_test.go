@@ -25,7 +25,7 @@ type fixture struct {
 func newFixture(t *testing.T, rows int) *fixture {
 	r := &fixture{World: memtest.New(rows), t: t, barrier: func() {}}
 	s := New(Config{
-		Definition: r.Record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
+		Definition: r.Record.Live.Definition, Documents: func(source.Query) source.Documents { return r },
 		Target: target.Target{Writer: r, Reader: r}, Report: r.Report, Logger: slog.New(slog.DiscardHandler),
 	})
 
@@ -34,7 +34,7 @@ func newFixture(t *testing.T, rows int) *fixture {
 		r.barrier()
 		return nil
 	}
-	r.generation = newGeneration(s, r.Record.Served, func() {})
+	r.generation = newGeneration(s, r.Record.Live, func() {})
 	// Without partitions, a generation falls back to the barrier.
 	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
 	return r
@@ -51,5 +51,5 @@ func (r *fixture) run(ctx context.Context, do step) error {
 	if err != nil {
 		return err
 	}
-	return do(ctx, answer, answer.Record.Served)
+	return do(ctx, answer, answer.Record.Live)
 }

@@ -60,8 +60,8 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	}
 
 	// A write-only target is reconciled by resending all rows and then sweeping the documents that
-	// were not resent. Postpone the sweep while the reconciliation runs, or while a mass delete
-	// awaits approval.
+	// were not resent. Postpone the sweep while the pass runs, or while a mass delete awaits
+	// approval.
 	//
 	// The exception is recovery from a restart of the embedded broker (known.Resending):
 	// reconciliation waits for the recovery, which waits for the sweep, so postponing the sweep
@@ -123,7 +123,7 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 		// Skip the sweep. Either a reindex has replaced this generation, or the leader is resending
 		// all rows to retry rejected documents, and another sweep will follow.
 		return nil
-	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
+	case known.MoreRejected && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
@@ -143,7 +143,7 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		return nil
 	}
 
-	next, former := answer.Record.Next, answer.Record.Served
+	next, former := answer.Record.Next, answer.Record.Live
 	if err := f.gen.checkMark(ctx, answer, next); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		}
 	}
 
-	if err := f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: f.gen.loader.Work()}); err != nil {
+	if err := f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Live: true, LoadWork: f.gen.loader.Work()}); err != nil {
 		return err
 	}
 	f.gen.log.InfoContext(ctx, "the store is fully loaded", "table", f.gen.def.Table, "fill", f.gen.name)
@@ -226,7 +226,7 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 
 // retryRejectedDocuments reloads and rewrites the rejected documents every retryInterval.
 func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
+	if len(known.Rejected) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
 		return f.retryFailingDocuments(ctx, known)
 	}
 	if err := f.gen.rewriteDocuments(ctx, slices.Sorted(maps.Keys(known.Rejections()))); err != nil {

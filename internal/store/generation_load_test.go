@@ -27,7 +27,7 @@ func TestSwitch_ToleratesOneRejectionInThousand(t *testing.T) {
 	}
 
 	sound := &record.Generation{}
-	approved := &record.Generation{MoreRefused: true}
+	approved := &record.Generation{MoreRejected: true}
 
 	for name, test := range map[string]struct {
 		former    *record.Generation

@@ -149,7 +149,7 @@ type mappingCheck struct {
 // query.
 func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	last := m.gen.mapping.Load()
-	if m.gen.target.Mapper == nil || known != answer.Record.Served || m.gen.def.Hash != m.gen.store.cfg.Definition.Hash ||
+	if m.gen.target.Mapper == nil || known != answer.Record.Live || m.gen.def.Hash != m.gen.store.cfg.Definition.Hash ||
 		m.gen.store.whyQueryMustNotRun(m.gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
 		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
@@ -170,7 +170,7 @@ func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answ
 // checkAlias detects that applications no longer see the live generation, such as after
 // its alias was deleted or moved. It takes an alias from another index once an operator consents.
 func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if m.gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
+	if m.gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Live {
 		m.gen.aliasConflict.Store(nil)
 		return nil
 	}

@@ -50,14 +50,14 @@ func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{
 		InCharge: true,
-		Record:   record.Record{Served: e.Record.Served, Next: &record.Generation{Name: "next"}},
+		Record:   record.Record{Live: e.Record.Live, Next: &record.Generation{Name: "next"}},
 	}
 
 	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for an index that is not live, want no error", err)
 	}
 
-	err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Served)
+	err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Live)
 	if !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the live index", err, e.watched)
 	}
@@ -111,8 +111,8 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := New(Config{Siblings: make([]string, test.stores)})
 				s.targetOK, s.queryErr = true, nil
-				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
-				s.leader.answer.Store(&record.Answer{Record: record.Record{Served: served}})
+				live := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
+				s.leader.answer.Store(&record.Answer{Record: record.Record{Live: live}})
 
 				var status record.Report
 				s.populateStatusReport(&status)

@@ -82,12 +82,12 @@ func (s *Store) addSpotCheckLocked(r *record.Report) {
 	}
 	r.SpotCheck = &record.SpotCheck{}
 
-	served := s.leader.CachedState().Record.Served
-	if served == nil || s.generations[served.Name] == nil {
+	live := s.leader.CachedState().Record.Live
+	if live == nil || s.generations[live.Name] == nil {
 		return
 	}
 
-	status, checkedAt := s.generations[served.Name].spots.Status()
+	status, checkedAt := s.generations[live.Name].spots.Status()
 	r.SpotCheck = &status
 	if !checkedAt.IsZero() {
 		r.SpotChecked = checkedAt.Add(s.leader.clock.Offset())

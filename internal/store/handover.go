@@ -92,7 +92,7 @@ func (h *handover) isStalled() bool {
 
 	blocked := r.Conditions.Stopper() != nil
 	for _, p := range r.Generations {
-		blocked = blocked || p.Behind > stalledAfter
+		blocked = blocked || p.Lag > stalledAfter
 	}
 
 	previous := h.written

@@ -44,15 +44,15 @@ func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Ans
 	// Keep only the generations that conflict with this store. Once the target has a live
 	// generation, ignore other stores' generations that are not live. Otherwise, after a takeover
 	// with 'store adopt', the previous owner's leftover generation would block every reindex.
-	established := known.Served != nil || slices.ContainsFunc(claims, func(c target.Ownership) bool { return c.Served })
+	established := known.Live != nil || slices.ContainsFunc(claims, func(c target.Ownership) bool { return c.Live })
 	return slices.DeleteFunc(claims, func(c target.Ownership) bool {
 		if c.Generation == "" { // rows without metadata; ours if the store has a live generation
-			return known.Served != nil
+			return known.Live != nil
 		}
 		if c.Owner == (target.Owner{}) {
-			return !c.Served || known.Generation(c.Generation) != nil || slices.Contains(known.Retired, c.Generation)
+			return !c.Live || known.Generation(c.Generation) != nil || slices.Contains(known.Retired, c.Generation)
 		}
-		return c.Owner == own || !c.Served && established && !c.Owner.Ephemeral
+		return c.Owner == own || !c.Live && established && !c.Owner.Ephemeral
 	}), err
 }
 
@@ -96,7 +96,7 @@ func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer
 		return target.ErrDataLost
 	}
 
-	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c target.Ownership) bool { return c.Served }))
+	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c target.Ownership) bool { return c.Live }))
 	return f.gen.target.Marker.Create(ctx, f.gen.name, f.gen.store.ownerIdentity(answer))
 }
 
@@ -108,7 +108,7 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 		return err
 	}
 
-	foreign = slices.DeleteFunc(foreign, func(c target.Ownership) bool { return !c.Served })
+	foreign = slices.DeleteFunc(foreign, func(c target.Ownership) bool { return !c.Live })
 	if err := f.gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 	// loading and live return a claim on index 1.
 	loading := func(owner target.Owner) target.Ownership { return target.Ownership{Generation: "1", Owner: owner} }
 	live := func(owner target.Owner) target.Ownership {
-		return target.Ownership{Generation: "1", Owner: owner, Served: true}
+		return target.Ownership{Generation: "1", Owner: owner, Live: true}
 	}
 
 	for name, c := range map[string]struct {
@@ -73,14 +73,14 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 		"dropped and added again":   {claim: live(ours("search")), want: created},
 		"renamed":                   {claim: live(ours("old")), want: created},
 		"another store of the file": {claim: live(ours("archive"))},
-		"unmarked, in the record":   {claim: target.Ownership{Generation: "4", Served: true}, want: created},
+		"unmarked, in the record":   {claim: target.Ownership{Generation: "4", Live: true}, want: created},
 		"unmarked, unknown":         {claim: live(target.Owner{})},
 		"another installation":      {claim: live(other)},
 		"its initial load":          {claim: loading(other)},
 		"adopted":                   {live(other), func(a *record.Answer) { a.TakeOver = true }, created},
 		"rebuilt, not adopted":      {live(other), func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
 		"left behind by a takeover": {
-			loading(other), func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created,
+			loading(other), func(a *record.Answer) { a.Record.Live = &record.Generation{} }, created,
 		},
 		"under an old leader":    {live(other), func(a *record.Answer) { a.Installation = "" }, created},
 		"an ephemeral run":       {claim: live(ephemeral), want: created},
@@ -102,7 +102,7 @@ func isForeign(err error) bool { return condition.Of("", err).OfKind(condition.F
 
 // foreignClaim is another installation's claim on a live index.
 func foreignClaim(generation string) target.Ownership {
-	return target.Ownership{Generation: generation, Owner: target.Owner{Installation: "theirs"}, Served: true}
+	return target.Ownership{Generation: generation, Owner: target.Owner{Installation: "theirs"}, Live: true}
 }
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {

@@ -78,7 +78,7 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	// the same definition. The stores are checked one at a time, so after a restart that wait can
 	// take seconds. With the embedded broker, no other process can apply changes meanwhile.
 	known := &s.leader.CachedState().Record
-	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
+	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Live != nil && known.Live.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
 	}
 	return s.queryErr
@@ -106,7 +106,7 @@ type analyzer struct {
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s := a.gen.store
 	age := time.Since(a.analyzedAt)
-	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
+	awaited := known == answer.Record.Live && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !known.Tenants.AwaitsCensus()
 	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && settled) {
 		return nil

@@ -166,7 +166,7 @@ func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer
 
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", a.gen.name)
-	return s.leader.Send(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})
+	return s.leader.Send(ctx, record.Event{Generation: a.gen.name, NextQuery: own.Hash})
 }
 
 // countDocuments counts the documents that d's query returns, up to about stopAt.

@@ -46,7 +46,7 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 				r.Record.Rows = 3000
 				s.targetOK = true
 				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
-				r.Record.Served.Definition.Hash = "former"
+				r.Record.Live.Definition.Hash = "former"
 				s.cfg.Documents = func(q source.Query) source.Documents {
 					return map[string]*fixture{"": r, "new": changed}[q.SQL]
 				}
@@ -100,8 +100,8 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 		step := func(want string) {
 			t.Helper()
 			err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery)
-			if err != nil || r.Record.Served.Definition.Query != want {
-				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.Record.Served, want)
+			if err != nil || r.Record.Live.Definition.Query != want {
+				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.Record.Live, want)
 			}
 		}
 

@@ -156,7 +156,7 @@ func (s *Store) RecordConfigReload(storeNames []string) {
 func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
 	lastHeartbeat = time.Now()
 	pause := record.ReportEvery
-	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
+	if r := &last.Record; r.Live == nil || r.Next != nil || r.Live.Stage == record.Created {
 		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportIntervalPerStore
 		pause = min(max(loadReportInterval, perStore), record.ReportEvery)
 	}
@@ -195,10 +195,10 @@ func (s *Store) awaitLeaderStateChange(ctx context.Context, revision int64, paus
 // and unchanged, and no load, reconciliation or other work is waiting for the leader's next
 // response.
 func (s *Store) isIdle(last *record.Answer) bool {
-	if !last.IsStoreIdle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
+	if !last.IsStoreIdle() || last.Record.Live.Definition.Hash != s.cfg.Definition.Hash {
 		return false
 	}
-	if !last.Record.Served.Definition.Tenants.Equal(s.cfg.Definition.Tenants) {
+	if !last.Record.Live.Definition.Tenants.Equal(s.cfg.Definition.Tenants) {
 		return false
 	}
 

@@ -10,13 +10,13 @@ import (
 // updatesLocked reports whether this process applies changes to the live generation. consumerErrs
 // holds the errors of the generations' consumers, by name. The caller holds s.mu.
 func (s *Store) updatesLocked(consumerErrs map[string]error) record.Updates {
-	served := s.leader.CachedState().Record.Served
-	if served == nil {
+	known := s.leader.CachedState().Record.Live
+	if known == nil {
 		return ""
 	}
 
-	live := s.generations[served.Name]
-	if live == nil || consumerErrs[served.Name] != nil {
+	live := s.generations[known.Name]
+	if live == nil || consumerErrs[known.Name] != nil {
 		return record.UpdatesStopped
 	}
 	if live.def.Query == s.cfg.Definition.Query && s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed) {
@@ -27,7 +27,7 @@ func (s *Store) updatesLocked(consumerErrs map[string]error) record.Updates {
 	// tasks without a generation check the definition in the config file.
 	changed := live.def.Hash != s.cfg.Definition.Hash
 	for task, err := range s.lastErrors {
-		concernsLive := task.generation == served.Name || !changed && (task.name == probeTask || task.name == queryTask)
+		concernsLive := task.generation == known.Name || !changed && (task.name == probeTask || task.name == queryTask)
 		if concernsLive && condition.Of("", err).OfKind(condition.HeldSwitch) == nil {
 			return ""
 		}

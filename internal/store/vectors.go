@@ -120,7 +120,7 @@ func (v *vectorizer) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error)
 	if len(v.embeddingSettings()) == 0 {
 		return false, nil
 	}
-	if v.pendingVectors.Load() > int64(len(known.Refused)) {
+	if v.pendingVectors.Load() > int64(len(known.Rejected)) {
 		return true, nil
 	}
 
@@ -211,7 +211,7 @@ const costSampleRows = 100
 func (v *vectorizer) announceCost(ctx context.Context, known *record.Record) error {
 	embeds := v.embeddingSettings()
 	gen := v.gen
-	if len(embeds) == 0 || known.Served == nil && len(known.Embedding.Probes) == 0 {
+	if len(embeds) == 0 || known.Live == nil && len(known.Embedding.Probes) == 0 {
 		return nil
 	}
 

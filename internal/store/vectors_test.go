@@ -62,7 +62,7 @@ func TestPendingVectors_AwaitBacklogOnlyForNewVersion(t *testing.T) {
 		s.cfg.Target.Reader = dest
 		s.cfg.Target.Embedder = dest
 		s.cfg.Definition.Embeds = []record.Embed{{}}
-		gen := newGeneration(s, r.Record.Served, func() {})
+		gen := newGeneration(s, r.Record.Live, func() {})
 		gen.vectors.pendingVectors.Store(5000)
 
 		err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent})
@@ -86,7 +86,7 @@ func (p pendingIDs) ListDocsAwaitingEmbedding(_ context.Context, _ string, limit
 
 func TestPendingVectors_OfFailingTenantHoldUpNoOthers(t *testing.T) {
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
-		r.Record.Served.Tenants.Failing = []string{"a"}
+		r.Record.Live.Tenants.Failing = []string{"a"}
 		r.nextReport()
 
 		dest := &pendingIDs{pendingVectors: pendingVectors{fixture: r}}
@@ -99,7 +99,7 @@ func TestPendingVectors_OfFailingTenantHoldUpNoOthers(t *testing.T) {
 		s.cfg.Target.Reader = dest
 		s.cfg.Target.Embedder = dest
 		s.cfg.Definition.Embeds = []record.Embed{{}}
-		v := newGeneration(s, r.Record.Served, func() {}).vectors
+		v := newGeneration(s, r.Record.Live, func() {}).vectors
 
 		ids, err := v.listDocsAwaitingEmbedding(t.Context(), 1000)
 		if err != nil || !slices.Equal(ids, dest.ids[2000:]) || v.pendingVectors.Load() != 1 {

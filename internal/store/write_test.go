@@ -215,14 +215,14 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
 	want := "[{2 several rows} {3 ugly} " +
 		"{4 kafkasync cannot process the document because of a bug: index out of range}]"
-	if got := fmt.Sprint(s.record.Next.Refused); got != want {
+	if got := fmt.Sprint(s.record.Next.Rejected); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 
 	s.rows["2"] = "two"
 	delete(s.rows, "3")
 	s.handle(t, batch...)
-	if got := s.record.Next.Refused; len(got) != 1 || got[0].ID != "4" {
+	if got := s.record.Next.Rejected; len(got) != 1 || got[0].ID != "4" {
 		t.Errorf("got %v, want only 4 still rejected", got)
 	}
 }
@@ -242,7 +242,7 @@ func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 
 		s.leaderErr = nil
 		s.handle(t, m)
-		if gen := s.record.Next; gen.Sweep != m.Sweep || len(gen.Refused) == 0 == (m.Sweep == 0) {
+		if gen := s.record.Next; gen.Sweep != m.Sweep || len(gen.Rejected) == 0 == (m.Sweep == 0) {
 			t.Errorf("%s: got %+v, want the sweep or the rejection recorded", name, gen)
 		}
 	}
@@ -296,7 +296,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 		s.rows["999"] = "ugly"
 
 		s.handle(t, batch...)
-		if rejected := s.record.Next.Refused; len(s.docs) != 992 || len(rejected) != 8 {
+		if rejected := s.record.Next.Rejected; len(s.docs) != 992 || len(rejected) != 8 {
 			t.Fatalf("got %d documents and the rejections %v, want all but seven slow ones and an ugly one",
 				len(s.docs), rejected)
 		}
@@ -329,13 +329,13 @@ func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	}
 
 	// The leader does this when it resends the rows.
-	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
+	s.record.Next.MoreRejected, s.record.Next.Swept = false, 10
 	err = (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20)
 	if err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want all of them kept until they are resent", err, len(s.docs))
 	}
 
-	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
+	s.record.Next.MoreRejected, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
 	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
 		t.Errorf("got %v and %d documents in a reindex that an operator has ordered, want none", err, len(s.docs))
 	}
@@ -415,9 +415,9 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@20`)
 }
 
-func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
+func TestPass_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	s := newWriteFixture(nil)
-	s.record.Next.Passes.Current = &record.ReconciliationRun{Request: record.Request{Pos: "0/1", Xid: 7}}
+	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
 
 	s.handle(t, message("1", 'r', 1))
 	if want := []source.Commit{{Pos: "0/1", Xid: 7}}; !slices.Equal(s.awaited, want) {
@@ -425,16 +425,16 @@ func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	}
 }
 
-func TestSweep_WaitsForRunningReconciliation(t *testing.T) {
+func TestSweep_WaitsForRunningPass(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
-		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
-		gen := s.record.Served
+		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Live: true}, time.Now())
+		gen := s.record.Live
 		gen.Stage = record.Sent
 		gen.Sweep = 5
 		gen.Resending = resending
-		gen.Passes.Current = &record.ReconciliationRun{ID: 1}
+		gen.Passes.Current = &record.Pass{ID: 1}
 
 		err := (&filler{gen: s.generation}).sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen)
 		if err != nil || gen.Swept != want {

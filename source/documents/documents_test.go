@@ -430,9 +430,9 @@ func BenchmarkLoad(b *testing.B) {
 				b.Run(strconv.Itoa(n), func(b *testing.B) {
 					b.ReportAllocs()
 					var text []byte
-					encode := func(_ int, fields []source.Field, refused error) (err error) {
+					encode := func(_ int, fields []source.Field, rejected error) (err error) {
 						text, err = route.AppendDocument(text[:0], fields, route.Encoding{}, nil)
-						return errors.Join(refused, err)
+						return errors.Join(rejected, err)
 					}
 
 					for from := 0; b.Loop(); from = (from + n) % products {

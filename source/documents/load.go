@@ -197,7 +197,7 @@ type load[C Conn] struct {
 }
 
 // Load implements source.Documents.
-func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int, fields []source.Field, refused error) error) error {
+func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int, fields []source.Field, rejected error) error) error {
 	spelling, err := d.keyCodec()
 	if err != nil {
 		return err
@@ -377,9 +377,9 @@ func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, 
 
 // emitDocument passes a document to the callback l.each. After the callback has failed, the
 // remaining rows are read and discarded, which keeps the connection usable.
-func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
+func (l *load[C]) emitDocument(i int, fields []source.Field, rejected error) {
 	if l.callbackErr == nil {
-		l.callbackErr = l.each(i, fields, refused)
+		l.callbackErr = l.each(i, fields, rejected)
 	}
 }
 

@@ -76,20 +76,20 @@ func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 }
 
 // count loads the keys from 0 to n-1.
-func count(ctx context.Context, d source.Documents, n int) (found, refused int, err error) {
+func count(ctx context.Context, d source.Documents, n int) (found, rejected int, err error) {
 	keys := make([]string, n)
 	for i := range keys {
 		keys[i] = strconv.Itoa(i)
 	}
 	err = d.Load(ctx, keys, func(_ int, _ []source.Field, why error) error {
 		if why != nil {
-			refused++
+			rejected++
 		} else {
 			found++
 		}
 		return nil
 	})
-	return found, refused, err
+	return found, rejected, err
 }
 
 // slowStatement returns a fake statement that takes a fixed time per key.
@@ -151,10 +151,10 @@ func TestLoad_FailsAfterConsecutiveTimeouts(t *testing.T) {
 		timeouts := 0
 		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{})
 
-		_, refused, err := count(t.Context(), d, 1000)
-		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlowKeysInARow {
+		_, rejected, err := count(t.Context(), d, 1000)
+		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || rejected >= maxSlowKeysInARow {
 			t.Errorf("got %v after %d timeouts and %d rejected documents, want a Fault after a few",
-				err, timeouts, refused)
+				err, timeouts, rejected)
 		}
 	})
 }

@@ -100,8 +100,8 @@ func newPlannedDatabase(t *testing.T, ordinary, indexed time.Duration) (*planned
 func loadBatches(t *testing.T, d source.Documents, batches, keys int) {
 	t.Helper()
 	for range batches {
-		if found, refused, err := count(t.Context(), d, keys); found < keys || refused > 0 || err != nil {
-			t.Errorf("got %d documents, %d rejections and %v, want %d documents", found, refused, err, keys)
+		if found, rejected, err := count(t.Context(), d, keys); found < keys || rejected > 0 || err != nil {
+			t.Errorf("got %d documents, %d rejections and %v, want %d documents", found, rejected, err, keys)
 		}
 	}
 }

@@ -63,7 +63,7 @@ func (l *load[C]) probeRanges(ctx context.Context) error {
 
 	each := l.each
 	l.keys = keys
-	l.each = func(i int, fields []source.Field, refused error) error { return each(indexes[i], fields, refused) }
+	l.each = func(i int, fields []source.Field, rejected error) error { return each(indexes[i], fields, rejected) }
 	return nil
 }
 

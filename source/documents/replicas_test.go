@@ -213,9 +213,9 @@ func (p replicaPair) checkGuarded(t *testing.T, d source.Documents, commits []so
 
 	var loaded, found string
 	loadErr := source.IfVisible(d, commits, func(d source.Documents) error {
-		return d.Load(t.Context(), []string{"1"}, func(_ int, fields []source.Field, refused error) error {
+		return d.Load(t.Context(), []string{"1"}, func(_ int, fields []source.Field, rejected error) error {
 			loaded = string(fields[1].Value.Bytes)
-			return refused
+			return rejected
 		})
 	})
 

@@ -135,11 +135,11 @@ func load(ctx context.Context, d source.Documents, keys ...string) ([]string, er
 	for i := range all {
 		all[i] = "none"
 	}
-	return all, d.Load(ctx, keys, func(i int, fields []source.Field, refused error) error {
+	return all, d.Load(ctx, keys, func(i int, fields []source.Field, rejected error) error {
 		text, err := route.AppendDocument(nil, fields, route.Encoding{}, nil)
 		all[i] = strings.NewReplacer(`": `, `":`, `, `, `,`).Replace(string(text))
-		if refused != nil {
-			all[i] = fmt.Sprintf("refused: %v", refused)
+		if rejected != nil {
+			all[i] = fmt.Sprintf("refused: %v", rejected)
 		}
 		return err
 	})
@@ -167,8 +167,8 @@ func checkDocuments(t *testing.T, d source.Documents, keysAndDocuments ...string
 
 	for i, got := range all {
 		want := keysAndDocuments[2*i+1]
-		why, refused := strings.CutPrefix(want, "refused: ")
-		if got != want && (!refused || !strings.HasPrefix(got, "refused: ") || !strings.Contains(got, why)) {
+		why, rejected := strings.CutPrefix(want, "refused: ")
+		if got != want && (!rejected || !strings.HasPrefix(got, "refused: ") || !strings.Contains(got, why)) {
 			t.Errorf("key %s: got %.300s, want %.300s", keys[i], got, want)
 		}
 	}

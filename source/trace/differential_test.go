@@ -27,8 +27,7 @@ type simulatedStore struct {
 	pending [][]change        // batches whose lookups have not run yet
 }
 
-// tally counts the changed and the loaded documents of the batches that needed no reconciliation
-// pass.
+// tally counts the changed and the loaded documents of the batches that needed no pass pass.
 type tally struct{ changed, loaded int }
 
 // follow handles a batch of changes. If late is set, the batch's lookups are delayed until after

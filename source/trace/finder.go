@@ -116,8 +116,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 		case err == nil:
 			rows = rows[n:]
 		case isSlow(err) && n > 1 && maxRows == maxBatchRows:
-			// Shrink the batch only once. If such small batches also time out, comparing all
-			// documents with the database (a reconciliation pass) is cheaper.
+			// Shrink the batch only once. If such small batches also time out, a pass is cheaper.
 			maxRows = max(1, n/16)
 		default:
 			return err

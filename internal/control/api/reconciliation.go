@@ -7,10 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Reconciliation is the status of a store's reconciliations. A reconciliation compares all
-// documents with the query, and so also applies changes that produce no Kafka message.
+// Reconciliation is the status of a store's passes. A pass compares all documents with the query,
+// and so also applies changes that produce no Kafka message.
 type Reconciliation struct {
-	Regular string `json:"regular"` // why reconciliations repeat; "" if they run only on request
+	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
 	Pending string `json:"pending"` // why a requested one is running or due; "" if none is
 	// AgeSeconds is the time since the last complete comparison with the query started. Every
 	// database change from before that start has reached the documents. It is -1 until the first
@@ -33,14 +33,14 @@ type Reconciliation struct {
 
 // NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
 // returns nil if the index needs no such comparison and has never completed one.
-func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.ReasonForRequestedRun() == "" && p.Last == nil && p.DeletesAwaitingApproval() == 0 {
+func NewReconciliationStatus(p *record.Passes, now time.Time) *Reconciliation {
+	if p.Regular == "" && p.ReasonForRequested() == "" && p.Last == nil && p.DeletesAwaitingApproval() == 0 {
 		return nil
 	}
 
 	r := &Reconciliation{
 		Regular:     p.Regular,
-		Pending:     p.ReasonForRequestedRun(),
+		Pending:     p.ReasonForRequested(),
 		AgeSeconds:  -1,
 		HeldDeletes: p.DeletesAwaitingApproval(),
 		HeldTenants: p.TenantsAwaitingApproval(),

@@ -50,7 +50,7 @@ type Cluster struct {
 // or reports an error. Only then does the status show the cluster ID and Raft details.
 func (c Cluster) Troubled() bool {
 	const farBehind = 1000 // Raft entries; a healthy node lags by a few at most
-	return c.Leader == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Error != "" || !n.Reachable || n.Behind >= farBehind })
+	return c.Leader == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Error != "" || !n.Reachable || n.Lag >= farBehind })
 }
 
 // Node is a member of the cluster.
@@ -62,7 +62,7 @@ type Node struct {
 	// does not vote yet) or awaited (was added but has not joined yet).
 	Role string `json:"role"`
 	// committed Raft entries that the node has not applied; a lower bound if there is no leader
-	Behind    uint64 `json:"behind"`
+	Lag       uint64 `json:"behind"`
 	Reachable bool   `json:"reachable"`
 	// PendingConfig lists the changes to the node's config file that need a reload or a restart.
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
@@ -99,8 +99,8 @@ type Pipeline struct {
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 
-	// Uncovered lists tables whose changes may be missing although a rule captures them.
-	Uncovered []UncapturedTable `json:"uncovered"`
+	// Uncaptured lists tables whose changes may be missing although a rule captures them.
+	Uncaptured []UncapturedTable `json:"uncovered"`
 	// RefusedSchemas lists the tables that are still encoded with an old schema because the
 	// registry rejects the new one; absent if there are none.
 	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
@@ -242,7 +242,7 @@ func (g *Gap) SuggestedRemedy() string {
 type Consumer struct {
 	Group   string          `json:"group"`
 	Running bool            `json:"running"` // whether it has members
-	Behind  int64           `json:"behind"`  // unprocessed messages in all topics
+	Lag     int64           `json:"behind"`  // unprocessed messages in all topics
 	Topics  []ConsumerTopic `json:"topics"`
 	// IdleSeconds is how long the group has lagged in some partition without progress; 0 if it is
 	// advancing or caught up in all of them.
@@ -259,14 +259,14 @@ func (s *Status) MostLaggingConsumers() (worst []Consumer, more int) {
 		return s.Consumers, 0
 	}
 	worst = slices.Clone(s.Consumers)
-	slices.SortStableFunc(worst, func(a, b Consumer) int { return cmp.Compare(b.Behind, a.Behind) })
+	slices.SortStableFunc(worst, func(a, b Consumer) int { return cmp.Compare(b.Lag, a.Lag) })
 	return worst[:maxListed], len(worst) - maxListed
 }
 
 // ConsumerTopic is a consumer's lag in one topic.
 type ConsumerTopic struct {
-	Topic  string `json:"topic"`
-	Behind int64  `json:"behind"`
+	Topic string `json:"topic"`
+	Lag   int64  `json:"behind"`
 }
 
 // plainStatus is Status without its JSON methods, which would otherwise call themselves.
@@ -295,7 +295,7 @@ func (s Status) MarshalJSON() ([]byte, error) {
 	s.Pipelines = []Pipeline{}
 	for _, p := range all {
 		p.Tables = EmptyIfNil(p.Tables)
-		p.Uncovered = EmptyIfNil(p.Uncovered)
+		p.Uncaptured = EmptyIfNil(p.Uncaptured)
 		if p.Removed {
 			removed = append(removed, p)
 		} else {

@@ -33,8 +33,8 @@ type Store struct {
 	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent
 	// while it is not known.
 	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
-	// BehindSeconds is the age of the oldest unapplied message; -1 if unknown.
-	BehindSeconds float64 `json:"behind_seconds"`
+	// LagSeconds is the age of the oldest unapplied message; -1 if unknown.
+	LagSeconds float64 `json:"behind_seconds"`
 	// StaleSeconds is the age of the oldest commit that the documents may lack, wherever that
 	// commit waits; -1 if unknown. StaleStage says where, and is "" if nothing waits. A healthy
 	// store stays within StaleBoundSeconds, which work that is postponed on purpose raises.
@@ -51,14 +51,14 @@ type Store struct {
 	Updates record.Updates `json:"updates,omitempty"`
 	// Query built the live documents. It is absent for a store without one, and without a token.
 	Query string `json:"query,omitempty"`
-	// Filling is the initial load or reindex in progress; null if there is none.
-	Filling *StoreLoadProgress `json:"filling"`
+	// Loading is the initial load or reindex in progress; null if there is none.
+	Loading *StoreLoadProgress `json:"filling"`
 	// LoadedAt is when the live generation became complete; absent if unknown.
 	LoadedAt time.Time `json:"loaded_at,omitzero"`
-	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
+	// Rejected lists rejected documents, which are missing or stale in the target; MoreRejected is
 	// set if the list is incomplete.
-	Refused     []record.Rejection `json:"refused"`
-	MoreRefused bool               `json:"more_refused"`
+	Rejected     []record.Rejection `json:"refused"`
+	MoreRejected bool               `json:"more_refused"`
 	// Warnings describe the database changes that do not reach the documents.
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
@@ -141,7 +141,7 @@ func (t *StoreTable) NameWithMaxLag() string {
 	}
 
 	// Do not say "no delay" here. No change is pending now, but the next change to this table will
-	// have to wait for a reconciliation.
+	// have to wait for a pass.
 	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
 		return t.Name + " (changes wait for a reconciliation pass)"
 	}
@@ -152,7 +152,7 @@ func (t *StoreTable) NameWithMaxLag() string {
 }
 
 // ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
-// Uncovered. The cause follows, after a colon. The reason of a pass stores it, so its wording is a
+// Uncaptured. The cause follows, after a colon. The reason of a pass stores it, so its wording is a
 // released format.
 const ReasonNotCaptured = "the table is not captured"
 
@@ -166,7 +166,7 @@ const (
 const (
 	StoreStarting = "starting" // no process has reported yet
 	// an initial load or reindex is running; the previous index, if any, is kept up to date
-	StoreFilling   = "filling"
+	StoreLoading   = "filling"
 	StoreFollowing = "following" // fully loaded, and applying changes
 	StoreWaiting   = "waiting"   // blocked by the reported error
 )
@@ -193,17 +193,15 @@ type ManageStore struct {
 type WaitForStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
-	// Strict makes the command wait for a reconciliation (a comparison of all documents with the
-	// query) even if the reconciliation is slow. Strict also makes the command fail if the store
-	// has rejected documents.
+	// Strict makes the command wait for a pass even if it is slow. Strict also makes the command
+	// fail if the store has rejected documents.
 	Strict bool `json:"strict,omitempty"`
 	// WaitedSeconds is the time since the client's first attempt. It lets a retry reuse a
 	// reconciliation (a comparison of all documents with the query) that began after the first
 	// attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass tells the leader not to wait for a reconciliation. A running reconciliation sends
-	// this request too, and sets SkipPass so that it does not wait for itself. The field is not
-	// part of the public API.
+	// SkipPass tells the leader not to wait for a pass. A running pass sends this request too, and
+	// sets SkipPass so that it does not wait for itself. The field is not part of the public API.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
@@ -278,7 +276,7 @@ func TooManyStoresWarning(stores int) *kafkasync.Fault {
 func ReplaceNilListsInStores(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
-		s.Refused = EmptyIfNil(s.Refused)
+		s.Rejected = EmptyIfNil(s.Rejected)
 		s.Warnings = EmptyIfNil(s.Warnings)
 		all[i] = s
 	}

@@ -51,19 +51,19 @@ func loadsOf(stores []api.Store) (all []fact) {
 
 		var stage, does string
 		at := s.LoadedAt
-		if s.Filling != nil {
-			at = s.Filling.Since
+		if s.Loading != nil {
+			at = s.Loading.Since
 		}
 
 		switch {
-		case s.Filling == nil:
+		case s.Loading == nil:
 			stage, does = "loaded", "is fully loaded"
-		case s.Filling.Why == "":
+		case s.Loading.Why == "":
 			stage, does = "loading", "began its initial load"
-		case s.Filling.Why == record.WhyRepair:
-			stage, does = "repairing", "began a repair, because "+s.Filling.Why
+		case s.Loading.Why == record.WhyRepair:
+			stage, does = "repairing", "began a repair, because "+s.Loading.Why
 		default:
-			stage, does = "reindexing", "began a reindex, because "+s.Filling.Why
+			stage, does = "reindexing", "began a reindex, because "+s.Loading.Why
 		}
 
 		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, Text: "Store " + s.Name + " " + does}

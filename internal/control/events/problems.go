@@ -53,7 +53,7 @@ func withoutRowData(status api.Status) *api.Status {
 
 	status.Pipelines = edited(status.Pipelines, func(p *api.Pipeline) {
 		p.LastError = p.WithoutRowData()
-		p.Uncovered = edited(p.Uncovered, func(u *api.UncapturedTable) {
+		p.Uncaptured = edited(p.Uncaptured, func(u *api.UncapturedTable) {
 			public := api.LastError{Error: u.Why, Fault: u.Fault}.WithoutRowData()
 			u.Why, u.Fault = public.Error, public.Fault
 		})

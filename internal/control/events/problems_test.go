@@ -200,7 +200,7 @@ func TestRecorder_KeepsOrderWithinOneSecond(t *testing.T) {
 		rebuilt, began := next(), next()
 		w.setStore(api.Store{
 			Name: "search", Generation: "1",
-			Filling: &api.StoreLoadProgress{Why: "an operator asked", Since: began},
+			Loading: &api.StoreLoadProgress{Why: "an operator asked", Since: began},
 		})
 		w.RecordCommand(api.ManageStore{Store: "search", Do: "pause"}, api.Result{}, next())
 		w.RecordCommand(api.ManageStore{Store: "search", Do: "rebuild"}, api.Result{}, rebuilt)

@@ -161,7 +161,7 @@ func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
 			warning := kafkasync.Fault{What: fmt.Sprintf("the replica is %.1f min behind", float64(i)/3)}
 			w.edit(func() {
 				w.status.Stores = []api.Store{{
-					Name: "search", BehindSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning},
+					Name: "search", LagSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning},
 				}}
 			})
 			w.advance(10 * time.Second)
@@ -256,7 +256,7 @@ func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
 	simulate(t, func(w *fixture) {
 		for _, load := range []*api.StoreLoadProgress{{}, nil} {
 			w.edit(func() {
-				w.status.Stores = []api.Store{{Name: "a", Generation: "1"}, {Name: "b", Generation: "1", Filling: load}}
+				w.status.Stores = []api.Store{{Name: "a", Generation: "1"}, {Name: "b", Generation: "1", Loading: load}}
 			})
 			w.advance(10 * time.Second)
 		}
@@ -268,7 +268,7 @@ func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
 
 func TestRecorder_KeepsLagOpenWhileOutageHidesIt(t *testing.T) {
 	simulate(t, func(w *fixture) {
-		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", BehindSeconds: 90}} })
+		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", LagSeconds: 90}} })
 		w.advance(time.Minute)
 		w.failStores(targetDown(), "search")
 		w.advance(10 * time.Minute)
@@ -299,7 +299,7 @@ func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
 
 func TestRecorder_KeepsStartWhileNewLeaderCannotSeeProblemYet(t *testing.T) {
 	simulate(t, func(w *fixture) {
-		stalled := []api.Consumer{{Group: "indexer", Behind: 5, IdleSeconds: 120}}
+		stalled := []api.Consumer{{Group: "indexer", Lag: 5, IdleSeconds: 120}}
 		w.edit(func() { w.status.Consumers = stalled })
 		w.advance(time.Hour)
 		want := w.currentStatus().Problems

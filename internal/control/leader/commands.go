@@ -133,7 +133,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
 	case o.conditions.OfKind(condition.Paused) != nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", api.ResumeStoreCommand(o.Store))
-	case o.known.Served == nil:
+	case o.known.Live == nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")
 	}
@@ -159,10 +159,10 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, gen := range o.known.ActiveGenerations() {
 		switch {
-		case gen.MoreRefused:
+		case gen.MoreRejected:
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are loaded again.",
 				o.Store, gen.Definition.Table)
-		case len(gen.Refused) > 0:
+		case len(gen.Rejected) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. "+
 				"'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
@@ -171,8 +171,8 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		for _, gen := range r.ActiveGenerations() {
 			gen.Retried = time.Time{}
-			if gen.MoreRefused {
-				gen.Refused = nil
+			if gen.MoreRejected {
+				gen.Rejected = nil
 			}
 		}
 	})

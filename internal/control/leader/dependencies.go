@@ -53,10 +53,10 @@ func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 	return cfg.TablesWrittenByStores(pipeline)
 }
 
-// RequestReconciliation requests a full comparison of a generation with its query, and returns once
-// the request is stored in Raft. The comparison does not start until queries can see the given
+// RequestPass requests a full comparison of a generation with its query, and returns once the
+// request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
-func (s *Leader) RequestReconciliation(
+func (s *Leader) RequestPass(
 	ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope,
 ) error {
 	return s.stores.Update(ctx, gen.Store, func(known *record.Record) {
@@ -125,8 +125,8 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 
 // liveTrace returns the stored trace of a store's live generation, or nil.
 func (s *Leader) liveTrace(name string) *source.Trace {
-	if known := s.stores.SharedRecord(name); known != nil && known.Served != nil {
-		return known.Served.Trace
+	if known := s.stores.SharedRecord(name); known != nil && known.Live != nil {
+		return known.Live.Trace
 	}
 	return nil
 }

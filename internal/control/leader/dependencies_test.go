@@ -66,7 +66,7 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 		t.Fatalf("got the generations %+v, want that of the store, for its pipeline alone", generations)
 	}
 	generation := &w.GenerationsOfPipeline("shop")[0]
-	err := w.RequestReconciliation(t.Context(), generation, "why", source.Commit{Xid: 7}, source.TenantScope{})
+	err := w.RequestPass(t.Context(), generation, "why", source.Commit{Xid: 7}, source.TenantScope{})
 	if err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
@@ -75,7 +75,7 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 func TestStatus_WarnsIfChangesToJoinedTablesDoNotReachStore(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
-	w.editRecord(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
+	w.editRecord(func(r *record.Record) { r.Live, r.Next = r.Next, nil })
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true})
 
 	w.expectFault("does not track the joined tables of the store's query yet")

@@ -34,7 +34,7 @@ func newDropFixture(t *testing.T) (*leaderFixture, *deletedGroups) {
 	index := definitionWith("query")
 	index.Place = "index products"
 	w.editRecord(func(r *record.Record) {
-		r.Served = &record.Generation{Name: "1", Definition: index}
+		r.Live = &record.Generation{Name: "1", Definition: index}
 		r.Next = &record.Generation{Name: "2", Definition: index}
 	})
 	return w, groups

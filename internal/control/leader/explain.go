@@ -126,7 +126,7 @@ func refineReason(found *record.Explanation, s *api.Store) {
 		found.Reason = record.ReasonPaused
 	case backlog && s.Fault != nil:
 		found.Detail = s.Fault.What
-	case s.Filling != nil:
+	case s.Loading != nil:
 		found.Reason = record.ReasonLoading
 	case passes.HeldDeletes > 0 && found.Query == nil:
 		found.Reason = record.ReasonPass
@@ -138,7 +138,7 @@ func refineReason(found *record.Explanation, s *api.Store) {
 	case passes.Pending != "" || passes.Regular != "":
 		found.Reason = record.ReasonPass
 		found.Detail = cmp.Or(passes.Pending, passes.Regular)
-	case s.MoreRefused:
+	case s.MoreRejected:
 		found.Reason = record.ReasonRejected
 		found.Detail = fmt.Sprintf("this is presumed, because the store lists only %d of its rejected documents", record.MaxListedRejections)
 	}

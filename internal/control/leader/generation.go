@@ -42,7 +42,7 @@ func (d *storeCoordinator) advanceBackfills(ctx context.Context) condition.Set {
 		}
 	}
 
-	if gen := d.known.Served; gen != nil {
+	if gen := d.known.Live; gen != nil {
 		found = found.With(condition.Of(gen.Name, d.reconcileWriteOnlyTarget(ctx))...)
 	}
 	return found

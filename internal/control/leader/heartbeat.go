@@ -96,7 +96,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	s.waiter.Exchange(name, r, formerTrace, &answer)
 
 	addPipelineProgress(ctx, m, &answer, r.Number)
-	if _, age := s.stores.DeferredRows(name, answer.Record.Served); answer.Unpublished >= 0 {
+	if _, age := s.stores.DeferredRows(name, answer.Record.Live); answer.Unpublished >= 0 {
 		answer.Unpublished += age
 	}
 	return answer, nil
@@ -153,7 +153,7 @@ func (s *Leader) applyReport(
 		if slices.ContainsFunc(live, func(r record.Report) bool { return r.Release() < record.TenantsSince }) {
 			known.RequireWholePasses()
 		}
-		if gen := known.Served; gen != nil {
+		if gen := known.Live; gen != nil {
 			gen.Passes.SuspendBackgroundPassIfNeeded(answer.Now, s.waiter.Hurry(name, gen))
 		}
 	})

@@ -147,9 +147,9 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 			},
 		}
 		w.Reporter.AddStoresToStatus(&status)
-		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
+		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.LagSeconds) != want {
 			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s",
-				state, got.State, got.BehindSeconds, want)
+				state, got.State, got.LagSeconds, want)
 		}
 	}
 }
@@ -315,23 +315,23 @@ func TestReindex_NeedsNoApprovalIfTargetHasAlreadyShrunk(t *testing.T) {
 func TestStatus_ReportsStaleStore(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
-	served := ""
+	live := ""
 	w.editRecord(func(r *record.Record) {
-		served = r.Next.Name
-		r.ApplyStoreEvent(&record.Event{Generation: served, Served: true}, time.Now())
+		live = r.Next.Name
+		r.ApplyStoreEvent(&record.Event{Generation: live, Live: true}, time.Now())
 	})
 
 	w.expectFault("following[]")
-	got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300})
-	if got.BehindSeconds != 300 {
-		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
+	got := w.storeStatus(api.Consumer{Group: "k-store-search-" + live, Lag: 7, IdleSeconds: 300})
+	if got.LagSeconds != 300 {
+		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.LagSeconds)
 	}
 
 	w.reportQuery("2", "new") // differing config files do not block a repair
 	answer := w.sendReport(record.Report{
 		Process:    "1",
 		Definition: definitionWith("old"),
-		Event:      &record.Event{Generation: served, Outdated: "it was deleted"},
+		Event:      &record.Event{Generation: live, Outdated: "it was deleted"},
 	})
 	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
 		t.Errorf("got the next fill %+v, want one of the same query", next)
@@ -345,7 +345,7 @@ func TestChartSamples_IncludeWritesOfAllProcesses(t *testing.T) {
 		{Process: "1", Written: 500}, // written before this node became leader
 		{Process: "2"},
 		{Process: "1", Written: 530},
-		{Process: "2", Written: 12, Generations: map[string]record.Progress{"f": {Behind: 3 * time.Second}}},
+		{Process: "2", Written: 12, Generations: map[string]record.Progress{"f": {Lag: 3 * time.Second}}},
 	} {
 		r.Definition = definitionWith("query")
 		w.sendReport(r)

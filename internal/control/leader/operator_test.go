@@ -11,10 +11,10 @@ import (
 func TestRefineReason_PrefersKnownCauses(t *testing.T) {
 	for want, store := range map[record.Reason]api.Store{
 		record.ReasonDrift:    {},
-		record.ReasonLoading:  {Filling: &api.StoreLoadProgress{}},
+		record.ReasonLoading:  {Loading: &api.StoreLoadProgress{}},
 		record.ReasonDeferred: {Tables: []api.StoreTable{{}, {Deferred: &api.DeferredRows{}}}},
 		record.ReasonPass:     {Reconciliation: &api.Reconciliation{Regular: "the clock"}},
-		record.ReasonRejected: {MoreRefused: true},
+		record.ReasonRejected: {MoreRejected: true},
 	} {
 		stale := record.Explanation{Reason: record.ReasonDrift}
 		current := record.Explanation{Reason: record.ReasonCurrent}

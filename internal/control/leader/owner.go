@@ -66,7 +66,7 @@ func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName st
 // its target, and whether it may overwrite a target that someone else owns. It revokes that
 // permission once the store's generation is live.
 func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
-	if known := &answer.Record; known.Served != nil && known.Next == nil {
+	if known := &answer.Record; known.Live != nil && known.Next == nil {
 		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 
 	for name, known := range s.stores.SharedRecords() {
 		delete(places, name)
-		if known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
+		if known.Live == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place
 		}
 	}

@@ -50,9 +50,9 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 			t.Errorf("%s: got %+v, want the takeover allowed, and the delete guard in force", name, answer)
 		}
 
-		report.Event = &record.Event{Generation: answer.Record.Next.Name, Served: true}
+		report.Event = &record.Event{Generation: answer.Record.Next.Name, Live: true}
 		w.sendReport(report)
-		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.ReasonManualRebuild })
+		w.editRecord(func(r *record.Record) { r.Live.Outdated = record.ReasonManualRebuild })
 		answer = w.sendReport(report)
 		if answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)

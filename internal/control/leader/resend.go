@@ -67,7 +67,7 @@ func (d *storeCoordinator) pollBackfill(
 // retried periodically. The resend starts only once those retries have succeeded, which shows that
 // the cause is fixed. A live generation that can be compared with the query gets a pass instead.
 func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *record.Generation) error {
-	if !gen.MoreRefused || len(gen.Refused) > 0 {
+	if !gen.MoreRejected || len(gen.Rejected) > 0 {
 		return nil
 	}
 
@@ -75,7 +75,7 @@ func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 	if !loading && d.canCompare(gen) {
 		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
 			gen.ForgetUnlistedRejections()
-			gen.RequestReconciliation(record.WhyRejections, source.Commit{})
+			gen.RequestFullPass(record.WhyRejections, source.Commit{})
 		})
 	}
 
@@ -121,24 +121,23 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 const caughtUpLag = 2 * time.Second
 
 // reconcileWriteOnlyTarget keeps a write-only target, such as an HTTP endpoint, equal to the query.
-// Its documents cannot be read back and compared, so each reconciliation resends all rows.
+// Its documents cannot be read back and compared, so each pass resends all rows.
 func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
-	gen := d.known.Served
+	gen := d.known.Live
 	r := d.report
 	if gen == nil || gen.Resending || r.Verifiable || gen.Definition.Queue || gen.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
 
 	now := time.Now().UTC().Truncate(time.Millisecond)
-	event := &record.ReconciliationEvent{ID: gen.Passes.CurrentOrNextRunID()}
+	event := &record.PassEvent{ID: gen.Passes.CurrentOrNextID()}
 	if gen.Passes.Current == nil {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultReconcileShare), now) {
 			return nil
 		}
-		// Mark the reconciliation as running now, and start the backfill in the next call. The
-		// order matters, because a backfill ends by deleting the documents that were not resent. A
-		// running reconciliation postpones those deletes until they have been checked against the
-		// delete guard.
+		// Mark the pass as running now, and start the backfill in the next call. The order matters,
+		// because a backfill ends by deleting the documents that were not resent. A running pass
+		// postpones those deletes until they have been checked against the delete guard.
 		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 
@@ -147,7 +146,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 			gen.Passes.Current.Backfill = id
 		}
 	})
-	if live := d.stores.Live(d.name); b == nil || live.Progress(d.known, gen.Name).Behind >= caughtUpLag {
+	if live := d.stores.Live(d.name); b == nil || live.Progress(d.known, gen.Name).Lag >= caughtUpLag {
 		return err
 	}
 
@@ -172,7 +171,7 @@ func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.T
 	p := &gen.Passes
 	// After all rows were resent, the store deletes the documents whose rows no longer exist. Wait
 	// for those deletes, because resending the rows again would postpone them.
-	if !p.IsRunDue(now) || gen.Sweep > gen.Swept && p.DeletesAwaitingApproval() == 0 {
+	if !p.IsDue(now) || gen.Sweep > gen.Swept && p.DeletesAwaitingApproval() == 0 {
 		return false
 	}
 

@@ -10,24 +10,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
+func TestPass_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	w := newLeaderFixture(t)
 	report := func(behind time.Duration) *record.Generation {
 		r := record.Report{Process: "1", Definition: definitionWith("http"), Generations: map[string]record.Progress{}}
-		r.Generations[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
-		return w.sendReport(r).Record.Served
+		r.Generations[w.sendReport(r).Record.Live.Name] = record.Progress{Lag: behind, Documents: -1}
+		return w.sendReport(r).Record.Live
 	}
 
 	w.reportQuery("1", "http")
 	w.editRecord(func(r *record.Record) {
-		r.Served, r.Next, r.Rows = r.Next, nil, 1000
-		r.Served.Passes.Regular = "now()"
+		r.Live, r.Next, r.Rows = r.Next, nil, 1000
+		r.Live.Passes.Regular = "now()"
 	})
 	if gen := report(0); gen.Passes.Current != nil {
 		t.Fatalf("got %+v, want no regular pass within an hour of the fill", gen.Passes)
 	}
 
-	w.editRecord(func(r *record.Record) { r.Served.RequestReconciliation("public.tags has changed", source.Commit{}) })
+	w.editRecord(func(r *record.Record) { r.Live.RequestFullPass("public.tags has changed", source.Commit{}) })
 	gen := report(time.Minute)
 	backfills := w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
@@ -58,9 +58,9 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 func TestFullResend_PausesLongerAfterSlowRun(t *testing.T) {
 	ended := time.Now()
 	gen := &record.Generation{
-		Passes: record.ReconciliationState{
+		Passes: record.Passes{
 			Requested: &record.Request{},
-			Last:      &record.ReconciliationRun{Began: ended.Add(-time.Minute), Ended: ended},
+			Last:      &record.Pass{Began: ended.Add(-time.Minute), Ended: ended},
 		},
 	}
 	gen.Passes.Last.Checked = 1000
@@ -103,18 +103,18 @@ func TestUnlistedRejections_AreRetriedByPassIfTargetCanBeRead(t *testing.T) {
 		w := newLeaderFixture(t)
 		w.reportQuery("1", "query")
 		w.editRecord(func(r *record.Record) {
-			r.Served, r.Next = r.Next, nil
-			r.Served.MoreRefused = true
+			r.Live, r.Next = r.Next, nil
+			r.Live.MoreRejected = true
 		})
 
 		gen := w.sendReport(record.Report{
 			Process: "1", Definition: definitionWith("query"), Verifiable: readable,
-		}).Record.Served
+		}).Record.Live
 		pass := gen.Passes.Requested != nil
 		resends := len(w.pipelines[0].Backfills.View().Backfills) > 0
-		if gen.MoreRefused || pass != readable || resends == readable {
+		if gen.MoreRejected || pass != readable || resends == readable {
 			t.Errorf("readable %t: got more rejections %t, a pass %t and a resend %t, want only one retry",
-				readable, gen.MoreRefused, pass, resends)
+				readable, gen.MoreRejected, pass, resends)
 		}
 	}
 }

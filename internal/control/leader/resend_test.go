@@ -11,18 +11,18 @@ import (
 
 func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 	known := record.Record{
-		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
-		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
+		Live: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
+		Next: &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
 	}
 	known.ResetIfBrokerChanged("", time.Now(), nil)
-	if known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
+	if known.Live.Stage != record.Sent || !known.BrokerSince.IsZero() {
 		t.Fatalf("got %+v, want no change while a real Kafka stays", known)
 	}
 
 	for _, id := range []string{"first", "second", ""} {
 		known.ResetIfBrokerChanged(id, time.Now(), nil)
 		for _, gen := range known.ActiveGenerations() {
-			if gen.Stage != record.Created || gen.Backfill != 0 || gen.Adopt || gen.Resending != (gen == known.Served) {
+			if gen.Stage != record.Created || gen.Backfill != 0 || gen.Adopt || gen.Resending != (gen == known.Live) {
 				t.Fatalf("broker %q: got %+v, want its rows ordered again", id, gen)
 			}
 			gen.Stage = record.Sent
@@ -30,8 +30,8 @@ func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 
 		known.ApplyStoreEvent(&record.Event{Generation: "1", Swept: 1}, time.Now())
 		known.ResetIfBrokerChanged(id, time.Now(), nil)
-		if known.Served.Resending || known.Served.Stage != record.Sent {
-			t.Fatalf("broker %q: got %+v, want one resend, which ends with its sweep", id, known.Served)
+		if known.Live.Resending || known.Live.Stage != record.Sent {
+			t.Fatalf("broker %q: got %+v, want one resend, which ends with its sweep", id, known.Live)
 		}
 	}
 }
@@ -44,10 +44,10 @@ func TestSweep_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 		"less than half of the last fill": {499, false, true},
 		"half of the rows":                {500, true, false},
 	} {
-		known := &record.Record{Rows: 1000, Served: &record.Generation{Name: "1", Resending: true}}
+		known := &record.Record{Rows: 1000, Live: &record.Generation{Name: "1", Resending: true}}
 		coordinator := &storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: &record.Report{}}
 
-		sweeps, err := coordinator.maySweepStaleDocuments(known.Served, tt.rows)
+		sweeps, err := coordinator.maySweepStaleDocuments(known.Live, tt.rows)
 		if sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}

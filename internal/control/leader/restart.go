@@ -125,7 +125,7 @@ func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 
 func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
 	known, err := s.stores.Record(name)
-	gen := known.Served
+	gen := known.Live
 	if err != nil || gen == nil || !s.stores.InConfig(name) { // an initial load restarts anyway
 		return err
 	}
@@ -154,8 +154,8 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	}
 
 	return s.stores.Update(ctx, name, func(stored *record.Record) {
-		if served := stored.Served; served != nil && served.Name == gen.Name {
-			served.CleanStop = &stop
+		if current := stored.Live; current != nil && current.Name == gen.Name {
+			current.CleanStop = &stop
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestBrokerRestart_NeedsNoRepairAfterCleanShutdown(t *testing.T) {
 		"a kill before resuming": {"new", nil, false, false},
 	} {
 		gen := &record.Generation{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
-		known := &record.Record{Broker: "old", Served: gen}
+		known := &record.Record{Broker: "old", Live: gen}
 		known.ResetIfBrokerChanged(tt.broker, time.Now(), func(string) uint64 { return 7 })
 
 		// DDL of the downtime requests a pass only for a started generation.
@@ -34,23 +34,23 @@ func TestBrokerRestart_NeedsNoRepairAfterCleanShutdown(t *testing.T) {
 	}
 }
 
-func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
+func TestRepairAfterLostMessages_RestartsRunningPass(t *testing.T) {
 	now := time.Now()
 	gen := &record.Generation{
 		Resending: true,
 		Retried:   now,
-		Passes:    record.ReconciliationState{Last: &record.ReconciliationRun{ID: 1, Ended: now}},
+		Passes:    record.Passes{Last: &record.Pass{ID: 1, Ended: now}},
 	}
-	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
-	end := &record.ReconciliationEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
+	gen.Passes.Apply(&record.PassEvent{ID: 2}, now)
+	end := &record.PassEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
 
 	gen.RequestRepairAfterMessageLoss()
 	gen.Passes.Apply(end, now)
-	if gen.Phase() != record.Repairing || !gen.Passes.IsRunDue(now) || !gen.Retried.IsZero() {
+	if gen.Phase() != record.Repairing || !gen.Passes.IsDue(now) || !gen.Retried.IsZero() {
 		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", gen)
 	}
 
-	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
+	gen.Passes.Apply(&record.PassEvent{ID: 2}, now)
 	if gen.Passes.Current.IsRoutineDriftCheck() {
 		t.Error("got a background pass, whose repairs would count as drift")
 	}

@@ -112,7 +112,7 @@ func (s *Leader) isTooFarAhead(store string, exclusive bool) bool {
 	idle := len(live) > 0
 	for i := range live {
 		for _, p := range live[i].Generations {
-			idle = idle && p.Behind < maxLead
+			idle = idle && p.Lag < maxLead
 		}
 	}
 
@@ -146,7 +146,7 @@ func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoa
 	for i := range live {
 		p := live[i].Generations[gen.Name]
 		load.DocumentCost = max(load.DocumentCost, p.DocumentCost)
-		if p.Behind >= backlogLag && p.Unfinished > 0 {
+		if p.Lag >= backlogLag && p.Unfinished > 0 {
 			load.Backlog = min(cmp.Or(load.Backlog, p.Unfinished), p.Unfinished)
 		}
 	}

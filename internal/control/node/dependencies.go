@@ -56,10 +56,10 @@ func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 
 func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.Registry().Changed() }
 
-func (r storeStateOfPipeline) RequestReconciliation(
+func (r storeStateOfPipeline) RequestPass(
 	ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope,
 ) error {
-	return r.node.stores.RequestReconciliation(ctx, gen, why, after, scope)
+	return r.node.stores.RequestPass(ctx, gen, why, after, scope)
 }
 
 func (r storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {

@@ -323,7 +323,7 @@ func TestStatus_ReportsHowFarEachNodeIsBehindLeader(t *testing.T) {
 		for _, id := range []string{"a", "c"} {
 			var got []uint64
 			for _, n := range f.nodes[id].report.Status(t.Context()).Cluster.Nodes {
-				got = append(got, n.Behind)
+				got = append(got, n.Lag)
 			}
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("%s: node %s: got the lags %v, want %v", tt.name, id, got, tt.want)

@@ -125,7 +125,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Supervisor:     supervisor.New(supervised),
 		Dependencies:   tracker,
 		Hurry: func() {
-			tracker.SaveQueuedReconciliationsNow()
+			tracker.SaveQueuedPassesNow()
 			pipe.RequestCheckpoint()
 		},
 	}, nil

@@ -49,7 +49,7 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 			for i, p := range stores {
 				known := p.storeRecord()
 				injected[p.name] = condition.Set{
-					conditiontest.New(p.name, kinds[i], known.Served.Name),
+					conditiontest.New(p.name, kinds[i], known.Live.Name),
 					conditiontest.New(p.name, onNext, known.Next.Name),
 				}
 				p.editReport(func(r *record.Report) { r.SetConditions(injected[p.name]) })
@@ -144,12 +144,12 @@ func TestVerdict_GivesProgressOfStoreThatIsFarBehind(t *testing.T) {
 		p.finishLoad()
 
 		pass := func(took time.Duration, checked int64, ended bool) {
-			id := p.storeRecord().Served.Passes.CurrentOrNextRunID()
-			p.sendEvents(record.Event{RequestPass: "a change"}, record.Event{Pass: &record.ReconciliationEvent{ID: id}})
+			id := p.storeRecord().Live.Passes.CurrentOrNextID()
+			p.sendEvents(record.Event{RequestPass: "a change"}, record.Event{Pass: &record.PassEvent{ID: id}})
 			sleep(took)
 
 			progress := &record.PassProgress{Checked: checked, Work: took / 10}
-			p.sendEvents(record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: progress, Ended: ended}})
+			p.sendEvents(record.Event{Pass: &record.PassEvent{ID: id, Progress: progress, Ended: ended}})
 		}
 		pass(2*time.Minute, 9000, true)
 		sleep(5 * time.Second)

@@ -88,7 +88,7 @@ func TestDeletedMessages_AreReportedUntilRebuild(t *testing.T) {
 
 func TestStore_ReindexesIfOffsetOfOnePartitionHasExpired(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		name := s.kafka.groupNames()[0]
 
 		s.stopProcesses()

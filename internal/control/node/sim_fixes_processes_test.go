@@ -92,7 +92,7 @@ func remediesByUpgrade() []remedy {
 		kind: condition.Warning,
 		cause: func(s *simStoreCluster) {
 			s.deployRelease(func(r *record.Report) { r.Conditions = nil })
-			s.target.snapshotting.Store(new(s.servedGeneration()))
+			s.target.snapshotting.Store(new(s.liveGeneration()))
 			s.mustCommand("stores/search/rebuild", api.ManageStore{})
 		},
 		says:   "the store keeps trying",

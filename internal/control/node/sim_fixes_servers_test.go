@@ -28,7 +28,7 @@ func remediesOfServers() []remedy {
 	}, {
 		kind: condition.OldIndex,
 		cause: func(s *simStoreCluster) {
-			s.target.snapshotting.Store(new(s.servedGeneration()))
+			s.target.snapshotting.Store(new(s.liveGeneration()))
 			s.deploy(upperItems)
 		},
 		says:   "the store keeps trying",

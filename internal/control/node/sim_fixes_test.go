@@ -62,7 +62,7 @@ func remediesByCommand() []remedy {
 		},
 		{kind: condition.HeldSweep, setup: storeSetup{kind: cache, rate: 5}, cause: func(s *simStoreCluster) {
 			s.deploy(upperItems)
-			s.awaitStore(time.Minute, "a reindex", func(one api.Store) bool { return one.Filling != nil })
+			s.awaitStore(time.Minute, "a reindex", func(one api.Store) bool { return one.Loading != nil })
 			s.db.commitUnlogged(steps(sourcetest.Delete, 10, storeRows, ""))
 		}},
 		{kind: condition.DataLost, cause: func(s *simStoreCluster) { // so often that the next reindex is delayed

@@ -290,7 +290,7 @@ func (l *faultLoop) divergence() string {
 
 	for _, one := range status.Stores {
 		store := l.stores[one.Name]
-		if one.State != api.StoreFollowing || one.Filling != nil ||
+		if one.State != api.StoreFollowing || one.Loading != nil ||
 			store.reindexed && one.Generation == store.generation {
 			return fmt.Sprintf("got %+v, want a store that follows, after the reindex if one was ordered", one)
 		}

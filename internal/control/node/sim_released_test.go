@@ -103,7 +103,7 @@ func releasedSituations() []situation {
 			p.reportAliasConflict(&record.AliasConflict{Fault: fault, Effect: "takes the alias"})
 			p.editReport(func(r *record.Report) { r.Warnings = []kafkasync.Fault{fault} })
 		}},
-		{"rejected", having(record.Event{Refused: []record.Rejection{{ID: "7", Why: "out of range"}}})},
+		{"rejected", having(record.Event{Rejected: []record.Rejection{{ID: "7", Why: "out of range"}}})},
 		{"damaged", having(record.Event{Damage: &missing})},
 		{
 			"drifted",

@@ -113,7 +113,7 @@ func (s *simEmbedded) countWritesDuring(do func()) (n int) {
 		s.target.mu.Lock()
 		defer s.target.mu.Unlock()
 		all := map[string]int64{}
-		for id, d := range s.target.indexes[s.target.served].docs {
+		for id, d := range s.target.indexes[s.target.live].docs {
 			all[id] = d.Version
 		}
 		return all
@@ -258,7 +258,7 @@ func TestRestart_ContinuesInterruptedStoreRepair(t *testing.T) {
 			s.start()
 			sleep(10 * time.Second)
 			s.awaitStore(0, "the repair", func(one api.Store) bool {
-				return one.Filling != nil && one.Filling.Why == record.WhyRepair
+				return one.Loading != nil && one.Loading.Why == record.WhyRepair
 			})
 			s.terminate()
 		}

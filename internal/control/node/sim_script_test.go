@@ -163,7 +163,7 @@ func (p *scriptedStore) sendEvents(events ...record.Event) {
 // finishLoad takes the store through its initial load.
 func (p *scriptedStore) finishLoad() {
 	p.editReport(func(r *record.Report) { r.Ready = true })
-	p.sendEvents(record.Event{Served: true})
+	p.sendEvents(record.Event{Live: true})
 }
 
 // startReindex starts a reindex, which never ends.
@@ -173,11 +173,11 @@ func (p *scriptedStore) startReindex() {
 
 // runPass runs a requested pass with a result.
 func (p *scriptedStore) runPass(result record.PassProgress) {
-	id := p.storeRecord().Served.Passes.CurrentOrNextRunID()
+	id := p.storeRecord().Live.Passes.CurrentOrNextID()
 	p.sendEvents(
 		record.Event{RequestPass: "a change"},
-		record.Event{Pass: &record.ReconciliationEvent{ID: id}},
-		record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: &result, Ended: true}},
+		record.Event{Pass: &record.PassEvent{ID: id}},
+		record.Event{Pass: &record.PassEvent{ID: id, Progress: &result, Ended: true}},
 	)
 }
 

@@ -24,7 +24,7 @@ func (a *simAddress) move() {
 
 	t.indexes, o.indexes = o.indexes, t.indexes
 	t.marks, o.marks = o.marks, t.marks
-	t.served, o.served = o.served, t.served
+	t.live, o.live = o.live, t.live
 	a.moves.Add(1)
 }
 
@@ -34,8 +34,8 @@ func (s *simStoreCluster) expectStillWaiting(d time.Duration, generation string)
 	for began := time.Now(); time.Since(began) < d; sleep(10 * time.Second) {
 		s.insert(1)
 		s.awaitStoreError(0, "alternates between servers")
-		if s.servedGeneration() != generation {
-			s.t.Fatalf("got the fill %s, want no reindex after %s", s.servedGeneration(), generation)
+		if s.liveGeneration() != generation {
+			s.t.Fatalf("got the fill %s, want no reindex after %s", s.liveGeneration(), generation)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
 		t.Run(fmt.Sprint(kind.name, " on server ", last), func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind}, func(s *simStoreCluster) {
 				a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
-				first := s.servedGeneration()
+				first := s.liveGeneration()
 
 				s.target.beforeCheck.Store(new(a.move))
 				s.awaitStoreError(15*time.Second, "alternates between servers")
@@ -86,7 +86,7 @@ func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
 			}
 		}
 
-		last := s.servedGeneration()
+		last := s.liveGeneration()
 		for range 4 {
 			a.move()
 			s.expectStillWaiting(stay, last)
@@ -105,12 +105,12 @@ func TestStore_ReindexesIfProcessesDisagreeAboutOneServer(t *testing.T) {
 
 		var unlucky atomic.Pointer[targetClient]
 		for range 3 {
-			lost := s.servedGeneration()
+			lost := s.liveGeneration()
 			s.target.missesWrites.Store(new(func(c *targetClient, generation string) bool {
 				unlucky.CompareAndSwap(nil, c)
 				return generation == lost && unlucky.Load() == c
 			}))
-			s.awaitStore(4*time.Minute, "a reindex", func(api.Store) bool { return s.servedGeneration() != lost })
+			s.awaitStore(4*time.Minute, "a reindex", func(api.Store) bool { return s.liveGeneration() != lost })
 			s.awaitFollowing(time.Minute, allItems)
 		}
 	})

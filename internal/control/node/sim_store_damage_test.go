@@ -104,7 +104,7 @@ func TestSpotCheck_ReportsAndRepairsDeletedDocuments(t *testing.T) {
 			simulateSpotChecks(t, storeSetup{
 				kind: kind, keys: noBackgroundPasses, latency: time.Second,
 			}, func(s *simStoreCluster) {
-				generation := s.servedGeneration()
+				generation := s.liveGeneration()
 				s.deleteDocuments(fifthOfIDs(which, 1)...)
 
 				damage := s.awaitDamage(noticeWithin, api.DamageRepairing)
@@ -122,7 +122,7 @@ func TestSpotCheck_NoticesDeletesWhileStoreWasDown(t *testing.T) {
 	for _, which := range []string{"oldest", "newest"} {
 		t.Run(which, func(t *testing.T) {
 			simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-				generation := s.servedGeneration()
+				generation := s.liveGeneration()
 				s.killProcess()
 				s.deleteDocuments(fifthOfIDs(which, 0)...)
 				s.startProcess(allItems)
@@ -145,7 +145,7 @@ func TestSpotCheck_SamplesWritesOfAllProcesses(t *testing.T) {
 		s.awaitDocuments(time.Minute, allItems)
 		sleep(2 * record.IdleReportEvery)
 
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 		s.deleteDocuments(fifthOfIDs("newest", 0)...)
 		s.awaitDamageCount(1)
 		s.awaitRecovery(time.Minute, generation)
@@ -157,7 +157,7 @@ func TestSpotCheck_SamplesWritesOfAllProcesses(t *testing.T) {
 func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 		ids := fifthOfIDs("random", 2)
 
 		for i, id := range ids {
@@ -202,7 +202,7 @@ func unsampledID() int {
 func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 
 		var repairs []time.Time
 		for range 4 {
@@ -238,7 +238,7 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 
 func TestSpotCheck_OnlyReportsDocumentsThatTargetDrops(t *testing.T) {
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 		s.target.drops.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("dropped")) }))
 		s.db.Commit(steps(sourcetest.Insert, spotRows+1, spotRows+400, "dropped"))
 		s.awaitDamage(noticeWithin, api.DamageUnrepairable)
@@ -282,7 +282,7 @@ func TestStrictWait_RepairsTargetThatWasJustEmptied(t *testing.T) {
 func TestSpotCheck_ReportsDamageBeforeBackgroundPassCallsItDrift(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateSpotChecks(t, storeSetup{}, func(s *simStoreCluster) {
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 		s.killProcess()
 		sleep(2 * time.Minute) // a background pass is due at the start
 		s.deleteDocuments(fifthOfIDs("random", 3)...)
@@ -316,7 +316,7 @@ func TestSpotCheck_FindsNoDamageUnderChangesRejectionsAndReindex(t *testing.T) {
 // process and rejected documents, in the end more than a store lists.
 func churnForTenMinutes(s *simStoreCluster) {
 	random := rand.New(rand.NewPCG(4, 0))
-	first := s.servedGeneration()
+	first := s.liveGeneration()
 	s.target.rejects.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("bad")) }))
 
 	const rounds, batch = 60, 40
@@ -348,7 +348,7 @@ func churnForTenMinutes(s *simStoreCluster) {
 
 	one := s.status().Stores[0]
 	checks := one.SpotChecks
-	if one.Generation == first || !one.MoreRefused || checks.Sampled < 32 ||
+	if one.Generation == first || !one.MoreRejected || checks.Sampled < 32 ||
 		checks.AgeSeconds > noticeWithin.Seconds() {
 		s.t.Errorf("got %+v with %+v, want a new fill with many rejections, whose spot checks are running", one, checks)
 	}

@@ -16,7 +16,7 @@ func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 
 		s.mustCommand("stores/pause", api.PauseStore{})
 		s.changeRows(6)
@@ -30,13 +30,13 @@ func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 		s.changeRows(7)
 		s.expectUnchanged(before, 2*time.Minute)
 		s.awaitStore(time.Second, "a paused store that lags", func(one api.Store) bool {
-			return one.PausedSince != nil && one.BehindSeconds > 60 && strings.Contains(one.Error, "forces a reindex")
+			return one.PausedSince != nil && one.LagSeconds > 60 && strings.Contains(one.Error, "forces a reindex")
 		})
 
 		s.mustCommand("stores/search/resume", api.PauseStore{})
 		s.awaitFollowing(time.Minute, allItems)
-		if s.servedGeneration() != generation {
-			s.t.Errorf("got the fill %s, want still %s", s.servedGeneration(), generation)
+		if s.liveGeneration() != generation {
+			s.t.Errorf("got the fill %s, want still %s", s.liveGeneration(), generation)
 		}
 	})
 }
@@ -44,7 +44,7 @@ func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 func TestStorePause_HoldsReindex(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{rate: 10}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		s.startReindex()
 		s.mustCommand("stores/search/pause", api.PauseStore{})
 		sleep(time.Minute)

@@ -31,7 +31,7 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 func TestStore_ReusesInitialSnapshotOfPipeline(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
 		s.awaitStore(time.Minute, "a part of the rows", func(one api.Store) bool {
-			return one.Filling != nil && one.Documents > 0
+			return one.Loading != nil && one.Documents > 0
 		})
 
 		s.changeRows(6)
@@ -50,11 +50,11 @@ func TestStore_ReusesInitialSnapshotOfPipeline(t *testing.T) {
 
 func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		s.startReindex()
 		s.changeRows(6) // rows that the new index has already
 		s.awaitDocuments(time.Second, allItems)
-		if s.servedGeneration() != former {
+		if s.liveGeneration() != former {
 			s.t.Fatal("got the new index served, want the former one while the new one is loading")
 		}
 
@@ -65,7 +65,7 @@ func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 
 func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		s.startReindex()
 
 		s.changeRows(6)
@@ -94,7 +94,7 @@ func TestStore_ReindexesWipedTarget(t *testing.T) {
 
 func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		generation := s.servedGeneration()
+		generation := s.liveGeneration()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
 			s.changeRows(6 + minute)
@@ -104,7 +104,7 @@ func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 
 		s.target.down.Store(false)
 		s.awaitFollowing(10*time.Second, allItems)
-		if s.servedGeneration() != generation {
+		if s.liveGeneration() != generation {
 			s.t.Error("got a reindex, want the store to resume at its offsets")
 		}
 	})
@@ -208,7 +208,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 
 func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		s.deploy(fewTitles) // there is no such column
 		s.awaitStoreError(time.Minute, "the query fails")
 		s.changeRows(6)
@@ -276,7 +276,7 @@ func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
 		for range 2 { // one adopt lifts one hold
 			s.db.refreshView(storeRows - 10)
 			s.awaitDocuments(20*time.Second, viewedItems)
-			sleep(2 * record.MinReconciliationPause) // a pass counts the documents
+			sleep(2 * record.MinPassPause) // a pass counts the documents
 			s.db.refreshView(1)
 			s.expectUnchanged(before, 20*time.Second)
 			s.mustCommand("stores/search/adopt", api.ManageStore{})
@@ -285,7 +285,7 @@ func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
 	})
 }
 
-func TestReconciliation_StartsIfChangeCannotBeMappedToDocuments(t *testing.T) {
+func TestPass_StartsIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {

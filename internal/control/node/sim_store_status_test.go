@@ -49,7 +49,7 @@ func TestStatus_LagIgnoresDatabaseClock(t *testing.T) {
 			}
 
 			sleep(10 * time.Second)
-			if got := s.status().Stores[0].BehindSeconds; got < 11 || got > 15 {
+			if got := s.status().Stores[0].LagSeconds; got < 11 || got > 15 {
 				s.t.Errorf("offset %s: got a store lag of %v s, want about 14", offset, got)
 			}
 			if all := s.kafka.Records(); all[len(all)-1].Committed.Sub(stamped).Abs() > time.Second {

@@ -333,4 +333,4 @@ func (s *simStoreCluster) awaitSwitchFrom(former string) {
 	})
 }
 
-func (s *simStoreCluster) servedGeneration() string { return s.status().Stores[0].Generation }
+func (s *simStoreCluster) liveGeneration() string { return s.status().Stores[0].Generation }

@@ -50,7 +50,7 @@ func (s *simStoreCluster) runStoreWait(request api.WaitForStore) []string {
 	return result.Except
 }
 
-func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *testing.T) {
+func TestStoreWait_WaitsForPassIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, query := range []string{itemsAndLine, viewedItems} {
 		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
@@ -73,7 +73,7 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 	}
 }
 
-func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
+func TestStoreWait_StrictModeWaitsForPass(t *testing.T) {
 	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
 		if got := s.runStoreWait(api.WaitForStore{}); len(got) != 1 {
@@ -87,7 +87,7 @@ func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
 	})
 }
 
-func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
+func TestStoreWait_RetryReusesRunningPass(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{
 		kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true,
@@ -111,10 +111,10 @@ func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
 
 func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
-		former := s.servedGeneration()
+		former := s.liveGeneration()
 		s.mustCommand("stores/search/rebuild", api.ManageStore{})
 		s.runStoreWait(api.WaitForStore{})
-		if s.servedGeneration() == former {
+		if s.liveGeneration() == former {
 			s.t.Error("got the former index, want the new one")
 		}
 	})
@@ -157,7 +157,7 @@ func TestStoreWait_ReportsPausedPipelineDuringInitialLoad(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconciliation_RepairsUnloggedChange(t *testing.T) {
+func TestBackgroundPass_RepairsUnloggedChange(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.db.commitUnlogged(steps(sourcetest.Update, 1, 2, "unseen"))
 		s.awaitDocuments(90*time.Second, allItems)

@@ -53,7 +53,7 @@ type simTarget struct {
 	mu      sync.Mutex
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
 	marks   map[string]int64     // by generation
-	served  string
+	live    string
 	newest  string // the generation of a write; only with fences
 }
 
@@ -78,7 +78,7 @@ func (t *simTarget) wipe() {
 	defer t.mu.Unlock()
 	t.indexes = map[string]*simIndex{}
 	t.marks = map[string]int64{}
-	t.served = ""
+	t.live = ""
 	if t.kind != index {
 		t.indexes[""] = &simIndex{docs: map[string]target.Document{}}
 	}
@@ -88,7 +88,7 @@ func (t *simTarget) wipe() {
 func (t *simTarget) visible(refresh bool) map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	place := t.indexes[t.served]
+	place := t.indexes[t.live]
 	switch {
 	case place == nil:
 		return nil
@@ -103,7 +103,7 @@ func (t *simTarget) hidden() (counts []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, place := range t.indexes {
-		if name != t.served {
+		if name != t.live {
 			counts = append(counts, len(bodiesOf(place.docs)))
 		}
 	}
@@ -114,7 +114,7 @@ func (t *simTarget) hidden() (counts []int) {
 func (t *simTarget) edit(id string, body []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	docs := t.indexes[t.served].docs
+	docs := t.indexes[t.live].docs
 	docs[id] = target.Document{ID: id, Version: docs[id].Version, Body: body}
 }
 
@@ -302,7 +302,7 @@ func (c *targetClient) Refresh(ctx context.Context, generation string) error {
 
 func (c *targetClient) MakeLive(_ context.Context, generation string, _ bool) error {
 	return c.withIndex(generation, func(p *simIndex) {
-		c.served = generation
+		c.live = generation
 		p.refreshed = maps.Clone(p.docs)
 	})
 }

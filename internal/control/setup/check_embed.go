@@ -99,7 +99,7 @@ func checkVectorsAreReusable(
 	ctx context.Context, dest target.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64,
 ) []kafkasync.Finding {
 	claims, _ := dest.Owners.ListOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && c.Generation != "" })
+	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Live && c.Generation != "" })
 	if at < 0 {
 		return nil
 	}

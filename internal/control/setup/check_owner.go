@@ -25,7 +25,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	}
 
 	claims, _ := one.Target.Owners.ListOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && !c.Owner.Ephemeral })
+	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Live && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil
 	}
@@ -33,7 +33,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	nodes, err := nodeDirs(cfg.DataDir)
 	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
-		return s.Name == one.Name && s.State == api.StoreWaiting && s.Filling != nil && s.Generation != claims[at].Generation
+		return s.Name == one.Name && s.State == api.StoreWaiting && s.Loading != nil && s.Generation != claims[at].Generation
 	})
 	if !isNew && !waits {
 		return nil

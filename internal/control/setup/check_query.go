@@ -189,7 +189,7 @@ func loadSampleRepeatedly(ctx context.Context, one *worker.Store) (keys []string
 // if a row cannot be converted to a document.
 func loadSampleDocuments(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
 	bodies := make([][]byte, len(keys))
-	refused := make([]error, len(keys))
+	rejected := make([]error, len(keys))
 	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
 		if why == nil {
 			fields, why = route.DocumentFields(fields, one.Document)
@@ -197,14 +197,14 @@ func loadSampleDocuments(ctx context.Context, one *worker.Store, keys []string) 
 		if why == nil {
 			bodies[i], why = route.AppendDocument(nil, fields, one.Encoding, one.Definition.Booleans)
 		}
-		refused[i] = why
+		rejected[i] = why
 		return nil
 	})
 
-	if at := slices.IndexFunc(refused, func(why error) bool { return why != nil }); at >= 0 && err == nil {
+	if at := slices.IndexFunc(rejected, func(why error) bool { return why != nil }); at >= 0 && err == nil {
 		err = &kafkasync.Fault{
 			What: "no valid document can be built for the row " + keys[at] + " of " + one.Table,
-			Err:  refused[at],
+			Err:  rejected[at],
 			Risk: "such rows will be missing from the store",
 		}
 	}

@@ -215,7 +215,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
 		default:
 			node.Reachable = true
-			node.Behind = committed - min(committed, reply.Answer.Applied)
+			node.Lag = committed - min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
 			if problem := reply.Answer.Problem; problem != nil {
 				node.LastError = api.LastErrorOf(problem)

@@ -212,7 +212,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 			LagSeconds:  s.LagSeconds,
 			LastError:   api.LastErrorOf(s.Err),
 			Tables:      cluster.TableNames(p.Covered),
-			Uncovered:   uncapturedTables(r.Pipelines[i].Source),
+			Uncaptured:  uncapturedTables(r.Pipelines[i].Source),
 		}
 		shown.ReplicaLagSeconds = s.ReplicaLag.Seconds()
 

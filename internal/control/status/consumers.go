@@ -45,8 +45,8 @@ type consumerMonitor struct {
 
 // groupSnapshot is the state of a group at the last poll.
 type groupSnapshot struct {
-	behind int64
-	at     time.Time
+	lag int64
+	at  time.Time
 	// for each lagging partition: the group's committed offset, and when a poll first saw it
 	waiting map[partitionOffset]time.Time
 }
@@ -156,8 +156,8 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 		before, known := c.seen[g.Name]
 
 		for _, t := range g.Topics {
-			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
-			one.Behind += t.Behind
+			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Lag: t.Behind})
+			one.Lag += t.Behind
 			// Track each partition separately: a poison message blocks one partition while the
 			// others advance.
 			for p, next := range t.Next {
@@ -168,9 +168,9 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 			}
 		}
 
-		state.behind = one.Behind
-		if known && one.Behind > 0 {
-			one.CatchUpSeconds = secondsToClearBacklog(before.behind, one.Behind, now.Sub(before.at).Seconds())
+		state.lag = one.Lag
+		if known && one.Lag > 0 {
+			one.CatchUpSeconds = secondsToClearBacklog(before.lag, one.Lag, now.Sub(before.at).Seconds())
 		}
 		all = append(all, one)
 		seen[g.Name] = state

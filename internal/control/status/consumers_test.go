@@ -44,9 +44,9 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 		if got.CatchUpSeconds != nil {
 			left = *got.CatchUpSeconds
 		}
-		if got.Behind != tt.behind || got.IdleSeconds != tt.idle || left != tt.left {
+		if got.Lag != tt.behind || got.IdleSeconds != tt.idle || left != tt.left {
 			t.Errorf("%s: got %d behind, idle for %v s, %v s left; want %d, %v, %v",
-				tt.name, got.Behind, got.IdleSeconds, left, tt.behind, tt.idle, tt.left)
+				tt.name, got.Lag, got.IdleSeconds, left, tt.behind, tt.idle, tt.left)
 		}
 	}
 }

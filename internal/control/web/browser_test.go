@@ -45,14 +45,14 @@ func TestPage_WorksInBrowser(t *testing.T) {
 
 	well := exampleStatus()
 	well.Pipelines = well.Pipelines[:1]
-	well.Pipelines[0].Uncovered = nil
+	well.Pipelines[0].Uncaptured = nil
 	well.Gaps = nil
 	well.Backfills = well.Backfills[:1]
 	well.Consumers = well.Consumers[:1]
 	well.Delays = well.Delays[:2]
 	well.Cluster.Nodes = well.Cluster.Nodes[:2]
 	well.Stores = statusWithButtons().Stores[:1]
-	well.Stores[0].Refused, well.Stores[0].Warnings = nil, nil
+	well.Stores[0].Rejected, well.Stores[0].Warnings = nil, nil
 	well.Stores[0].Verification.Missing = 0
 	well.Pipelines[0].Topics = map[string]string{"public.order_lines": "orders"}
 
@@ -135,7 +135,7 @@ func useStorePage(t *testing.T, hour []api.Minute) {
 		status: busyStore(), hours: map[string][]api.Minute{api.ChartKeyForStore("search"): hour},
 		result: api.Result{Done: true, Text: "Done.", Explanation: found},
 	}
-	r.status.Stores[0].BehindSeconds, r.status.Stores[0].WaitingFor = 75, record.OnTarget
+	r.status.Stores[0].LagSeconds, r.status.Stores[0].WaitingFor = 75, record.OnTarget
 	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
 
 	got := openInBrowser(t, site+"/frame?token=s3cret&path="+url.QueryEscape("/store?name=search"), "store", "light")

@@ -36,7 +36,7 @@ func exampleStatus() api.Status {
 					Address:   "10.0.0.2:7480",
 					Raft:      "10.0.0.2:7400",
 					Role:      "follower",
-					Behind:    3,
+					Lag:       3,
 					Reachable: true,
 				},
 				{
@@ -51,7 +51,7 @@ func exampleStatus() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered: []api.UncapturedTable{
+				Uncaptured: []api.UncapturedTable{
 					api.NewUncapturedTable("public.notes",
 						errors.New("public.notes cannot be published: it has no primary key")),
 				},
@@ -99,9 +99,9 @@ func exampleStatus() api.Status {
 			{Group: "cache", Running: true, Topics: []api.ConsumerTopic{{Topic: "orders"}}},
 			{
 				Group:       "indexer",
-				Behind:      1250,
+				Lag:         1250,
 				IdleSeconds: 600,
-				Topics:      []api.ConsumerTopic{{Topic: "orders", Behind: 50}, {Topic: "products", Behind: 1200}},
+				Topics:      []api.ConsumerTopic{{Topic: "orders", Lag: 50}, {Topic: "products", Lag: 1200}},
 			},
 		},
 	}
@@ -111,12 +111,12 @@ func exampleStatus() api.Status {
 func statusWithRemoved() api.Status {
 	s := exampleStatus()
 	s.Pipelines = append(s.Pipelines, api.Pipeline{
-		Name:      "store",
-		State:     "stopped",
-		Epoch:     1,
-		Tables:    []string{"public.products"},
-		Uncovered: []api.UncapturedTable{},
-		Removed:   true,
+		Name:       "store",
+		State:      "stopped",
+		Epoch:      1,
+		Tables:     []string{"public.products"},
+		Uncaptured: []api.UncapturedTable{},
+		Removed:    true,
 	})
 	s.Stores = exampleStores()
 	s.ConsumersKnown = true
@@ -167,7 +167,7 @@ func TestStatusJSON_RoundTrips(t *testing.T) {
 	}
 
 	// a nil list is written as []
-	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.UncapturedTable{}
+	want.Pipelines[1].Tables, want.Pipelines[1].Uncaptured = []string{}, []api.UncapturedTable{}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -74,7 +74,7 @@ func statusWithButtons() api.Status {
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
 	s.Stores[0].State = api.StoreFollowing
-	s.Stores[0].Filling = nil
+	s.Stores[0].Loading = nil
 	s.Stores[0].Verification.Examples = []string{"8"}
 	s.Stores[0].Warnings[0].Fix = "add to the tables of the pipeline:\n" + touchLines
 	return s

@@ -60,7 +60,7 @@ type topicView struct {
 
 type nodeView struct {
 	api.Node
-	Behind string
+	Lag string
 }
 
 func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minute) *overview {
@@ -109,9 +109,9 @@ func (o *overview) addConsumers(s *api.Status) {
 	worst, o.Idle = s.MostLaggingConsumers()
 	for _, c := range worst {
 		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.ConsumerRebuildButtons(s, &c)}
-		if len(c.Topics) > 1 && c.Behind > 0 {
-			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
-			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Behind), worst.Topic)
+		if len(c.Topics) > 1 && c.Lag > 0 {
+			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Lag, b.Lag) })
+			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Lag), worst.Topic)
 		}
 		o.Consumers = append(o.Consumers, shown)
 	}

@@ -57,7 +57,7 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 
 	minutes := h.report.History()[api.ChartKeyForStore(s.Name)]
 	p.Rate = rateChart("Documents written by "+s.Name, "documents", s.WritesPerSecond, minutes, p.now)
-	p.Lag = lagChart(s.Name, s.BehindSeconds, minutes, p.now)
+	p.Lag = lagChart(s.Name, s.LagSeconds, minutes, p.now)
 
 	h.writeHTML(w, "store", p)
 }

@@ -53,7 +53,7 @@ func (f *pageLayout) progressFields(r *storeRow) fieldGroup {
 	g.add("Bottleneck", health.DescribeBottleneck(r.Store), "")
 	g.add("Documents", r.DocumentsText(), "")
 
-	if load := r.Filling; load != nil {
+	if load := r.Loading; load != nil {
 		label, why := "Initial load", ""
 		if load.Why != "" {
 			label, why = "Reindex or repair", "because "+load.Why

@@ -58,7 +58,7 @@ func (f *pageLayout) newStoreRow(s *api.Store) storeRow {
 			row.Problems = append(row.Problems, *p)
 		}
 	}
-	if load := s.Filling; load != nil && load.Documents >= 0 && load.Total > load.Documents {
+	if load := s.Loading; load != nil && load.Documents >= 0 && load.Total > load.Documents {
 		row.Share = float64(load.Documents) / float64(load.Total)
 	}
 
@@ -70,8 +70,8 @@ func (f *pageLayout) newStoreRow(s *api.Store) storeRow {
 func (r *storeRow) describeState() {
 	r.Label = r.Shown()
 	r.Tone = toneGood
-	if r.State == api.StoreFilling {
-		r.Label = describeFill(r.Filling)
+	if r.State == api.StoreLoading {
+		r.Label = describeFill(r.Loading)
 	}
 
 	switch {

@@ -120,7 +120,7 @@ func troubledStores(n int) *reporter {
 			s.Damage = &api.Damage{
 				Since: began, Missing: 13, Sampled: 64, State: api.DamageRepairing, Examples: []string{"7", "81"},
 			}
-			s.Refused = []record.Rejection{
+			s.Rejected = []record.Rejection{
 				{ID: "12", Why: "12.50 is out of range"},
 				{ID: "14", Why: "the field tags is too long"},
 			}
@@ -128,8 +128,8 @@ func troubledStores(n int) *reporter {
 		"reviews": func(s *api.Store) { s.StaleSeconds, s.StaleBoundSeconds, s.StaleStage = 46, 200, api.StagePass },
 		"sellers": func(s *api.Store) { s.StaleSeconds, s.StaleStage = 95, api.StageLookup },
 		"tickets": func(s *api.Store) {
-			s.State = api.StoreFilling
-			s.Filling = &api.StoreLoadProgress{Why: "its query has changed", Documents: 5000, Total: 20000}
+			s.State = api.StoreLoading
+			s.Loading = &api.StoreLoadProgress{Why: "its query has changed", Documents: 5000, Total: 20000}
 		},
 		"users": func(s *api.Store) {
 			s.State, s.Updates = api.StoreWaiting, record.UpdatesAsBefore

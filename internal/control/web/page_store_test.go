@@ -92,13 +92,13 @@ func TestStorePage_IsGreenOnlyIfHealthyAndOffersOnlyPossibleActions(t *testing.T
 	}{
 		"healthy":    {func(*api.Store) {}, true, "verify rebuild pause"},
 		"write-only": {func(s *api.Store) { s.WriteOnly = true }, true, "rebuild pause"},
-		"lagging":    {func(s *api.Store) { s.BehindSeconds = 90 }, false, "verify rebuild pause"},
+		"lagging":    {func(s *api.Store) { s.LagSeconds = 90 }, false, "verify rebuild pause"},
 		"throttled":  {func(s *api.Store) { s.Throttle = &api.Throttle{Why: "lag"} }, false, "verify rebuild pause"},
-		"rejecting":  {func(s *api.Store) { s.Refused = rejected }, false, "verify rebuild pause retry"},
+		"rejecting":  {func(s *api.Store) { s.Rejected = rejected }, false, "verify rebuild pause retry"},
 		"paused": {func(s *api.Store) {
 			s.PausedSince = &time.Time{}
 			s.LastError = lastError("paused", "resume")
-			s.Refused = rejected
+			s.Rejected = rejected
 		}, false, "resume"},
 		"removed": {func(s *api.Store) { s.Removed, s.LastError = true, lastError("removed", "drop") }, false, ""},
 	} {

@@ -160,7 +160,7 @@ func tableRows(s *api.Status) []tableRow {
 				r.Rate = p.ChangesPerSecond[table]
 			}
 		}
-		for _, u := range p.Uncovered {
+		for _, u := range p.Uncaptured {
 			at(p.Name, u.Table).addProblem(health.UncapturedTableProblem(u))
 		}
 	}

@@ -46,9 +46,9 @@ func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 		s.SetConditions(diagnosis.Of(s).WithoutRowData())
 		s.Query = "" // its literals can be keys or personal data
 		s.Throttle = redactThrottle(s.Throttle)
-		s.Refused = slices.Clone(s.Refused)
-		for j := range s.Refused {
-			s.Refused[j].Why = hiddenReason
+		s.Rejected = slices.Clone(s.Rejected)
+		for j := range s.Rejected {
+			s.Rejected[j].Why = hiddenReason
 		}
 	}
 	return status

@@ -53,29 +53,29 @@ func (stores StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 func collectStoreState(out samples, s *api.Store) {
-	refused := len(s.Refused)
-	if s.MoreRefused {
-		refused = record.MaxListedRejections + 1
+	rejected := len(s.Rejected)
+	if s.MoreRejected {
+		rejected = record.MaxListedRejections + 1
 	}
 	drift := cmp.Or(s.Drift, &api.Drift{})
 	passes := cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 
 	out.gauge("store_waiting", boolToFloat(s.State == api.StoreWaiting),
 		"1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0.")
-	out.gauge("store_filling", boolToFloat(s.Filling != nil), "1 during the store's initial load or a reindex, otherwise 0.")
+	out.gauge("store_filling", boolToFloat(s.Loading != nil), "1 during the store's initial load or a reindex, otherwise 0.")
 	out.gauge("store_processes", float64(s.Processes), "Number of 'kafkasync stores' processes that are running the store.")
 	out.gauge("store_log_dropped_lines", float64(s.DroppedLogLines),
 		"Log lines that the store's running processes have dropped since they started.")
 	out.gaugeIfKnown("store_documents", float64(s.Documents), "Documents in the target; absent while unknown.")
 
-	out.gaugeIfKnown("store_behind_seconds", s.BehindSeconds, "Age of the oldest Kafka message that the store has not applied, "+
+	out.gaugeIfKnown("store_behind_seconds", s.LagSeconds, "Age of the oldest Kafka message that the store has not applied, "+
 		"or the pipeline's lag if greater; absent while unknown.")
 	out.gaugeIfKnown("store_stale_seconds", s.StaleSeconds,
 		"Age of the oldest commit that the store's documents may lack, wherever it waits; absent while unknown.")
 	out.gauge("store_stale_bound_seconds", s.StaleBoundSeconds,
 		"The highest staleness at which the store is healthy. Work that is postponed on purpose raises it.")
 
-	out.gauge("store_refused", float64(refused), "Documents that the query cannot build or the target rejects. The count is capped at 101.")
+	out.gauge("store_refused", float64(rejected), "Documents that the query cannot build or the target rejects. The count is capped at 101.")
 	out.gaugeIfKnown("store_differences", float64(s.Verification.Unrepaired()),
 		"Documents that the last verification found wrong and did not repair.")
 	out.counter("store_drift_total", float64(drift.Documents),

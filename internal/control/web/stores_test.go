@@ -19,10 +19,10 @@ func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	return []api.Store{{
 		Name: "search", Pipeline: "shop", Table: "public.products",
-		State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
+		State: api.StoreLoading, Processes: 2, Documents: 19998, LagSeconds: 0.25,
 		StaleSeconds: 1.5, StaleBoundSeconds: 60, StaleStage: api.StageBacklog,
-		Filling: &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
-		Refused: []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
+		Loading:  &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Rejected: []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
 		Warnings: []kafkasync.Fault{{
 			What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches",
 		}},
@@ -43,10 +43,10 @@ func exampleStores() []api.Store {
 		},
 	}, {
 		Name: "cache", Pipeline: "shop", Table: "public.products",
-		State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
+		State: api.StoreWaiting, Documents: -1, LagSeconds: -1,
 		StaleSeconds: -1, StaleBoundSeconds: 60, StaleStage: api.StageLoad,
 		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"),
-		Refused:   []record.Rejection{}, Warnings: []kafkasync.Fault{},
+		Rejected:  []record.Rejection{}, Warnings: []kafkasync.Fault{},
 	}}
 }
 
@@ -89,7 +89,7 @@ func TestHealthSummary_DoesNotSayAllIsWellWhileAStoreIsStillLoading(t *testing.T
 		Stores:    []api.Store{{Name: "search"}},
 	}
 	for state, want := range map[string]string{
-		api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well",
+		api.StoreLoading: "store search is still loading", api.StoreFollowing: "All is well",
 	} {
 		status.Stores[0].State = state
 		if got := health.Evaluate(&status, time.Now()).Text; !strings.Contains(got, want) {

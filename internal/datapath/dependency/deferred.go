@@ -77,7 +77,7 @@ type deferredSet struct {
 	// that change, so the row is added a second time.
 	waiting  map[string]*deferredRow
 	bytes    int
-	evicted  bool // a reconciliation must replace the rows, to make room
+	evicted  bool // a pass must replace the rows, to make room
 	column   string
 	batch    int // rows for the next lookup
 	singles  int // so many rows are looked up one by one, because together they were large

@@ -182,7 +182,7 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 	return slices.DeleteFunc([]*lookup{&last, &busy}, func(l *lookup) bool { return len(l.rows) == 0 }), released
 }
 
-// abandonSet replaces a set's rows with a reconciliation, unless their generation is gone.
+// abandonSet replaces a set's rows with a pass, unless their generation is gone.
 func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations, why string) error {
 	w.deferred.mu.Lock()
 	rows := s.take(len(s.rows))
@@ -190,7 +190,7 @@ func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *tracke
 	w.deferred.mu.Unlock()
 
 	if gen := tracked.byGroup[s.id.Group]; gen != nil {
-		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}, gen.scopeOf(s.id.Table)); err != nil {
+		if err := w.records.RequestPass(ctx, &gen.Generation, why, source.Commit{}, gen.scopeOf(s.id.Table)); err != nil {
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}

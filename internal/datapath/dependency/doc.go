@@ -33,8 +33,8 @@
 //
 // # What can go wrong
 //
-// If the documents cannot be found, the tracker stores in Raft a request for a reconciliation: a
-// full comparison of the generation with the store's query. So no dependency stops a pipeline.
+// If the documents cannot be found, the tracker stores in Raft a request for a pass: a full
+// comparison of the generation with the store's query. So no dependency stops a pipeline.
 //
 //   - The lookup fails, or cannot start in time (worker.go).
 //   - The table is truncated or altered, or the query allows no lookup (follower.go).

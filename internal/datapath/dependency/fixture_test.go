@@ -174,7 +174,7 @@ func (r *trackerFixture) Generations() (generations []dependency.Generation) {
 	return generations
 }
 
-func (r *trackerFixture) RequestReconciliation(
+func (r *trackerFixture) RequestPass(
 	_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope,
 ) error {
 	r.locked(func() { r.passes = append(r.passes, why+" @"+after.Pos) })

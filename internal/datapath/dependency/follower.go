@@ -11,12 +11,12 @@ import (
 )
 
 // HandleDDL implements pipeline.Dependents. For each store that uses an altered table, view or
-// function, it requests a reconciliation: a full comparison of the generation with the query.
+// function, it requests a pass: a full comparison of the generation with the query.
 //
-// Each request names a commit, normally the DDL's, and the reconciliation waits until that commit
-// is visible. A batch's DDL is handled before its row changes, so an older row change may put its
-// own commit in the request instead. The reconciliation may then start early, but still cannot read
-// the table's old state: the table stays locked until the DDL is visible.
+// Each request names a commit, normally the DDL's, and the pass waits until that commit is visible.
+// A batch's DDL is handled before its row changes, so an older row change may put its own commit in
+// the request instead. The pass may then start early, but still cannot read the table's old state:
+// the table stays locked until the DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.tracked.Load()
 	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
@@ -29,9 +29,9 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 			if dropped := gen.droppedTenant(&a); dropped != "" {
 				t.addDrop(to, a.Commit, dropped)
 			} else if gen.usesRedefined(&a) {
-				t.addReconciliation(to, a.Commit, cmp.Or(a.View, a.Function), "was redefined")
+				t.addPass(to, a.Commit, cmp.Or(a.View, a.Function), "was redefined")
 			} else if gen.readsTable(a.Table) && !gen.ignores(&a) {
-				t.addReconciliation(to, a.Commit, a.Table, describeAlteration(&a))
+				t.addPass(to, a.Commit, a.Table, describeAlteration(&a))
 			}
 		}
 	}
@@ -78,7 +78,7 @@ func (t *Tracker) ReconcileStores(ctx context.Context, why string) error {
 		if !gen.Started {
 			continue
 		}
-		if err := t.cfg.Records.RequestReconciliation(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
+		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
 			return err
 		}
 	}
@@ -128,9 +128,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 			t.addSkippedRow(e, e.now, e.layout.checksum(c))
 		case !changed:
 		case c.Op == kafkasync.Truncated:
-			t.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
+			t.addPass(e.gen, commitOf(c), e.table, "was truncated")
 		case e.lookup == nil || e.streamBuilder == nil:
-			t.addReconciliation(e.gen, commitOf(c), e.table, "has changed")
+			t.addPass(e.gen, commitOf(c), e.table, "has changed")
 		default:
 			before := len(dst)
 			dst = t.updateDocumentsForRow(dst, buf, e, c, remembered)
@@ -163,7 +163,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(
 
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, isMissing):
-		t.addReconciliation(e.gen, commitOf(c), e.table,
+		t.addPass(e.gen, commitOf(c), e.table,
 			"has changed, and the WAL or binlog lacks a value that is needed to find the affected documents")
 	case !e.lookup.Direct:
 		var d doubt
@@ -177,7 +177,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(
 	default:
 		var err error
 		if dst, err = e.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.addReconciliation(e.gen, commitOf(c), e.table,
+			t.addPass(e.gen, commitOf(c), e.table,
 				"has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}

@@ -8,11 +8,11 @@ import (
 )
 
 // jobGroup is the state shared by the queued jobs that do the same work for the same generation.
-// Either they all run the same query for affected documents, or they all request a reconciliation
-// of the whole generation. queue.mu guards open and the fields below it.
+// Either they all run the same query for affected documents, or they all request a pass of the
+// whole generation. queue.mu guards open and the fields below it.
 type jobGroup struct {
 	gen     *trackedGeneration
-	edge    *tableDependency // nil: the jobs request a reconciliation
+	edge    *tableDependency // nil: the jobs request a pass
 	repeats bool             // the jobs may be deferred
 
 	open    *job      // the job that still accepts rows, or nil
@@ -37,8 +37,8 @@ type job struct {
 	bytes     int
 
 	rows    map[string]struct{} // encoded by encodeRow
-	commits []source.Commit     // a reconciliation request keeps only the last one
-	why     string              // the reason for a reconciliation request
+	commits []source.Commit     // a pass request keeps only the last one
+	why     string              // the reason for a pass request
 	scope   source.TenantScope  // likewise
 	column  string              // a changed column, for the status
 

@@ -18,7 +18,7 @@ func (t *Tracker) JoinColumns(table string) []string {
 }
 
 // QueueLookups implements backfill.Dependents. The rows were written during a gap, and count as
-// inserts. Whatever cannot be looked up is left to the reconciliation that the gap has requested.
+// inserts. Whatever cannot be looked up is left to the pass that the gap has requested.
 //
 // It runs beside the change stream, so it uses neither the remembered rows nor the stream's jobs.
 func (t *Tracker) QueueLookups(rows []source.Change) (done func() bool) {
@@ -134,7 +134,7 @@ func (t *Tracker) reconcileAfterGaps(ctx context.Context, gen *Generation, gaps 
 	for _, g := range gaps[1:] {
 		scope = scope.Union(gen.scopeOf(g.Table))
 	}
-	return t.cfg.Records.RequestReconciliation(ctx, gen, "changes to "+gaps[0].Table+" may have been missed", source.Commit{}, scope)
+	return t.cfg.Records.RequestPass(ctx, gen, "changes to "+gaps[0].Table+" may have been missed", source.Commit{}, scope)
 }
 
 // reconcileAfterSkip requests a reconciliation of each generation that depends on joined tables,
@@ -146,7 +146,7 @@ func (t *Tracker) reconcileAfterSkip(ctx context.Context, generations []Generati
 		if len(tableDependenciesOf(t.cfg.Router, &gen)) == 0 {
 			continue
 		}
-		if err := t.cfg.Records.RequestReconciliation(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
+		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
 			return err
 		}
 	}

@@ -63,11 +63,11 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 
 	l := &e.lookupJobs
 	if q.bytes >= maxBytes {
-		q.addReconciliationLocked(e.gen, commit, e.table, "has changed faster than the affected documents can be looked up")
+		q.addPassLocked(e.gen, commit, e.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.addReconciliationLocked(e.gen, commit, e.table, "has changed, and the query that finds the affected documents failed recently")
+		q.addPassLocked(e.gen, commit, e.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 
@@ -94,16 +94,16 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 	q.bytes += l.open.addRow(commit, q.packed)
 }
 
-// addReconciliation queues a request to compare a whole generation with its query and fix the
-// differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
-// was truncated".
-func (q *queue) addReconciliation(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
+// addPass queues a request to compare a whole generation with its query and fix the differences.
+// The reason shown to operators is table followed by whatHappened, as in "public.tags was
+// truncated".
+func (q *queue) addPass(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.addReconciliationLocked(gen, commit, table, whatHappened)
+	q.addPassLocked(gen, commit, table, whatHappened)
 }
 
-func (q *queue) addReconciliationLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
+func (q *queue) addPassLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	if j := q.extendRequest(gen, commit, gen.scopeOf(table)); j.why == "" {
 		j.why = table + " " + whatHappened
 	}
@@ -118,14 +118,13 @@ func (q *queue) addDrop(gen *trackedGeneration, commit source.Commit, tenant str
 	j.why = cmp.Or(j.why, "the tenant "+tenant+" was dropped")
 }
 
-// extendRequest returns the generation's open request for a reconciliation, which it creates if
-// necessary.
+// extendRequest returns the generation's open request for a pass, which it creates if necessary.
 func (q *queue) extendRequest(gen *trackedGeneration, commit source.Commit, scope source.TenantScope) *job {
-	if gen.reconciliationJobs.open == nil {
-		q.startNewJob(&gen.reconciliationJobs, commit).scope = scope
+	if gen.passJobs.open == nil {
+		q.startNewJob(&gen.passJobs, commit).scope = scope
 	}
 
-	j := gen.reconciliationJobs.open
+	j := gen.passJobs.open
 	j.commits = append(j.commits[:0], commit)
 	j.scope = j.scope.Union(scope)
 	return j
@@ -141,10 +140,10 @@ func (q *queue) startNewJob(l *jobGroup, first source.Commit) *job {
 	return l.open
 }
 
-// SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft
-// without the usual pause. This lets the checkpoint advance sooner. A request in memory would be
-// lost in a crash, so the checkpoint cannot pass the row change that caused an unsaved request.
-func (q *queue) SaveQueuedReconciliationsNow() {
+// SaveQueuedPassesNow tells the worker to write all queued reconciliation requests to Raft without
+// the usual pause. This lets the checkpoint advance sooner. A request in memory would be lost in a
+// crash, so the checkpoint cannot pass the row change that caused an unsaved request.
+func (q *queue) SaveQueuedPassesNow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -187,7 +186,7 @@ func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	// An earlier request for a reconciliation may be for other tenants.
+	// An earlier request for a pass may be for other tenants.
 	q.remove(func(j *job) bool { return j == last || j.group == last.group && j.id < last.id && j.group.edge != nil })
 }
 
@@ -222,8 +221,8 @@ func (q *queue) JobsDoneUpTo(jobID uint64) bool {
 }
 
 // OldestQueuedChangeAge returns how long the oldest queued change has been waiting, or 0 if there
-// is none. A change waits until its affected documents are published, or until a reconciliation is
-// requested instead.
+// is none. A change waits until its affected documents are published, or until a pass is requested
+// instead.
 func (q *queue) OldestQueuedChangeAge() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -54,7 +54,7 @@ func ClassifyQueryTables(rules *route.Router, rootTable string, trace *source.Tr
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
 			t.Unseen = false
-			t.Reason = whyGroupsNeedReconciliation(trace.Groups, d, rootRule.Tombstones)
+			t.Reason = whyGroupsNeedPass(trace.Groups, d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
@@ -70,10 +70,10 @@ func keyColumnsIfRoot(table, rootTable string, analysis *source.Trace) []string 
 	return nil
 }
 
-// whyNeedsReconciliation returns why some changes of a captured table cannot be mapped to
-// the affected documents, so that the whole generation must be compared with the query. It returns
-// "" if all can be mapped.
-func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
+// whyNeedsPass returns why some changes of a captured table cannot be mapped to the affected
+// documents, so that the whole generation must be compared with the query. It returns "" if all can
+// be mapped.
+func whyNeedsPass(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
 		return d.Untraced
@@ -86,9 +86,9 @@ func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
 	return ""
 }
 
-// whyGroupsNeedReconciliation is like whyNeedsReconciliation, but asks the groups about a table of
-// the tenants, and names the tenants unless it concerns all.
-func whyGroupsNeedReconciliation(groups []source.TenantGroup, d *source.Dependency, tombstones bool) (why string) {
+// whyGroupsNeedPass is like whyNeedsPass, but asks the groups about a table of the tenants, and
+// names the tenants unless it concerns all.
+func whyGroupsNeedPass(groups []source.TenantGroup, d *source.Dependency, tombstones bool) (why string) {
 	var concerned []string
 	anyTraced := false
 
@@ -98,7 +98,7 @@ func whyGroupsNeedReconciliation(groups []source.TenantGroup, d *source.Dependen
 			continue
 		}
 
-		if reason := whyNeedsReconciliation(own, tombstones); reason == "" {
+		if reason := whyNeedsPass(own, tombstones); reason == "" {
 			anyTraced = true
 		} else {
 			why = cmp.Or(why, reason)
@@ -108,7 +108,7 @@ func whyGroupsNeedReconciliation(groups []source.TenantGroup, d *source.Dependen
 
 	switch {
 	case why == "" && !anyTraced:
-		return whyNeedsReconciliation(d, tombstones)
+		return whyNeedsPass(d, tombstones)
 	case why != "" && anyTraced:
 		return "only in " + human.DescribeTenants(slicesx.SortedSet(concerned)) + ": " + why
 	}

@@ -65,9 +65,9 @@ func (g *trackedGenerations) table(gen *Generation, name string) *trackedTable {
 type trackedGeneration struct {
 	Generation
 
-	root               *trackedTable
-	rootUsage          *usage
-	reconciliationJobs jobGroup
+	root      *trackedTable
+	rootUsage *usage
+	passJobs  jobGroup
 	// These build the messages for the affected documents. There are two because a builder is not
 	// safe for concurrent use. streamBuilder is for keys found in the changed row, and
 	// workerBuilder for keys that a worker finds with a query. Both are nil if the root table's
@@ -202,7 +202,7 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 
 	for i := range generations {
 		f := &trackedGeneration{Generation: generations[i]}
-		f.reconciliationJobs = jobGroup{gen: f}
+		f.passJobs = jobGroup{gen: f}
 		made.byGroup[f.Group] = f
 
 		edges := tableDependenciesOf(t.cfg.Router, &generations[i])

@@ -38,11 +38,10 @@ type Records interface {
 	Generations() []Generation
 	// Changed returns a channel that is closed when the Raft state of any store next changes.
 	Changed() <-chan struct{}
-	// RequestReconciliation requests a full comparison of a generation with its query. The
-	// comparison starts only once the given commit is visible in the database.
-	// RequestReconciliation returns when the request is stored in Raft. It is not an error if the
-	// generation is no longer in use.
-	RequestReconciliation(ctx context.Context, gen *Generation, why string, after source.Commit, scope source.TenantScope) error
+	// RequestPass requests a full comparison of a generation with its query. The comparison starts
+	// only once the given commit is visible in the database. RequestPass returns when the request
+	// is stored in Raft. It is not an error if the generation is no longer in use.
+	RequestPass(ctx context.Context, gen *Generation, why string, after source.Commit, scope source.TenantScope) error
 	// StoreLoad returns how much work a generation can take now. It is called for every lookup.
 	StoreLoad(gen *Generation) StoreLoad
 }

@@ -245,7 +245,7 @@ func TestAffectedDocumentsQuery_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	})
 }
 
-func TestQueue_RequestsReconciliationWhenFull(t *testing.T) {
+func TestQueue_RequestsPassWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
 		r.lookupErr = errors.New("connection refused")
@@ -320,7 +320,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 	})
 }
 
-func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) {
+func TestTracker_RequestsPassIfJoinedTableMissedChanges(t *testing.T) {
 	before := []source.Coverage{{Table: products}, {Table: variants}}
 	for _, tt := range []struct {
 		name       string
@@ -355,7 +355,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 	}
 }
 
-func TestTracker_RequestsReconciliationAfterSkippedChanges(t *testing.T) {
+func TestTracker_RequestsPassAfterSkippedChanges(t *testing.T) {
 	r := newTrackerFixture(t)
 	r.skippedChanges = true
 

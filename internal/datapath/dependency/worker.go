@@ -58,7 +58,7 @@ func (w *worker) run(ctx context.Context) error {
 			w.waitForNewJobOrDeadline(ctx, next)
 		case j.group.edge == nil:
 			w.queue.postponeJobGroup(j.group, requestInterval)
-			err = w.replaceJobsWithReconciliation(ctx, j, j.why)
+			err = w.replaceJobsWithPass(ctx, j, j.why)
 		default:
 			err = w.republishAffectedDocuments(ctx, j)
 		}
@@ -83,16 +83,16 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	}
 }
 
-// replaceJobsWithReconciliation stores in Raft a request to compare j's whole generation with its
-// query. It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
-func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
+// replaceJobsWithPass stores in Raft a request to compare j's whole generation with its query. It
+// then removes j and the earlier jobs of j's group, which the request makes unnecessary.
+func (w *worker) replaceJobsWithPass(ctx context.Context, j *job, why string) error {
 	gen := &j.group.gen.Generation
 	scope := j.scope
 	if e := j.group.edge; e != nil {
 		scope = gen.scopeOf(e.table)
 	}
 
-	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1], scope); err != nil {
+	if err := w.records.RequestPass(ctx, gen, why, j.commits[len(j.commits)-1], scope); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
 	w.queue.removeJobAndEarlierInGroup(j)
@@ -106,7 +106,7 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	e := j.group.edge
 	if !time.Now().Before(j.deadline()) {
-		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j),
+		return w.replaceJobsWithPass(ctx, w.queue.closeOpenJob(j),
 			"finding the documents affected by a change to "+e.table+" took longer than "+maxWait.String())
 	}
 
@@ -129,7 +129,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	case w.isTransient(ctx, e, err):
 		w.queue.retryLater(j)
 	default:
-		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), w.suspend(e))
+		return w.replaceJobsWithPass(ctx, w.queue.closeOpenJob(j), w.suspend(e))
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (w *worker) deferJob(ctx context.Context, j *job) error {
 		w.queue.update(func() { j.state = queued })
 		return nil
 	}
-	return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), e.table+tooManyRows)
+	return w.replaceJobsWithPass(ctx, w.queue.closeOpenJob(j), e.table+tooManyRows)
 }
 
 // deferLargeJob defers a job that finds too many documents, or else queues it again.
@@ -193,7 +193,7 @@ func (w *worker) isTransient(ctx context.Context, e *tableDependency, err error)
 	return !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop
 }
 
-// suspend disables a failed lookup for suspendFor, and returns the reason for a reconciliation.
+// suspend disables a failed lookup for suspendFor, and returns the reason for a pass.
 func (w *worker) suspend(e *tableDependency) string {
 	w.queue.update(func() { e.lookupJobs.suspendedUntil = time.Now().Add(suspendFor) })
 	return "the query that finds the documents affected by a change to " + e.table + " failed"

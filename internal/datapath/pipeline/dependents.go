@@ -25,7 +25,7 @@ type Dependents interface {
 	// HandleMissedChanges schedules a reconciliation of each store whose query reads a table with
 	// missed changes. It is called before the missed changes are saved in Raft. It returns those
 	// missed changes that also need a backfill. A table that is only used in joins needs none,
-	// because the reconciliation repairs the affected documents.
+	// because the pass repairs the affected documents.
 	HandleMissedChanges(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// ReconcileStores schedules a reconciliation of each store that has begun to load.
 	ReconcileStores(ctx context.Context, why string) error
@@ -36,8 +36,8 @@ type Dependents interface {
 	// from the changed row. For the other documents it queues background work: a query that finds
 	// them, or a full comparison of the store's index with its query.
 	AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
-	// HandleDDL queues a reconciliation (a full comparison of the index with its query) for each
-	// store that a batch's DDL affects. It is called before AppendDocumentMessages.
+	// HandleDDL queues a pass for each store that a batch's DDL affects. It is called before
+	// AppendDocumentMessages.
 	HandleDDL(tables []source.Alteration)
 	// Run executes the background work that AppendDocumentMessages and HandleDDL queue. It blocks
 	// until ctx is canceled. If the set of tables or columns to capture changes, it returns early

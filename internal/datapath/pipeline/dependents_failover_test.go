@@ -33,7 +33,7 @@ func (*storesWithoutJoin) Generations() []dependency.Generation {
 	}
 }
 
-func (s *storesWithoutJoin) RequestReconciliation(
+func (s *storesWithoutJoin) RequestPass(
 	_ context.Context, gen *dependency.Generation, _ string, _ source.Commit, _ source.TenantScope,
 ) error {
 	s.reconciled = append(s.reconciled, gen.Store)

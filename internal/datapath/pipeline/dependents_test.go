@@ -66,7 +66,7 @@ func (a ddlSource) Next(ctx context.Context, b *source.Batch) error {
 	return err
 }
 
-func TestCheckpoint_WaitsAtDDLUntilReconciliationIsRequested(t *testing.T) {
+func TestCheckpoint_WaitsAtDDLUntilPassIsRequested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{

@@ -20,7 +20,7 @@ type lagTracker struct {
 	caughtUp   bool
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
 	// the first batch.
-	behind      int64
+	lagBytes    int64
 	lagReporter source.LagReporter
 }
 
@@ -34,7 +34,7 @@ type unpublishedBatch struct {
 // restart does not hide the lag.
 func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 	if !l.leased || !sameNode {
-		*l = lagTracker{leased: true, caughtUpAt: now, behind: -1}
+		*l = lagTracker{leased: true, caughtUpAt: now, lagBytes: -1}
 		return
 	}
 
@@ -42,7 +42,7 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 		l.oldestFromPreviousRun = oldest
 	}
 	l.pending = l.pending[:0]
-	l.behind = -1
+	l.lagBytes = -1
 }
 
 // setStream sets the stream that reports how much WAL or binlog is still unread. w is nil if no
@@ -59,7 +59,7 @@ func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 
 	l.lagReporter = w
 	if w == nil {
-		l.behind = -1
+		l.lagBytes = -1
 	}
 }
 
@@ -70,7 +70,7 @@ func (l *lagTracker) recordReadBatch(b *source.Batch) {
 		entry.oldest = b.Changes[0].LocalTime()
 	}
 	l.pending = append(l.pending, entry)
-	l.behind = b.Behind
+	l.lagBytes = b.Behind
 }
 
 func (l *lagTracker) recordPublishedBatch(now time.Time) {
@@ -78,7 +78,7 @@ func (l *lagTracker) recordPublishedBatch(now time.Time) {
 		l.pending = append(l.pending[:0], l.pending[1:]...)
 	}
 
-	if len(l.pending) == 0 && l.behind == 0 {
+	if len(l.pending) == 0 && l.lagBytes == 0 {
 		l.caughtUpAt = now
 		l.caughtUp = true
 	}
@@ -92,7 +92,7 @@ func (l *lagTracker) unreadLogBytes() (bytes int64, since time.Time) {
 			return bytes, since
 		}
 	}
-	return l.behind, time.Time{}
+	return l.lagBytes, time.Time{}
 }
 
 // unpublishedLogBytes returns the size of the unpublished WAL or binlog, or -1 if it is unknown.

@@ -309,7 +309,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	defer s.mu.Unlock()
 
 	s.lag.recordPublishedBatch(now)
-	if len(s.lag.pending) == 0 && s.lag.behind == 0 {
+	if len(s.lag.pending) == 0 && s.lag.lagBytes == 0 {
 		s.run.before = now
 	} else if n := len(b.Changes); n > 0 {
 		s.run.before = b.Changes[n-1].LocalTime()

@@ -53,7 +53,7 @@ func New(n int) *World {
 	}
 
 	w.Record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
-	w.Record.ApplyStoreEvent(&record.Event{Generation: w.Record.Next.Name, Served: true}, time.Now())
+	w.Record.ApplyStoreEvent(&record.Event{Generation: w.Record.Next.Name, Live: true}, time.Now())
 	w.answer.Store(&record.Answer{Record: w.Record})
 	return w
 }
@@ -124,8 +124,8 @@ func (w *World) Await(ctx context.Context, met func(*record.Answer) bool) error 
 // WriteConfig returns the config of the live generation, with w as its target and its leader.
 func (w *World) WriteConfig() *write.Config {
 	return &write.Config{
-		Generation: w.Record.Served.Name,
-		Definition: w.Record.Served.Definition,
+		Generation: w.Record.Live.Name,
+		Definition: w.Record.Live.Definition,
 		Target:     target.Target{Writer: w, Reader: w},
 		Leader:     w,
 		MayRun:     func() error { return nil },

@@ -68,7 +68,7 @@ func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progre
 		isPending := func(one consumer.PartitionStatus) bool { return one.Partition == partition && one.Done <= m.offset }
 
 		if slices.ContainsFunc(assigned, isPending) {
-			p.Behind = max(p.Behind, time.Since(m.since))
+			p.Lag = max(p.Lag, time.Since(m.since))
 			p.Unfinished = min(cmp.Or(p.Unfinished, m.seq), m.seq)
 		} else {
 			h.inFlight.CompareAndDelete(partition, message)
@@ -76,7 +76,7 @@ func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progre
 		return true
 	})
 
-	if p.Behind > 0 {
+	if p.Lag > 0 {
 		p.Bottleneck = h.cfg.Meter.Bottleneck()
 	}
 	return p

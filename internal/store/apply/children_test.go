@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChildTables_TruncatingParentTriggersReconciliation(t *testing.T) {
+func TestChildTables_TruncatingParentTriggersPass(t *testing.T) {
 	for name, c := range map[string]struct {
 		message        kafkasync.Message
 		children, pass bool
@@ -25,7 +25,7 @@ func TestChildTables_TruncatingParentTriggersReconciliation(t *testing.T) {
 	} {
 		s := newFixture(t, 0)
 		s.handler.cfg.WriteOnly = true
-		s.Record.Served.Trace = &source.Trace{Children: c.children}
+		s.Record.Live.Trace = &source.Trace{Children: c.children}
 		m := c.message
 		m.Pipeline, m.Table, m.Key, m.Seq = "shop", "public.t", []byte("1"), 9
 
@@ -33,7 +33,7 @@ func TestChildTables_TruncatingParentTriggersReconciliation(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if gen := s.Record.Served; (gen.Passes.Requested != nil) != c.pass || gen.Sweep != c.sweep {
+		if gen := s.Record.Live; (gen.Passes.Requested != nil) != c.pass || gen.Sweep != c.sweep {
 			t.Errorf("%s: got the request %v and the sweep %d, want a request: %t, and %d",
 				name, gen.Passes.Requested, gen.Sweep, c.pass, c.sweep)
 		}

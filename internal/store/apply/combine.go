@@ -191,8 +191,8 @@ func (h *Handler) Tail(ctx context.Context, read overtake.TailFunc, options tail
 // isReadByApplications reports whether applications read the documents of this generation: it is
 // the live generation, or it overwrites the live documents in place.
 func (h *Handler) isReadByApplications() bool {
-	served := h.cfg.Leader.CachedState().Record.Served
-	return h.cfg.Definition.InPlace || served != nil && served.Name == h.cfg.Generation
+	live := h.cfg.Leader.CachedState().Record.Live
+	return h.cfg.Definition.InPlace || live != nil && live.Name == h.cfg.Generation
 }
 
 // startOvertaking applies the partition's newest small transactions ahead of w, except to the

@@ -21,11 +21,11 @@ func TestDelayMessage_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	r.handle(batch...)
 
 	r.SetRows(1, 2, "visible only later")
-	r.Record.Served.Refused = []record.Rejection{{ID: memtest.Key(2), Why: "a timeout"}}
+	r.Record.Live.Rejected = []record.Rejection{{ID: memtest.Key(2), Why: "a timeout"}}
 	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]))
-	if refused := r.Record.Served.Refused; r.Writes != 4 || r.CountDifferences() != 0 || len(refused) > 0 {
+	if rejected := r.Record.Live.Rejected; r.Writes != 4 || r.CountDifferences() != 0 || len(rejected) > 0 {
 		t.Errorf("got %d writes, %d differences and the rejections %v, want one write for three delay messages",
-			r.Writes, r.CountDifferences(), refused)
+			r.Writes, r.CountDifferences(), rejected)
 	}
 
 	r.handle(batch[0])

@@ -71,7 +71,7 @@ func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.
 	if !slices.Equal(q.got, want) {
 		t.Errorf("got %q, want %q", q.got, want)
 	}
-	if got := s.Record.Served.Sweep; got != 0 {
+	if got := s.Record.Live.Sweep; got != 0 {
 		t.Errorf("got the sweep %d, want none: it would pass for a truncate", got)
 	}
 }

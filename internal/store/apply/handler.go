@@ -109,11 +109,11 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 		}
 	}
 
-	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" || w.tenants != nil {
+	if w.sweep > h.cfg.state().Sweep || w.passReason != "" || w.tenants != nil {
 		return h.cfg.Leader.Send(ctx, record.Event{
 			Generation:  h.cfg.Generation,
 			Sweep:       w.sweep,
-			RequestPass: w.reconcileReason,
+			RequestPass: w.passReason,
 			Tenants:     w.tenants,
 		})
 	}

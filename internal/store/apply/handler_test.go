@@ -179,7 +179,7 @@ func TestProgress_ForgetsBatchThatAnotherProcessHasFinished(t *testing.T) {
 			t.Errorf("while the batch fails: got %+v, want an unfinished message", got)
 		}
 		got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 10}})
-		if got.Unfinished != 0 || got.Behind != 0 {
+		if got.Unfinished != 0 || got.Lag != 0 {
 			t.Errorf("once the partition is past the batch: got %+v, want no lag", got)
 		}
 	})
@@ -198,7 +198,7 @@ func TestProgress_AllowsForTurnOfDelayMessage(t *testing.T) {
 			r.kafka.Publish(m)
 			r.kafka.Pass(time.Second)
 
-			got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1}}).Behind
+			got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1}}).Lag
 			if got.Round(time.Second) != want {
 				t.Errorf("%s late: got a lag of %s, want %s", late, got, want)
 			}
@@ -209,17 +209,17 @@ func TestProgress_AllowsForTurnOfDelayMessage(t *testing.T) {
 func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 	for _, every := range []time.Duration{time.Second, time.Minute} {
 		withConsumer(t, 5000, func(r *consumerFixture) {
-			var accepted, refused time.Time
+			var accepted, rejected time.Time
 			r.respondWith(func([]target.Document) error {
-				if time.Since(refused) < every {
+				if time.Since(rejected) < every {
 					t.Errorf("got a request %s after a 429, want none within the Retry-After of %s",
-						time.Since(refused), every)
+						time.Since(rejected), every)
 				}
 				if time.Since(accepted) >= every {
 					accepted = time.Now()
 					return nil
 				}
-				refused = time.Now()
+				rejected = time.Now()
 				header := http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}}
 				return target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, header)
 			})
@@ -259,7 +259,7 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 			r.kafka.Pass(6 * time.Second)
 		}
 		r.kafka.WantCommitted("t", 1, r.messages)
-		got := r.handler.cfg.state().Refused
+		got := r.handler.cfg.state().Rejected
 		if len(got) != 1 || got[0].ID != memtest.Key(442) || r.requestSize() < write.MaxKeys/2 {
 			t.Errorf("got %v and requests of %d, want the document rejected, and large requests", got, r.requestSize())
 		}
@@ -268,9 +268,9 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 		failing := target.NewDocuments(write.FailingIDs(r.handler.cfg.state()), 1<<20)
 		err := r.handler.cfg.Writer.Write(context.Background(), failing)
 		r.requireCaughtUp()
-		if err != nil || len(r.handler.cfg.state().Refused) > 0 {
+		if err != nil || len(r.handler.cfg.state().Rejected) > 0 {
 			t.Errorf("after the cause has ended: got %v and the rejections %v, want none",
-				err, r.handler.cfg.state().Refused)
+				err, r.handler.cfg.state().Rejected)
 		}
 	})
 }

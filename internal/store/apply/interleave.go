@@ -66,7 +66,7 @@ func (h *Handler) isStrand(docs []*pendingDoc) bool {
 	if h.cfg.Definition.Tenants == nil || len(docs) == 0 || len(docs) > strandDocs+write.MaxKeys {
 		return false
 	}
-	if h.cfg.Leader.CachedState().Record.Served != nil && h.isReadByApplications() {
+	if h.cfg.Leader.CachedState().Record.Live != nil && h.isReadByApplications() {
 		return false
 	}
 

@@ -25,9 +25,9 @@ const testTenants, rowsPerTenant, testPartitions = 200, 50, 12
 type tenantsFixture struct {
 	*fixture
 
-	batches [testPartitions][]kafkasync.Message
-	queries atomic.Int64 // one for each tenant of a load
-	refused string       // a request with this document fails
+	batches  [testPartitions][]kafkasync.Message
+	queries  atomic.Int64 // one for each tenant of a load
+	rejected string       // a request with this document fails
 }
 
 func withTenants(t *testing.T, test func(*testing.T, *tenantsFixture)) {
@@ -37,7 +37,7 @@ func withTenants(t *testing.T, test func(*testing.T, *tenantsFixture)) {
 		r.Loading = time.Second
 		r.writing.Target.Writer = r
 
-		r.Record.Next, r.Record.Served = r.Record.Served, nil
+		r.Record.Next, r.Record.Live = r.Record.Live, nil
 
 		cfg := &r.handler.cfg
 		cfg.Loader = write.NewLoader(r.writing, r)
@@ -78,7 +78,7 @@ func (r *tenantsFixture) Write(
 	ctx context.Context, generation string, docs []target.Document,
 ) (map[string]error, error) {
 	for _, d := range docs {
-		if d.ID == r.refused {
+		if d.ID == r.rejected {
 			return nil, errRefused
 		}
 	}
@@ -140,7 +140,7 @@ func TestInterleaver_LoadsEachTenantWithOneQuery(t *testing.T) {
 
 func TestInterleaver_FailsEveryPartitionOfFailedWrite(t *testing.T) {
 	withTenants(t, func(t *testing.T, r *tenantsFixture) {
-		r.refused = tenant.ID("tenant_100", "0", source.KeyNumber)
+		r.rejected = tenant.ID("tenant_100", "0", source.KeyNumber)
 
 		for p, err := range r.handleAll(t.Context()) {
 			if !errors.Is(err, errRefused) {
@@ -160,7 +160,7 @@ func TestInterleaver_LeavesLiveDocumentsToTheirPartitions(t *testing.T) {
 		w := work{Handler: r.handler}
 		w.add(r.batches[0])
 
-		if err := r.Send(t.Context(), record.Event{Generation: r.handler.cfg.Generation, Served: true}); err != nil {
+		if err := r.Send(t.Context(), record.Event{Generation: r.handler.cfg.Generation, Live: true}); err != nil {
 			t.Fatal(err)
 		}
 		if r.handler.isStrand(w.docs) {

@@ -51,7 +51,7 @@ func TestUnavailableShard_DelaysOnlyItsOwnDocuments(t *testing.T) {
 		}
 
 		r.kafka.WantCommitted("t", 1, 0)
-		if got, size := r.handler.cfg.state().Refused, r.requestSize(); len(got) > 0 || size < write.MaxKeys {
+		if got, size := r.handler.cfg.state().Rejected, r.requestSize(); len(got) > 0 || size < write.MaxKeys {
 			t.Errorf("got the rejections %v and requests of %d, want none, and large requests", got, size)
 		}
 

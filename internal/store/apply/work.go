@@ -32,10 +32,10 @@ type work struct {
 	// size is the memory of the documents, and reserved that taken from Memory.ids, in bytes.
 	size, reserved int
 
-	commits         []source.Commit // of all messages, also the merged ones
-	truncate        int64           // the version of the last truncate; 0 if there is none
-	sweep           int64           // the highest sweep (Message.Sweep); 0 if none
-	reconcileReason string          // why a reconciliation is needed; "" if none is
+	commits    []source.Commit // of all messages, also the merged ones
+	truncate   int64           // the version of the last truncate; 0 if there is none
+	sweep      int64           // the highest sweep (Message.Sweep); 0 if none
+	passReason string          // why a pass is needed; "" if none is
 
 	tenants *record.TenantEvent // see addTenantMessage; may be nil
 }
@@ -104,7 +104,7 @@ func (w *work) addDeletes(m *kafkasync.Message) {
 	if m.Op == kafkasync.Truncated {
 		w.truncate = max(w.truncate, consumer.Version(m))
 		if w.cfg.state().QueryReadsChildTables() {
-			w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
+			w.passReason = m.Table + " was truncated, and its inheriting tables may still have rows"
 		}
 		return
 	}
@@ -114,7 +114,7 @@ func (w *work) addDeletes(m *kafkasync.Message) {
 	// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
 	// checking the database.
 	if m.Sweep > 0 && m.For == "" && w.cfg.WriteOnly && w.cfg.state().QueryReadsChildTables() {
-		w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
+		w.passReason = m.Table + " was backfilled without its inheriting tables"
 	} else {
 		w.sweep = max(w.sweep, m.Sweep)
 	}
@@ -201,7 +201,7 @@ func unavailableAmong(docs []*pendingDoc, err error) []*pendingDoc {
 // endsWithDeletes reports whether a truncate or sweep follows the documents. No message is done
 // before that.
 func (w *work) endsWithDeletes() bool {
-	return w.truncate > 0 || w.sweep > 0 || w.reconcileReason != "" || w.tenants != nil
+	return w.truncate > 0 || w.sweep > 0 || w.passReason != "" || w.tenants != nil
 }
 
 func (w *work) isStopping() bool {

@@ -14,7 +14,7 @@ type audit struct {
 }
 
 // newAudit audits only a pass of which this process sees every document.
-func newAudit(v *record.Verification, pass *record.ReconciliationRun) audit {
+func newAudit(v *record.Verification, pass *record.Pass) audit {
 	if v.Unrepaired() <= 0 || pass.ScanPosition != (record.ScanPosition{}) || pass.Only != nil || pass.OnlyMissing {
 		return audit{}
 	}

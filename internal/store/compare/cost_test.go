@@ -26,10 +26,10 @@ func TestRestore_LoadsOnlyMissingDocuments(t *testing.T) {
 	withFixture(t, rows, func(t *testing.T, r *fixture) {
 		r.deleteEveryFifth(rows)
 		r.SetRows(0, 1, "hidden")
-		r.Record.Served.RequestMissingDocuments()
+		r.Record.Live.RequestMissingDocuments()
 		r.reconcile()
 
-		got := r.Record.Served.Passes.Partial
+		got := r.Record.Live.Passes.Partial
 		if got == nil || got.Written != rows/5-1 || got.Checked != rows-1 || r.CountDifferences() != 0 {
 			t.Fatalf("got %+v and %d differences, want a fifth of the documents restored", got, r.CountDifferences())
 		}
@@ -54,7 +54,7 @@ func TestRestore_TakesNoLongerThanLoad(t *testing.T) {
 		r.Record.RepairDamage(time.Now(), false)
 		r.reconcile()
 
-		got := r.Record.Served.Passes.Partial
+		got := r.Record.Live.Passes.Partial
 		if took := got.Ended.Sub(got.Began); got.Written != rows/5 || took < load/10 || took > load/3 {
 			t.Errorf("got %d documents restored in %s, want %d in about a fifth of %s", got.Written, took, rows/5, load)
 		}
@@ -73,25 +73,25 @@ func (w slowWriter) Write(ctx context.Context, generation string, docs []target.
 	return w.World.Write(ctx, generation, docs)
 }
 
-func TestReconcile_ChargesOnlyDatabaseTimeToItsShare(t *testing.T) {
+func TestPass_ChargesOnlyDatabaseTimeToItsShare(t *testing.T) {
 	withFixture(t, 25_000, func(t *testing.T, r *fixture) {
 		c := r.WriteConfig()
 		c.Target.Writer = slowWriter{r.World, time.Second}
 		r.cfg.Writer = write.NewWriter(c, r.cfg.Loader)
 
 		r.deleteEveryFifth(25_000)
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
 		if got := r.reconcile(); got.Written != 5000 || got.Ended.Sub(got.Began) != 5*time.Second {
 			t.Errorf("got %+v, want five writes of a second without a pause", got)
 		}
 	})
 }
 
-func TestReconcile_SpeedsUpInMidPauseForWait(t *testing.T) {
+func TestPass_SpeedsUpInMidPauseForWait(t *testing.T) {
 	withFixture(t, 2*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 2 * time.Second // so the first pause ends after 40 s
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
-		time.AfterFunc(record.MinReconciliationPause+10*time.Second, func() {
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
+		time.AfterFunc(record.MinPassPause+10*time.Second, func() {
 			r.Hurry.Store(1)
 			if _, err := r.Poll(t.Context()); err != nil {
 				t.Error(err)
@@ -105,7 +105,7 @@ func TestReconcile_SpeedsUpInMidPauseForWait(t *testing.T) {
 	})
 }
 
-func TestReconcile_CountsTargetOnlyIfGuardNeedsIt(t *testing.T) {
+func TestPass_CountsTargetOnlyIfGuardNeedsIt(t *testing.T) {
 	const rows = 24_000
 	for name, test := range map[string]struct {
 		changed    int
@@ -120,7 +120,7 @@ func TestReconcile_CountsTargetOnlyIfGuardNeedsIt(t *testing.T) {
 	} {
 		withFixture(t, rows, func(t *testing.T, r *fixture) {
 			r.SetRows(0, test.changed, test.to)
-			r.Record.Served.RequestReconciliation("a test", source.Commit{})
+			r.Record.Live.RequestFullPass("a test", source.Commit{})
 			r.reconcile()
 
 			if left := len(r.ExistingIDs()); r.Counts != test.wantCounts || left != test.wantLeft {
@@ -147,7 +147,7 @@ func TestDeleteGuard_HoldsIfTableIsSwappedInMidScan(t *testing.T) {
 		for _, loads := range []int{rows / 4, rows * 3 / 4, rows} {
 			withFixture(t, rows, func(t *testing.T, r *fixture) {
 				r.swapAfter(loads, rows, kept)
-				r.Record.Served.RequestReconciliation("a test", source.Commit{})
+				r.Record.Live.RequestFullPass("a test", source.Commit{})
 				if got := r.reconcile(); got.Deleted != 0 || got.Held != int64(rows-kept) {
 					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld",
 						kept, loads, got.PassProgress)
@@ -172,7 +172,7 @@ func TestDeleteGuard_KeepsHalfIfRowsAndFilterBothChangeInMidScan(t *testing.T) {
 	withFixture(t, rows, func(t *testing.T, r *fixture) {
 		r.SetRows(rows, 2*rows, "hidden") // so the table keeps enough rows
 		r.swapAfter(2*rows, rows, 0)
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
 
 		if got := r.reconcile(); len(r.ExistingIDs()) < rows/2 || got.Held == 0 {
 			t.Errorf("got %d documents and %+v, want at least half of them kept",
@@ -229,12 +229,12 @@ func (r *fixture) requireLittleRepeated(kills int) {
 	}
 }
 
-func TestReconcile_LosesNoOrphanAndLittleWorkInKills(t *testing.T) {
+func TestPass_LosesNoOrphanAndLittleWorkInKills(t *testing.T) {
 	withSlowScan(t, []string{"", "", "hidden", "new"}, func(r *fixture, random *rand.Rand) {
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
 
 		task := func(ctx context.Context) error { return r.run(ctx, r.reconciler.RunDue) }
-		r.requireLittleRepeated(r.runWithKills(random, task, func() bool { return r.Record.Served.Passes.Last != nil }))
+		r.requireLittleRepeated(r.runWithKills(random, task, func() bool { return r.Record.Live.Passes.Last != nil }))
 	})
 }
 

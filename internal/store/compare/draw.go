@@ -99,7 +99,7 @@ func (c *SpotChecker) offerDrawn(ctx context.Context, pairs map[string]compariso
 	answer := c.cfg.Leader.CachedState()
 	known := answer.StateOf(c.cfg.Generation)
 
-	if !answer.Record.IsSettled() || known.Passes.ReasonForRequestedRun() != "" {
+	if !answer.Record.IsSettled() || known.Passes.ReasonForRequested() != "" {
 		if err := c.draw.scan.readTargetHashes(ctx, pairs); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ type drift struct {
 //
 // The result triggers a warning, so it omits doubtful documents: a wrong warning costs more than a
 // missing warning. The omitted documents are still repaired.
-func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err error) {
+func (p *pass) confirmDrift(ctx context.Context) (found drift, err error) {
 	p.leaveToTenantPasses(found)
 
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
@@ -102,13 +102,13 @@ func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err err
 // staleDocumentsAreExpected reports whether the store is in a state in which documents are known to
 // differ from the query, such as during a reindex or after a schema change. Such differences must
 // not raise an alarm.
-func (p *reconciliation) staleDocumentsAreExpected() bool {
+func (p *pass) staleDocumentsAreExpected() bool {
 	return !p.cfg.Leader.CachedState().Record.IsSettledApartFromTenants() || p.progress.Held > 0
 }
 
 // leaveToTenantPasses drops the documents of the tenants that await a pass, which explains their
 // differences.
-func (p *reconciliation) leaveToTenantPasses(found drift) {
+func (p *pass) leaveToTenantPasses(found drift) {
 	awaiting := p.cfg.state().Passes.TenantsAwaitingPass()
 	isExplained := func(id string, _ comparison) bool {
 		_, awaits := slices.BinarySearch(awaiting, tenant.Of(id))
@@ -121,7 +121,7 @@ func (p *reconciliation) leaveToTenantPasses(found drift) {
 
 // readVersions returns the version that each document has in the target, and the IDs of those that
 // another program has deleted. After an error, it returns what it has read so far.
-func (p *reconciliation) readVersions(
+func (p *pass) readVersions(
 	ctx context.Context, documents map[string]comparison,
 ) (versions map[string]int64, deleted []string, err error) {
 	versions = map[string]int64{}
@@ -136,7 +136,7 @@ func (p *reconciliation) readVersions(
 
 // forgetDeleted drops the documents that another program has deleted, so that they are not reported
 // as missed changes.
-func (p *reconciliation) forgetDeleted(found drift, deleted []string) {
+func (p *pass) forgetDeleted(found drift, deleted []string) {
 	for _, id := range deleted {
 		delete(found.documents, id)
 		if p.cfg.Target.Watcher == nil {
@@ -145,7 +145,7 @@ func (p *reconciliation) forgetDeleted(found drift, deleted []string) {
 	}
 }
 
-func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each func(target.Document)) error {
+func (p *pass) readDocuments(ctx context.Context, ids []string, each func(target.Document)) error {
 	getter, ok := p.cfg.Target.Reader.(target.Getter)
 	if !ok {
 		return nil
@@ -166,7 +166,7 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 
 // findDifferingFields reads the given documents from both the target and the query, and returns the
 // names of the fields that differ.
-func (p *reconciliation) findDifferingFields(ctx context.Context, ids []string) (fields []string, err error) {
+func (p *pass) findDifferingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
 	if err := p.readDocuments(ctx, ids, func(d target.Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ func exampleIDs(documents map[string]comparison) []string {
 // recordDrift logs a warning about stale documents that no pending Kafka message explains, after
 // the caller has tried to repair them. It adds to p.drift how many were stale, and how many still
 // are. The next saveProgress sends p.drift to the leader.
-func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
+func (p *pass) recordDrift(ctx context.Context, found drift) error {
 	known := p.cfg.state()
 	rejected := known.Rejections()
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return rejected[id] != "" })

@@ -28,13 +28,13 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *fixture
 }
 
 // awaitNextPass runs the reconcile task once a second until a pass has ended.
-func (r *fixture) awaitNextPass() record.ReconciliationRun {
+func (r *fixture) awaitNextPass() record.Pass {
 	r.t.Helper()
-	passes := &r.Record.Served.Passes
+	passes := &r.Record.Live.Passes
 
-	id := passes.CurrentOrNextRunID()
+	id := passes.CurrentOrNextID()
 	began := time.Now()
-	for passes.CurrentOrNextRunID() == id {
+	for passes.CurrentOrNextID() == id {
 		if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
@@ -43,7 +43,7 @@ func (r *fixture) awaitNextPass() record.ReconciliationRun {
 	return *passes.Last
 }
 
-func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
+func TestBackgroundPass_RepairsAndReportsStaleDocuments(t *testing.T) {
 	withBackgroundPasses(t, 1000, func(t *testing.T, r *fixture) {
 		began := time.Now()
 		r.SetRows(1, 3, "new")
@@ -52,7 +52,7 @@ func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 
 		r.awaitNextPass()
 
-		got, want := r.Record.Served.Drift, []string{memtest.Key(1), memtest.Key(2), memtest.Key(3), memtest.Key(1000)}
+		got, want := r.Record.Live.Drift, []string{memtest.Key(1), memtest.Key(2), memtest.Key(3), memtest.Key(1000)}
 		if got.Documents != 4 || got.Unrepaired != 0 || r.CountDifferences() != 0 ||
 			time.Since(began) > 90*time.Second {
 			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired",
@@ -65,7 +65,7 @@ func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
+func TestBackgroundPass_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
@@ -86,17 +86,17 @@ func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
 
 		r.SetRows(0, 1, "new")
 		first, last := gapsFor(59 * time.Minute)
-		if first != record.MinReconciliationPause || last != record.MinReconciliationPause {
-			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.MinReconciliationPause)
+		if first != record.MinPassPause || last != record.MinPassPause {
+			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.MinPassPause)
 		}
 
-		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.Record.Served.DriftedRecently(time.Now()) {
+		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.Record.Live.DriftedRecently(time.Now()) {
 			t.Errorf("got a pause of %s after a clean hour, want ten minutes and no alarm", last)
 		}
 	})
 }
 
-func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
+func TestBackgroundPass_StaysWithinItsTimeBudget(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	withBackgroundPasses(t, 20*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 100 * time.Millisecond
@@ -113,7 +113,7 @@ func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *testing.T) {
+func TestBackgroundPass_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *testing.T) {
 	for name, prepare := range map[string]func(*fixture){
 		"a change in flight": func(r *fixture) {
 			r.catchUp = func() error {
@@ -124,11 +124,11 @@ func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *tes
 		"a pipeline that lags": func(r *fixture) { r.catchUp = func() error { return errors.New("timeout") } },
 		"DDL that the wait notices": func(r *fixture) {
 			r.catchUp = func() error {
-				r.Record.Served.RequestReconciliation("DDL", source.Commit{})
+				r.Record.Live.RequestFullPass("DDL", source.Commit{})
 				return nil
 			}
 		},
-		"a reconciled table": func(r *fixture) { r.Record.Served.Passes.Regular = "now()" },
+		"a reconciled table": func(r *fixture) { r.Record.Live.Passes.Regular = "now()" },
 		"a row that flips back and forth": func(r *fixture) {
 			r.catchUp = func() error {
 				r.deliverMessage(0)
@@ -145,16 +145,16 @@ func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *tes
 				prepare(r)
 
 				r.awaitNextPass()
-				if r.Record.Served.Drift.Documents != 0 || r.CountDifferences() != 0 {
+				if r.Record.Live.Drift.Documents != 0 || r.CountDifferences() != 0 {
 					t.Errorf("got %+v and %d differences, want a repair without drift",
-						r.Record.Served.Drift, r.CountDifferences())
+						r.Record.Live.Drift, r.CountDifferences())
 				}
 			})
 		})
 	}
 }
 
-func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
+func TestBackgroundPass_IgnoresWritesByOtherPrograms(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		r.SetRows(5, 6, "random")
 		for _, id := range []string{memtest.Key(0), "added"} {
@@ -163,13 +163,13 @@ func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
 
 		r.awaitNextPass()
 		got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body)
-		if got != memtest.ForeignBody+memtest.ForeignBody || r.Record.Served.Drift.Documents != 0 {
-			t.Errorf("got %s and %+v, want both documents kept, and no drift", got, r.Record.Served.Drift)
+		if got != memtest.ForeignBody+memtest.ForeignBody || r.Record.Live.Drift.Documents != 0 {
+			t.Errorf("got %s and %+v, want both documents kept, and no drift", got, r.Record.Live.Drift)
 		}
 	})
 }
 
-func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.T) {
+func TestBackgroundPass_SilentlyRevertsManualEditsOfTargetTable(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		r.cfg.Target.Watcher = struct{ target.Watcher }{} // a pass does not call it
 		for _, id := range []string{memtest.Key(0), "added"} {
@@ -178,13 +178,13 @@ func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.
 
 		r.awaitNextPass()
 		got := fmt.Sprintf("%s%s", r.Docs[memtest.Key(0)].Body, r.Docs["added"].Body)
-		if got != string(memtest.Body("old")) || r.Record.Served.Drift.Documents != 0 {
-			t.Errorf("got %s and %+v, want both documents repaired, and no drift", got, r.Record.Served.Drift)
+		if got != string(memtest.Body("old")) || r.Record.Live.Drift.Documents != 0 {
+			t.Errorf("got %s and %+v, want both documents repaired, and no drift", got, r.Record.Live.Drift)
 		}
 	})
 }
 
-func TestBackgroundReconcile_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
+func TestBackgroundPass_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		r.Docs[memtest.Key(0)] = target.Document{
 			ID:      memtest.Key(0),
@@ -193,14 +193,14 @@ func TestBackgroundReconcile_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
 		}
 
 		r.awaitNextPass()
-		gen := r.Record.Served
+		gen := r.Record.Live
 		if gen.Drift.Unrepaired != 1 || !gen.DriftedRecently(time.Now()) || gen.RepairedStaleDocsRecently(time.Now()) {
 			t.Errorf("got %+v, want an alarm, and no extra passes", gen.Drift)
 		}
 	})
 }
 
-func TestBackgroundReconcile_IsAbortedBySchemaChange(t *testing.T) {
+func TestBackgroundPass_IsAbortedBySchemaChange(t *testing.T) {
 	withBackgroundPasses(t, 10*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)
@@ -223,7 +223,7 @@ func TestBackgroundReconcile_IsAbortedBySchemaChange(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
+func TestBackgroundPass_DeletesNothingWhilePipelineLags(t *testing.T) {
 	withBackgroundPasses(t, 1000, func(t *testing.T, r *fixture) {
 		r.catchUp = func() error { return errors.New("timeout") }
 		r.SetRows(0, 900, "")
@@ -239,13 +239,13 @@ func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
+func TestBackgroundPass_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		blocked := errors.New("not analyzed")
 		cleared := false
 		r.cfg.MayRun = func() error { return blocked }
 		r.cfg.OnRetry = func() { cleared = true }
-		r.Record.Served.Passes.Current = &record.ReconciliationRun{ID: 1}
+		r.Record.Live.Passes.Current = &record.Pass{ID: 1}
 
 		if err := r.run(t.Context(), r.reconciler.RunDue); err != nil || r.Loads > 0 {
 			t.Errorf("got %v right after a restart, want a pass that waits for the analysis", err)
@@ -280,7 +280,7 @@ func (d distantReader) List(
 	return d.Reader.List(ctx, generation, below, after)
 }
 
-func TestBackgroundReconcile_PaysForTargetsWorkButNotItsDistance(t *testing.T) {
+func TestBackgroundPass_PaysForTargetsWorkButNotItsDistance(t *testing.T) {
 	for _, roundTrip := range []time.Duration{0, 200 * time.Millisecond} {
 		withBackgroundPasses(t, 5*write.MaxKeys, func(t *testing.T, r *fixture) {
 			r.cfg.Target.Reader = distantReader{r, roundTrip}

@@ -40,7 +40,7 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 // restart replaces the process, and keeps the record.
 func (r *fixture) restart() {
 	c := r.WriteConfig()
-	sample := NewSample(r.Record.Served, r)
+	sample := NewSample(r.Record.Live, r)
 	c.OnWritten = sample.RecordWrites
 	loader := write.NewLoader(c, r.World)
 
@@ -81,7 +81,7 @@ func (r *fixture) run(ctx context.Context, do func(context.Context, *record.Answ
 	if err != nil {
 		return err
 	}
-	return do(ctx, answer, answer.Record.Served)
+	return do(ctx, answer, answer.Record.Live)
 }
 
 // deliverMessage writes the document of a row, as its message would.

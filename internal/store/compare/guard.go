@@ -28,7 +28,7 @@ func (countNeededError) Error() string { return "the delete guard needs a count"
 
 // writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
 // exceed the delete guard, it skips the deletes and counts them in progress.Held.
-func (p *reconciliation) writeWithinDeleteLimit(
+func (p *pass) writeWithinDeleteLimit(
 	ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState,
 ) error {
 	isDelete := func(d *target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
@@ -77,7 +77,7 @@ func (p *reconciliation) writeWithinDeleteLimit(
 }
 
 // withhold removes the deletes that a guard blocks from docs, and counts them.
-func (p *reconciliation) withhold(docs []target.Document, isBlocked func(*target.Document) bool) []target.Document {
+func (p *pass) withhold(docs []target.Document, isBlocked func(*target.Document) bool) []target.Document {
 	return slices.DeleteFunc(docs, func(d target.Document) bool {
 		if !isBlocked(&d) {
 			return false
@@ -92,14 +92,14 @@ func (p *reconciliation) withhold(docs []target.Document, isBlocked func(*target
 }
 
 // passesDeleteGuard reports whether the deletes stay within the delete guard.
-func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
+func (p *pass) passesDeleteGuard(deletes, inserts int64) bool {
 	return p.allowsDeletes(deletes, p.guard.documents+inserts, p.guard.documents-p.progress.Checked)
 }
 
 // allowsDeletes applies the delete guard to a target with so many documents, and so many orphans.
 // Once the table scan is complete, the orphans count as well as this batch. If the table was
 // emptied by mistake, even the first batch is therefore refused.
-func (p *reconciliation) allowsDeletes(deletes, documents, orphans int64) bool {
+func (p *pass) allowsDeletes(deletes, documents, orphans int64) bool {
 	switch {
 	case !p.at.Walked:
 	case p.cfg.Loader.Tenants() != nil:
@@ -111,7 +111,7 @@ func (p *reconciliation) allowsDeletes(deletes, documents, orphans int64) bool {
 }
 
 // neededCount returns the count that must precede the deletes, or nil.
-func (p *reconciliation) neededCount(deletes, inserts int64) func(context.Context) error {
+func (p *pass) neededCount(deletes, inserts int64) func(context.Context) error {
 	g := &p.guard
 	allowed := p.passesDeleteGuard(deletes, inserts)
 	allowedAtAnyCount := p.allowsDeletes(deletes, 0, g.Peak)
@@ -129,7 +129,7 @@ func (p *reconciliation) neededCount(deletes, inserts int64) func(context.Contex
 }
 
 // countTarget replaces an old count, which may include documents that messages have deleted since.
-func (p *reconciliation) countTarget(ctx context.Context) error {
+func (p *pass) countTarget(ctx context.Context) error {
 	count, err := p.countDocumentsInTarget(ctx)
 	if err == nil {
 		p.guard.documents = count
@@ -153,7 +153,7 @@ func (s *scan) seemsHalved(ctx context.Context) (bool, error) {
 
 // recountRows corrects the result of the table scan if the table now has too few rows for the
 // guard. It reads only keys, and only as many as satisfy the guard.
-func (p *reconciliation) recountRows(ctx context.Context) error {
+func (p *pass) recountRows(ctx context.Context) error {
 	halved, err := p.seemsHalved(ctx)
 	if err != nil || !halved {
 		p.guard.isProbed = err == nil
@@ -185,7 +185,7 @@ func (p *reconciliation) recountRows(ctx context.Context) error {
 
 // countDocumentsOnPrimary replaces a table scan's count that comes from the read replica. The
 // replica may lack the latest inserts, whose documents the guard would take for orphans.
-func (p *reconciliation) countDocumentsOnPrimary(ctx context.Context) error {
+func (p *pass) countDocumentsOnPrimary(ctx context.Context) error {
 	count, err := p.countOnPrimary(ctx, math.MaxInt64, func(d documentState) bool { return d.exists })
 	if err == nil {
 		p.progress.Checked = count

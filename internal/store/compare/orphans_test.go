@@ -41,7 +41,7 @@ func TestOrphans_AreNotDeletedWhileKeyProbeFails(t *testing.T) {
 
 	for name, start := range map[string]func(*fixture) (resume func() error){
 		"a pass": func(r *fixture) func() error {
-			r.Record.Served.RequestReconciliation("a test", source.Commit{})
+			r.Record.Live.RequestFullPass("a test", source.Commit{})
 			return func() error { return r.run(r.t.Context(), r.reconciler.RunDue) }
 		},
 		"a verification that repairs": func(r *fixture) func() error {
@@ -56,7 +56,7 @@ func TestOrphans_AreNotDeletedWhileKeyProbeFails(t *testing.T) {
 				r.SetRows(0, orphans, "")
 
 				resume := start(r)
-				wait.For(t.Context(), record.MinReconciliationPause)
+				wait.For(t.Context(), record.MinPassPause)
 				if err := resume(); !errors.Is(err, db.err) || len(r.ExistingIDs()) != rows {
 					t.Fatalf("got %v and %d documents, want the probe's error and %d", err, len(r.ExistingIDs()), rows)
 				}

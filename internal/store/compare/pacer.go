@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// While a 'store wait' command waits for a reconciliation, the reconciliation runs at full
-	// speed for the duration waitBurst. It is then throttled to the fraction waitShare of the time.
+	// While a 'store wait' command waits for a pass, the pass runs at full speed for the duration
+	// waitBurst. It is then throttled to the fraction waitShare of the time.
 	waitBurst = 5 * time.Second
 	waitShare = 0.5
 
-	// backgroundBurst is how long a background reconciliation may work before its first pause, so
-	// that a small store is reconciled without any pause.
+	// backgroundBurst is how long a background pass may work before its first pause, so that a
+	// small store is reconciled without any pause.
 	backgroundBurst = time.Second
 	// startInterval is the minimum time between the starts of two stores' background
-	// reconciliations. After a restart, all of them are due at once.
+	// passes. After a restart, all of them are due at once.
 	startInterval = 250 * time.Millisecond
 
 	// maxPause caps the pause between two pages. A scan repairs what it has found, and saves its
@@ -89,8 +89,8 @@ type pacer struct {
 	account *pace.Account
 	rate    int           // if set, rows per second are limited instead of time
 	burst   time.Duration // the debt up to which steps run without a pause
-	// background is set for routine background reconciliation. Its requests to the target also
-	// count against the time budget; other scans count only their database queries.
+	// background is set for a background pass. Its requests to the target also count against the
+	// time budget; other scans count only their database queries.
 	background bool
 	roundTrip  atomic.Int64 // to the target; see measureRoundTrip
 }

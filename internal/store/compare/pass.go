@@ -11,21 +11,20 @@ import (
 )
 
 const (
-	// repairInterval is how long a reconciliation collects mismatched documents before it repairs
-	// them.
+	// repairInterval is how long a pass collects mismatched documents before it repairs them.
 	repairInterval = 5 * time.Second
 	// saveInterval is how often a pass or a verification saves its position in Raft, so that it can
 	// resume after a restart.
 	saveInterval = time.Minute
 )
 
-// reconciliation is one reconciliation run, or pass: it compares all documents in the target with
-// the query, and writes every document that differs. Unlike 'store verify', it does not assume that
-// a Kafka message follows when a row changes. See record.Policy for the kinds of passes.
-type reconciliation struct {
+// pass compares all documents in the target with the query, and writes every document that differs.
+// Unlike 'store verify', it does not assume that a Kafka message follows when a row changes. See
+// record.Policy for the kinds of passes.
+type pass struct {
 	scan
 
-	stored   record.ReconciliationRun // the record when this process started or resumed the pass
+	stored   record.Pass // the record when this process started or resumed the pass
 	progress record.PassProgress
 	guard    deleteGuard
 	drift    *record.Drift // includes this pass's findings; nil if there are none
@@ -42,68 +41,67 @@ type reconciliation struct {
 
 // Reconciler runs the passes of a generation.
 type Reconciler struct {
-	cfg            *Config
-	reconciliation *reconciliation // nil between passes
+	cfg  *Config
+	pass *pass // nil between passes
 	// suspended is further than the record's copy, which is saved only every saveInterval.
-	suspended *reconciliation
+	suspended *pass
 }
 
 // NewReconciler returns a reconciler; it starts nothing.
 func NewReconciler(cfg *Config) *Reconciler { return &Reconciler{cfg: cfg} }
 
-// RunDue starts the reconciliation pass that is due, or resumes the current one.
-// For a target that cannot be read back, the leader runs the passes instead.
+// RunDue starts the pass that is due, or resumes the current one. For a target that cannot be read
+// back, the leader runs the passes instead.
 func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	mayRun := r.cfg.MayRun() == nil // the store reports why not
-	isCompared := known == answer.Record.Served || answer.Record.ReindexAwaitsPass()
+	isCompared := known == answer.Record.Live || answer.Record.ReindexAwaitsPass()
 	if !isCompared || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
 		return nil
 	}
 
 	passes := &known.Passes
-	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextRunID()
+	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextID()
 
-	// Start no reconciliation right after the embedded broker has started, so that the changes made
-	// during the downtime are applied at full speed.
-	justStarted := answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause
-	if justStarted && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
+	// Start no pass right after the embedded broker has started, so that the changes made during
+	// the downtime are applied at full speed.
+	justStarted := answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinPassPause
+	if justStarted && !passes.Repair && answer.Hurry < passes.CurrentOrNextID() {
 		return nil
 	}
 
-	background := passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now)
-	if background && (!passes.NeedsOnlySomeTenants() || !r.mayStartBackgroundReconcile(ctx, answer)) {
+	background := passes.Current == nil && !hurried && !passes.IsDue(answer.Now)
+	if background && (!passes.NeedsOnlySomeTenants() || !r.mayStartBackgroundPass(ctx, answer)) {
 		return nil
 	}
 
-	err := r.startOrResumeReconciliation(ctx, passes, background)
+	err := r.startOrResumePass(ctx, passes, background)
 	if err != nil && !errors.Is(err, errScanSuperseded) {
 		return fmt.Errorf("reconciling: %w", err)
 	}
 
-	if p := r.reconciliation; p != nil && p.isSuspended() {
+	if p := r.pass; p != nil && p.isSuspended() {
 		r.suspended = p
 	}
-	r.reconciliation = nil
+	r.pass = nil
 	return nil
 }
 
-// mayStartBackgroundReconcile reports whether a background reconciliation is due and fits into the
-// store's share of database time. It may sleep briefly, to stagger the starts of a pipeline's
-// stores. A store that has recently repaired stale documents is exempt from that share, and does
-// not sleep.
-func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
+// mayStartBackgroundPass reports whether a background pass is due and fits into the store's share
+// of database time. It may sleep briefly, to stagger the starts of a pipeline's stores. A store
+// that has recently repaired stale documents is exempt from that share, and does not sleep.
+func (r *Reconciler) mayStartBackgroundPass(ctx context.Context, answer *record.Answer) bool {
 	pace := r.cfg.Pacers.routine
 	supported := answer.Release() >= record.BackgroundSince
-	if pace == nil || !supported || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
+	if pace == nil || !supported || !answer.Record.IsBackgroundPassDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
+	return answer.Record.Live.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
 }
 
-func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState, background bool) error {
+func (r *Reconciler) startOrResumePass(ctx context.Context, passes *record.Passes, background bool) error {
 	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
 		// Background passes were switched off while this one was running.
-		abort := &record.ReconciliationEvent{
+		abort := &record.PassEvent{
 			ID:       current.ID,
 			Began:    current.Began,
 			Progress: &current.PassProgress,
@@ -113,18 +111,18 @@ func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 		return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: abort})
 	}
 
-	if passes.Current == nil || r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
+	if passes.Current == nil || r.pass == nil || r.pass.isAbortedOrReassigned() {
 		if err := r.begin(ctx, passes, background); err != nil {
 			return err
 		}
 	}
 
-	return runScan(ctx, r.cfg.Leader, r.reconciliation.run, r.reconciliation.isAbortedOrReassigned)
+	return runScan(ctx, r.cfg.Leader, r.pass.run, r.pass.isAbortedOrReassigned)
 }
 
 // begin takes up the current pass in this process, or starts the next one.
-func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationState, background bool) error {
-	r.reconciliation = nil
+func (r *Reconciler) begin(ctx context.Context, passes *record.Passes, background bool) error {
+	r.pass = nil
 	if p := r.suspended; p != nil && background && passes.IsSuspended(p.stored.Began) {
 		return r.resumeSuspended(ctx, passes)
 	}
@@ -137,21 +135,21 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 	counting := time.Since(began)
 
 	if passes.Current == nil {
-		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count, Background: background}
+		start := &record.PassEvent{ID: passes.CurrentOrNextID(), Documents: count, Background: background}
 		if passes, err = r.start(ctx, start); err != nil {
 			return err
 		}
 	}
 
-	r.reconciliation = newReconciliation(r.cfg, passes, count)
-	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
+	r.pass = newPass(r.cfg, passes, count)
+	r.pass.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
 	return nil
 }
 
 // resumeSuspended continues the background pass where this process has left it. It does not count
 // the target again, which could use up the pass's share each time.
-func (r *Reconciler) resumeSuspended(ctx context.Context, passes *record.ReconciliationState) error {
-	passes, err := r.start(ctx, &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Background: true})
+func (r *Reconciler) resumeSuspended(ctx context.Context, passes *record.Passes) error {
+	passes, err := r.start(ctx, &record.PassEvent{ID: passes.CurrentOrNextID(), Background: true})
 	if err != nil {
 		return err
 	}
@@ -164,13 +162,13 @@ func (r *Reconciler) resumeSuspended(ctx context.Context, passes *record.Reconci
 	p.stored.ID = passes.Current.ID
 	p.guard.DeleteGuard = passes.Guard
 	p.guard.Deleted += max(0, p.progress.Deleted-passes.Current.Deleted)
-	r.reconciliation = p
+	r.pass = p
 	r.suspended = nil
 	return nil
 }
 
 // start asks the leader to start a pass, and returns the state in which one is running.
-func (r *Reconciler) start(ctx context.Context, e *record.ReconciliationEvent) (*record.ReconciliationState, error) {
+func (r *Reconciler) start(ctx context.Context, e *record.PassEvent) (*record.Passes, error) {
 	if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: e}); err != nil {
 		return nil, err
 	}
@@ -182,10 +180,10 @@ func (r *Reconciler) start(ctx context.Context, e *record.ReconciliationEvent) (
 	return passes, nil
 }
 
-func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
+func newPass(cfg *Config, passes *record.Passes, count int64) *pass {
 	current := passes.Current
 	now := time.Now()
-	p := &reconciliation{
+	p := &pass{
 		scan:           scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, at: current.ScanPosition},
 		stored:         *current,
 		progress:       current.PassProgress,
@@ -208,11 +206,11 @@ func newReconciliation(cfg *Config, passes *record.ReconciliationState, count in
 	return p
 }
 
-func (p *reconciliation) policy() record.Policy {
+func (p *pass) policy() record.Policy {
 	return p.cfg.Leader.CachedState().PolicyOf(p.cfg.state(), &p.stored)
 }
 
-func (p *reconciliation) currentPacer() *pacer {
+func (p *pass) currentPacer() *pacer {
 	pacers := p.cfg.Pacers
 	switch p.policy().Pace {
 	case record.PaceRepair:
@@ -226,9 +224,9 @@ func (p *reconciliation) currentPacer() *pacer {
 	return pacers.store
 }
 
-// isAbortedOrReassigned reports whether this process must stop the reconciliation, because the
-// leader has aborted it or has assigned the store's singleton tasks to another process.
-func (p *reconciliation) isAbortedOrReassigned() bool {
+// isAbortedOrReassigned reports whether this process must stop the pass, because the leader has
+// aborted it or has assigned the store's singleton tasks to another process.
+func (p *pass) isAbortedOrReassigned() bool {
 	answer := p.cfg.Leader.CachedState()
 	passes := &answer.StateOf(p.cfg.Generation).Passes
 
@@ -236,9 +234,9 @@ func (p *reconciliation) isAbortedOrReassigned() bool {
 	return !answer.InCharge || !isCurrent && !passes.IsSuspended(p.stored.Began)
 }
 
-func (p *reconciliation) isSuspended() bool { return p.cfg.state().Passes.IsSuspended(p.stored.Began) }
+func (p *pass) isSuspended() bool { return p.cfg.state().Passes.IsSuspended(p.stored.Began) }
 
-func (p *reconciliation) run(ctx context.Context) error {
+func (p *pass) run(ctx context.Context) error {
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background
 	// reconciliation is throttled so much that it can take hours, and the status would show the old
 	// error all that time.
@@ -250,10 +248,10 @@ func (p *reconciliation) run(ctx context.Context) error {
 		return err
 	}
 
-	// If a change has triggered this reconciliation, first wait for the writes in flight. A
-	// consumer may have loaded a document before the change, and not written it yet. That stale
-	// write could land after the table scan has found the document correct. Periodic
-	// reconciliations need not wait, because their next run repairs such a document.
+	// If a change has triggered this pass, first wait for the writes in flight. A consumer may have
+	// loaded a document before the change, and not written it yet. That stale write could land
+	// after the table scan has found the document correct. Periodic passes need not wait, because
+	// their next run repairs such a document.
 	if p.policy().AwaitsWrites {
 		if err := p.cfg.Backlog.AwaitHandled(ctx); err != nil {
 			return err
@@ -275,7 +273,7 @@ func (p *reconciliation) run(ctx context.Context) error {
 }
 
 // compareAll repairs the documents of the table's rows, and then deletes those without a row.
-func (p *reconciliation) compareAll(ctx context.Context) error {
+func (p *pass) compareAll(ctx context.Context) error {
 	if err := p.scanTable(ctx, p.collectMismatches); err != nil {
 		return err
 	}
@@ -297,7 +295,7 @@ func (p *reconciliation) compareAll(ctx context.Context) error {
 
 // repairAndSaveIfDue runs before each page. It saves the position only once everything before that
 // position is repaired.
-func (p *reconciliation) repairAndSaveIfDue(ctx context.Context) error {
+func (p *pass) repairAndSaveIfDue(ctx context.Context) error {
 	if p.isAbortedOrReassigned() {
 		return errScanSuperseded
 	}
@@ -313,7 +311,7 @@ func (p *reconciliation) repairAndSaveIfDue(ctx context.Context) error {
 
 // collectMismatches collects the documents of a page that seem to differ from the query. The steps
 // that can fail come first, so that a retried page is not counted twice.
-func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
+func (p *pass) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
 	if err := p.repairAndSaveIfDue(ctx); err != nil {
 		return err
 	}
@@ -339,7 +337,7 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 	return nil
 }
 
-func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
+func (p *pass) saveProgress(ctx context.Context, ended bool) error {
 	if err := p.audit.checkRepairs(ctx, &p.scan); err != nil {
 		return err
 	}
@@ -351,7 +349,7 @@ func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
 		progress.HeldTenants = nil
 	}
 
-	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
+	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
 	e := record.Event{Generation: p.cfg.Generation, Pass: event, Drift: p.drift}
 	if ended {
 		e.Supersedes = p.audit.verification

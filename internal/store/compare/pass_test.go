@@ -18,17 +18,17 @@ import (
 
 // reconcile waits for the gap between passes, runs the pass that is due, and returns the last
 // complete one.
-func (r *fixture) reconcile() record.ReconciliationRun {
+func (r *fixture) reconcile() record.Pass {
 	r.t.Helper()
-	wait.For(r.t.Context(), record.MinReconciliationPause)
+	wait.For(r.t.Context(), record.MinPassPause)
 	if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil {
 		r.t.Fatal(err)
 	}
 
-	if last := r.Record.Served.Passes.Last; last != nil {
+	if last := r.Record.Live.Passes.Last; last != nil {
 		return *last
 	}
-	return record.ReconciliationRun{}
+	return record.Pass{}
 }
 
 func (r *fixture) verify(repair bool) record.Counts {
@@ -40,14 +40,14 @@ func (r *fixture) verify(repair bool) record.Counts {
 	return r.Record.Verification.Counts
 }
 
-func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
+func TestPass_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 	withFixture(t, 0, func(t *testing.T, r *fixture) {
 		dest := newLister(r, 5*write.MaxKeys)
 		r.SetRows(10, 11, "changed")
 		r.SetRows(2*write.MaxKeys, 2*write.MaxKeys+1, "hidden")
 		delete(r.Docs, memtest.Key(4*write.MaxKeys))
 
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
 		want := record.PassProgress{
 			ScanPosition: record.ScanPosition{Walked: true},
 			Checked:      5*write.MaxKeys - 1,
@@ -62,7 +62,7 @@ func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 	})
 }
 
-func TestReconcile_FindsMissingDocumentEvenIfAnotherHasTheSameContent(t *testing.T) {
+func TestPass_FindsMissingDocumentEvenIfAnotherHasTheSameContent(t *testing.T) {
 	withFixture(t, 0, func(t *testing.T, r *fixture) {
 		newLister(r, 2*write.MaxKeys)
 		for i := 0; i < 2*write.MaxKeys; i += 100 {
@@ -70,14 +70,14 @@ func TestReconcile_FindsMissingDocumentEvenIfAnotherHasTheSameContent(t *testing
 			delete(r.Docs, memtest.Key(i+1))
 		}
 
-		r.Record.Served.RequestReconciliation("a test", source.Commit{})
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
 		if got := r.reconcile(); got.Written != 20 || r.CountDifferences() != 0 {
 			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.CountDifferences())
 		}
 	})
 }
 
-func TestReconcile_WritesOnlyDifferences(t *testing.T) {
+func TestPass_WritesOnlyDifferences(t *testing.T) {
 	withFixture(t, 2500, func(t *testing.T, r *fixture) {
 		r.SetRows(0, 3, "new")
 		r.SetRows(1500, 1502, "hidden")
@@ -88,7 +88,7 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 		}
 
 		commit := source.Commit{Pos: "0/1", Xid: 7}
-		r.Record.Served.RequestReconciliation("public.tags has changed", commit)
+		r.Record.Live.RequestFullPass("public.tags has changed", commit)
 		want := record.PassProgress{
 			ScanPosition: record.ScanPosition{Walked: true},
 			Checked:      2499,
@@ -111,13 +111,13 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 	})
 }
 
-func TestReconcile_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
+func TestPass_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
 	withFixture(t, 10, func(t *testing.T, r *fixture) {
-		r.Record.Served.RequestReconciliation("first", source.Commit{})
+		r.Record.Live.RequestFullPass("first", source.Commit{})
 		r.AfterLoad = func() {
 			r.AfterLoad = func() {}
 			r.SetRows(0, 1, "new")
-			r.Record.Served.RequestReconciliation("second", source.Commit{})
+			r.Record.Live.RequestFullPass("second", source.Commit{})
 		}
 
 		r.reconcile()
@@ -128,10 +128,10 @@ func TestReconcile_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
 	})
 }
 
-func TestReconcile_DoesNotOverwriteConcurrentChanges(t *testing.T) {
+func TestPass_DoesNotOverwriteConcurrentChanges(t *testing.T) {
 	withFixture(t, 2, func(t *testing.T, r *fixture) {
 		r.SetRows(0, 2, "untraced")
-		r.Record.Served.Passes.Regular = "now()"
+		r.Record.Live.Passes.Regular = "now()"
 		r.barrier = func() {
 			r.SetRows(0, 1, "published before the version was drawn, and visible only now")
 			r.AfterLoad = func() {
@@ -148,12 +148,12 @@ func TestReconcile_DoesNotOverwriteConcurrentChanges(t *testing.T) {
 	})
 }
 
-func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
+func TestPass_IsThrottledAndResumesAfterRestart(t *testing.T) {
 	withFixture(t, 10*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = time.Second // so a page and its pause take 20 s
 		r.SetRows(0, 1, "new")
 		r.SetRows(9999, 10000, "new")
-		r.Record.Served.Passes.Regular = "now()"
+		r.Record.Live.Passes.Regular = "now()"
 
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
@@ -171,12 +171,12 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 	})
 }
 
-func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
+func TestDeleteGuard_StopsPassFromEmptyingTarget(t *testing.T) {
 	for name, row := range map[string]string{"the query": "hidden", "the table": ""} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, 4000, func(t *testing.T, r *fixture) {
 				r.Loading = time.Second
-				r.Record.Served.Passes.Regular = "a materialized view"
+				r.Record.Live.Passes.Regular = "a materialized view"
 				r.SetRows(0, 1600, row)
 				if got := r.reconcile(); got.Deleted != 1600 || got.Held != 0 {
 					t.Fatalf("got %+v, want 40%% deleted", got)
@@ -195,7 +195,7 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 				}
 
 				r.verify(true)
-				if r.CountDifferences() != 0 || r.Record.Served.Passes.DeletesAwaitingApproval() != 0 {
+				if r.CountDifferences() != 0 || r.Record.Live.Passes.DeletesAwaitingApproval() != 0 {
 					t.Fatalf("got %d differences after an operator's repair, want none", r.CountDifferences())
 				}
 
@@ -210,7 +210,7 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 
 func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 	withFixture(t, 400, func(t *testing.T, r *fixture) {
-		r.Record.Served.RequestReconciliation("a joined table was truncated", source.Commit{})
+		r.Record.Live.RequestFullPass("a joined table was truncated", source.Commit{})
 		r.SetRows(10, 400, "")
 		r.barrier = sync.OnceFunc(func() { // after the pass has counted the documents
 			for i := 11; i < 400; i++ {
@@ -226,7 +226,7 @@ func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 
 func TestDeleteGuard_AllowsManyDeletesIfInsertsReplaceThem(t *testing.T) {
 	withFixture(t, 200, func(t *testing.T, r *fixture) {
-		r.Record.Served.Passes.Regular = "now()"
+		r.Record.Live.Passes.Regular = "now()"
 		for i := 0; i < 600; i += 60 {
 			r.SetRows(i, i+60, "hidden")
 			r.SetRows(200+i, 260+i, "new")
@@ -237,9 +237,9 @@ func TestDeleteGuard_AllowsManyDeletesIfInsertsReplaceThem(t *testing.T) {
 	})
 }
 
-func TestReconcile_ReportsNondeterministicFieldAndRewritesItOnlyHourly(t *testing.T) {
+func TestPass_ReportsNondeterministicFieldAndRewritesItOnlyHourly(t *testing.T) {
 	withFixture(t, 20, func(t *testing.T, r *fixture) {
-		r.Record.Served.Passes.Regular = "random()"
+		r.Record.Live.Passes.Regular = "random()"
 		r.SetRows(0, 10, "random")
 		r.reconcile()
 
@@ -272,9 +272,9 @@ func TestVerify_LoadsEachRowOnce(t *testing.T) {
 	})
 }
 
-func TestReconcile_WaitsForPendingWritesBeforeComparingTargetWithDatabase(t *testing.T) {
+func TestPass_WaitsForPendingWritesBeforeComparingTargetWithDatabase(t *testing.T) {
 	withFixture(t, 1, func(t *testing.T, r *fixture) {
-		r.Record.Served.RequestReconciliation("an untraced table has changed back", source.Commit{})
+		r.Record.Live.RequestFullPass("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() {
 			r.Docs[memtest.Key(0)] = target.Document{
 				ID:      memtest.Key(0),

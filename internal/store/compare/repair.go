@@ -14,7 +14,7 @@ import (
 
 // recheckAndRepairMismatches reloads the documents that seemed to differ, and writes those that
 // still differ.
-func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
+func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
 	if p.policy().Routine && len(p.suspects) > 0 {
 		if found, err = p.confirmDrift(ctx); err != nil {
@@ -39,7 +39,7 @@ func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err er
 	return nil
 }
 
-func (p *reconciliation) repairMismatches(ctx context.Context) error {
+func (p *pass) repairMismatches(ctx context.Context) error {
 	version, err := p.cfg.Backlog.ReserveVersion(ctx)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 
 // repairChunk repairs some of the suspects. If the delete guard needs a count, it loads them again
 // afterwards, because a count can take longer than a loaded document may wait.
-func (p *reconciliation) repairChunk(ctx context.Context, ids []string, version int64) error {
+func (p *pass) repairChunk(ctx context.Context, ids []string, version int64) error {
 	for {
 		err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
 			return len(ids), p.repair(ctx, target.NewDocuments(ids, version))
@@ -88,7 +88,7 @@ func (p *reconciliation) repairChunk(ctx context.Context, ids []string, version 
 // document may also differ from its first load, in the table scan. Then either its row has changed
 // or the query is nondeterministic. repairChangingDocuments tells the two cases apart with a third
 // load.
-func (p *reconciliation) repair(ctx context.Context, docs []target.Document) error {
+func (p *pass) repair(ctx context.Context, docs []target.Document) error {
 	var changed []target.Document // their bodies are kept only up to write.MaxBytes
 	size := 0
 	err := p.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
@@ -124,8 +124,8 @@ func (p *reconciliation) repair(ctx context.Context, docs []target.Document) err
 // repairChangingDocuments loads documents a third time and writes them. changed holds the documents
 // that differed between their first two loads, in the table scan and in repair. If a document
 // differs yet again, it is nondeterministic, as with now(). Such a document is written only if
-// ReconciliationRun.Rewrite is set.
-func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []target.Document) error {
+// Pass.Rewrite is set.
+func (p *pass) repairChangingDocuments(ctx context.Context, changed []target.Document) error {
 	bodies := make(map[string][]byte, len(changed))
 	stored := make(map[string]documentState, len(changed))
 	for i := range changed {
@@ -152,7 +152,7 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 }
 
 // writeRepairs writes loaded documents, and returns how many of them the target has now.
-func (p *reconciliation) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) (written int64, _ error) {
+func (p *pass) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) (written int64, _ error) {
 	err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected)
 	if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
 		return 0, write.ErrSlowTarget

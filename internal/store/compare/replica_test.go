@@ -36,8 +36,8 @@ func (r *replicaFixture) warnings() (all string) {
 	return all
 }
 
-func (r *replicaFixture) runRequestedPass() record.ReconciliationRun {
-	r.Record.Served.RequestReconciliation("a test", source.Commit{})
+func (r *replicaFixture) runRequestedPass() record.Pass {
+	r.Record.Live.RequestFullPass("a test", source.Commit{})
 	return r.reconcile()
 }
 
@@ -49,7 +49,7 @@ func (r *replicaFixture) scansByName() map[string]func() {
 		"requested pass":         func() { r.runRequestedPass() },
 		"requested verification": func() { r.verify(true) },
 		"regular pass": func() {
-			r.Record.Served.Passes.Regular = "the clock"
+			r.Record.Live.Passes.Regular = "the clock"
 			r.reconcile()
 		},
 	}
@@ -95,9 +95,9 @@ func TestReplica_LagIsNotMistakenForStaleDocuments(t *testing.T) {
 
 		scan()
 		v := r.Record.Verification
-		if r.Writes != 0 || r.Record.Served.Drift.Documents != 0 || v != nil && v.Missing+v.Different+v.Extra != 0 {
+		if r.Writes != 0 || r.Record.Live.Drift.Documents != 0 || v != nil && v.Missing+v.Different+v.Extra != 0 {
 			t.Errorf("got %d writes, the drift %+v and the verification %+v, want no finding",
-				r.Writes, r.Record.Served.Drift, v)
+				r.Writes, r.Record.Live.Drift, v)
 		}
 	})
 }
@@ -179,7 +179,7 @@ func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 
 func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 	withReplica(t, 200, func(t *testing.T, r *replicaFixture) {
-		r.Record.Served.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
+		r.Record.Live.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
 		r.SetRows(0, 1, "")
 		r.AfterReplay = func() {
 			r.SetRows(200, 1000, "inserted")

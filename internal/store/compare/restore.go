@@ -16,7 +16,7 @@ import (
 
 // restoreMissing is the pass that repairs damage. It reads only the table's keys, and loads only
 // the documents that the target lacks.
-func (p *reconciliation) restoreMissing(ctx context.Context) error {
+func (p *pass) restoreMissing(ctx context.Context) error {
 	if !p.at.Walked {
 		if err := p.refreshTarget(ctx); err != nil {
 			return err
@@ -31,7 +31,7 @@ func (p *reconciliation) restoreMissing(ctx context.Context) error {
 }
 
 // collectMissing collects the keys of a page that have no document in the target.
-func (p *reconciliation) collectMissing(ctx context.Context, keys []string, next string) error {
+func (p *pass) collectMissing(ctx context.Context, keys []string, next string) error {
 	if err := p.repairAndSaveIfDue(ctx); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (p *reconciliation) collectMissing(ctx context.Context, keys []string, next
 
 // restoreSuspects restores the missing documents with as many writers as a load has. After an
 // error, the suspects that are left are those of the failed requests.
-func (p *reconciliation) restoreSuspects(ctx context.Context, version int64) (failure error) {
+func (p *pass) restoreSuspects(ctx context.Context, version int64) (failure error) {
 	chunks := slices.Collect(slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), write.MaxKeys))
 
 	var mu sync.Mutex // guards chunks, failure and p
@@ -103,7 +103,7 @@ func (p *reconciliation) restoreSuspects(ctx context.Context, version int64) (fa
 }
 
 // restore writes those of the missing documents that the query returns. It deletes nothing.
-func (p *reconciliation) restore(ctx context.Context, docs []target.Document) (done record.PassProgress, err error) {
+func (p *pass) restore(ctx context.Context, docs []target.Document) (done record.PassProgress, err error) {
 	err = p.runThrottledQuery(ctx, func(ctx context.Context) (int, error) {
 		return len(docs), p.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 			loaded = slicesx.Filter(loaded, func(d target.Document) bool {

@@ -86,8 +86,8 @@ func (s *scan) runThrottledQuery(ctx context.Context, step scanQuery) error {
 }
 
 // runRecheckQuery runs a query that reloads a few mismatched documents. It is throttled like the
-// rest of the scan, except in a background reconciliation, whose pauses would leave the documents
-// stale for minutes. There the query runs at once, and lengthens the next pause instead.
+// rest of the scan, except in a background pass, whose pauses would leave the documents stale for
+// minutes. There the query runs at once, and lengthens the next pause instead.
 func (s *scan) runRecheckQuery(ctx context.Context, query scanQuery) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)

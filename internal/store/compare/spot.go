@@ -63,7 +63,7 @@ func (c *SpotChecker) Suspect() {
 // applies reports whether this process should check the generation now. During a reindex a catch-up
 // cannot end, and the documents are about to be replaced.
 func (c *SpotChecker) applies(answer *record.Answer, known *record.Generation) bool {
-	isLive := known == answer.Record.Served && answer.Record.Next == nil && known.Phase() == record.Following
+	isLive := known == answer.Record.Live && answer.Record.Next == nil && known.Phase() == record.Following
 	return isLive && answer.InCharge && c.cfg.Target.Reader != nil && c.cfg.MayRun() == nil
 }
 

@@ -16,7 +16,7 @@ import (
 // one of an earlier release, which stores neither samples nor damage.
 func (r *fixture) drawSample() *SpotChecker {
 	r.t.Helper()
-	r.Record.Served.Trace = nil
+	r.Record.Live.Trace = nil
 	r.catchUp = func() error { return nil }
 
 	c := NewSpotChecker(r.cfg)
@@ -31,7 +31,7 @@ func (r *fixture) spotCheck(c *SpotChecker) bool {
 	r.t.Helper()
 	answer, err := r.Poll(r.t.Context())
 	if err == nil {
-		_, err = c.Check(r.t.Context(), answer, answer.Record.Served)
+		_, err = c.Check(r.t.Context(), answer, answer.Record.Live)
 	}
 	if err == nil {
 		err = r.run(r.t.Context(), c.RunDue)
@@ -40,8 +40,8 @@ func (r *fixture) spotCheck(c *SpotChecker) bool {
 		r.t.Fatal(err)
 	}
 
-	requested := r.Record.Served.Passes.Requested
-	r.Record.Served.Passes.Requested = nil
+	requested := r.Record.Live.Passes.Requested
+	r.Record.Live.Passes.Requested = nil
 	return requested != nil && requested.Why == record.WhyDamage
 }
 
@@ -76,7 +76,7 @@ func TestDraw_SamplesWholeQueryAndLoadsFewDocuments(t *testing.T) {
 
 func TestDraw_SkipsDocumentsThatAwaitPass(t *testing.T) {
 	withFixture(t, 1000, func(t *testing.T, r *fixture) {
-		r.Record.Served.Passes.Regular = "the query reads a materialized view"
+		r.Record.Live.Passes.Regular = "the query reads a materialized view"
 		r.SetRows(1000, 2000, "new")
 
 		if r.spotCheck(r.drawSample()) {

@@ -44,18 +44,18 @@ func (s *scan) inScope(ids []string) []string {
 }
 
 // isDrop reports whether a delete is for an emptied tenant, which no guard withholds.
-func (p *reconciliation) isDrop(id string) bool { return p.isEmptied(tenant.Of(id)) }
+func (p *pass) isDrop(id string) bool { return p.isEmptied(tenant.Of(id)) }
 
 // isEmptied reports whether a tenant was emptied before the pass began, or since.
-func (p *reconciliation) isEmptied(name string) bool {
+func (p *pass) isEmptied(name string) bool {
 	next := p.cfg.state().Passes.Requested
 	return p.scope.Empties(name) || next != nil && next.Empties(name)
 }
 
 // learnOfDrops waits for a census and for the pipeline, if the suspects have so many deletes that a
 // guard may withhold them. The pass can notice a drop or a truncate before either has.
-func (p *reconciliation) learnOfDrops(ctx context.Context) {
-	if known := &p.cfg.Leader.CachedState().Record; known.Next != nil || known.Served.Phase() != record.Following {
+func (p *pass) learnOfDrops(ctx context.Context) {
+	if known := &p.cfg.Leader.CachedState().Record; known.Next != nil || known.Live.Phase() != record.Following {
 		return // a catch-up would wait for this very pass, or for the reindex
 	}
 
@@ -72,7 +72,7 @@ func (p *reconciliation) learnOfDrops(ctx context.Context) {
 }
 
 // guardTenants decides for each tenant with deletes among the suspects whether they are withheld.
-func (p *reconciliation) guardTenants(ctx context.Context) error {
+func (p *pass) guardTenants(ctx context.Context) error {
 	g := &p.tenants
 	if p.cfg.Loader.Tenants() == nil || p.cfg.Leader.CachedState().Ephemeral {
 		return nil
@@ -119,7 +119,7 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 	return nil
 }
 
-func (p *reconciliation) countDocumentsOfTenants(ctx context.Context) error {
+func (p *pass) countDocumentsOfTenants(ctx context.Context) error {
 	if p.tenants.had != nil {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (g *tenantGuard) isWithheld(d *target.Document) bool {
 
 // orphansOfTenants estimates the documents that the complete table scan has not found, among the
 // tenants that it has read. It returns 0 while there have been too few deletes to matter.
-func (p *reconciliation) orphansOfTenants() int64 {
+func (p *pass) orphansOfTenants() int64 {
 	known := &p.cfg.state().Tenants
 
 	var scanned int64

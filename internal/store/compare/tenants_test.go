@@ -46,7 +46,7 @@ func (r *fixture) loadTenant(rows int) {
 	r.catchUp = func() error { return nil }
 
 	r.SetRows(0, rows, "name")
-	r.Record.Served.RequestReconciliation("the load", source.Commit{})
+	r.Record.Live.RequestFullPass("the load", source.Commit{})
 	r.reconcile()
 	r.Loads = 0
 }
@@ -59,7 +59,7 @@ func TestDeleteGuard_HoldsIfTenantIsSwappedInMidScan(t *testing.T) {
 				r.loadTenant(rows)
 				r.swapAfter(loads, rows, kept)
 
-				r.Record.Served.RequestReconciliation("a test", source.Commit{})
+				r.Record.Live.RequestFullPass("a test", source.Commit{})
 				if got := r.reconcile(); got.Deleted != 0 || got.Held != int64(rows-kept) {
 					t.Errorf("%d rows left after %d loads: got %+v, want all deletes withheld",
 						kept, loads, got.PassProgress)
@@ -86,7 +86,7 @@ func TestDeleteGuard_SparesTenantThatIsDroppedDuringPass(t *testing.T) {
 				return r.Send(t.Context(), record.Event{Generation: r.cfg.Generation, Tenants: &test.census})
 			}
 
-			r.Record.Served.RequestReconciliation("a test", source.Commit{})
+			r.Record.Live.RequestFullPass("a test", source.Commit{})
 			got := r.reconcile()
 
 			wantHeld := rows - test.wantDropped

@@ -62,7 +62,7 @@ func (t *Verifier) Checked() int64 { return t.checked.Load() }
 // RunDue compares the live generation with the query and reports the result to
 // the leader, if 'store verify' or the weekly schedule has requested that.
 func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || t.cfg.Target.Reader == nil || !answer.Record.Verification.IsRunning() {
+	if known != answer.Record.Live || t.cfg.Target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 

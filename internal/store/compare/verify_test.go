@@ -22,7 +22,7 @@ func (r *fixture) verifyWeekly() record.Counts {
 func TestWeeklyVerification_RespectsDeleteGuard(t *testing.T) {
 	withFixture(t, 4000, func(t *testing.T, r *fixture) {
 		r.Loading = time.Second
-		r.Record.Served.Passes.Regular = "a materialized view"
+		r.Record.Live.Passes.Regular = "a materialized view"
 		r.SetRows(0, 2800, "hidden")
 		if got := r.reconcile(); got.Deleted != 2000 || got.Held != 800 {
 			t.Fatalf("got %+v, want half of the documents deleted and 800 deletes withheld", got)
@@ -43,7 +43,7 @@ func TestWeeklyVerification_DeletesOrphanedDocuments(t *testing.T) {
 			held := want == 4001
 			if len(r.ExistingIDs()) != want || (r.reconcile().Held > 0) != held {
 				t.Errorf("%d rows deleted: got %+v, %d documents and %+v, want %d documents and a hold: %t",
-					missing, got, len(r.ExistingIDs()), r.Record.Served.Passes.Last, want, held)
+					missing, got, len(r.ExistingIDs()), r.Record.Live.Passes.Last, want, held)
 			}
 		})
 	}

@@ -128,9 +128,9 @@ func TestChunks_PendingDocumentKeepsItsVectors(t *testing.T) {
 		f.requireChunkVectors(1, "")
 
 		f.reindex()
-		refused := f.write(document(1, paragraphs(devembed.Poison, 1)+paragraphs("mug", 600), 2))
-		if len(refused) != 1 || len(vectorsOf(f.stored(1))) != 600 {
-			t.Errorf("got %v and %d vectors, want one rejection and 600", refused, len(vectorsOf(f.stored(1))))
+		rejected := f.write(document(1, paragraphs(devembed.Poison, 1)+paragraphs("mug", 600), 2))
+		if len(rejected) != 1 || len(vectorsOf(f.stored(1))) != 600 {
+			t.Errorf("got %v and %d vectors, want one rejection and 600", rejected, len(vectorsOf(f.stored(1))))
 		}
 		f.checkEmbeddedCount("a reindex", 0)
 	})

@@ -136,17 +136,17 @@ func TestWrite_ReadsLiveIndexOnlyIfItMayHaveTheModel(t *testing.T) {
 			f.write(docs...)
 
 			f.cfg.Model = c.model
-			served := f.reindex()
+			live := f.reindex()
 			f.read = nil
 			if c.dropped { // by a leader of an earlier release
-				served.Definition.Embeds = nil
+				live.Definition.Embeds = nil
 			}
 
 			f.write(docs...)
 			f.requireCurrentVectors(docs...)
-			if slices.Contains(f.read, served.Name) != c.wantRead {
+			if slices.Contains(f.read, live.Name) != c.wantRead {
 				t.Errorf("%+v: got reads of %q, want a read of the live index %s: %t",
-					c, f.read, served.Name, c.wantRead)
+					c, f.read, live.Name, c.wantRead)
 			}
 		})
 	}

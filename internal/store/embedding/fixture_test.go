@@ -74,12 +74,12 @@ func (f *fixture) restart() {
 }
 
 // reindex serves the newest generation, and starts another with the current config.
-func (f *fixture) reindex() (served *record.Generation) {
-	f.record.ApplyStoreEvent(&record.Event{Generation: f.record.Next.Name, Served: true}, time.Now())
+func (f *fixture) reindex() (live *record.Generation) {
+	f.record.ApplyStoreEvent(&record.Event{Generation: f.record.Next.Name, Live: true}, time.Now())
 	changed := record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.ReplicatedSettings()}}
 	f.record.StartReindexIfNeeded(changed, time.Now())
 	f.restart()
-	return f.record.Served
+	return f.record.Live
 }
 
 func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -134,17 +134,17 @@ func (f *fixture) Write(_ context.Context, generation string, docs []target.Docu
 	}
 
 	size := 0
-	refused := map[string]error{}
+	rejected := map[string]error{}
 	for _, d := range docs {
 		if f.rejection != nil && len(vectorsOf(d)) > 0 {
-			refused[d.ID] = f.rejection
+			rejected[d.ID] = f.rejection
 			continue
 		}
 		f.generations[generation][d.ID] = d
 		size = size + len(d.AppendVectors(nil))
 	}
 	f.largest = max(f.largest, size)
-	return refused, nil
+	return rejected, nil
 }
 
 func (f *fixture) TryWrite(context.Context, target.Document) error { return f.rejection }
@@ -223,11 +223,11 @@ func documents(n int, name string, price int) (docs []target.Document) {
 
 func (f *fixture) writeTo(generation *record.Generation, docs ...target.Document) map[string]error {
 	f.t.Helper()
-	refused, err := f.step.EmbedAndWrite(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
+	rejected, err := f.step.EmbedAndWrite(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
 	if err != nil {
 		f.t.Error(err)
 	}
-	return refused
+	return rejected
 }
 
 func (f *fixture) write(docs ...target.Document) map[string]error {

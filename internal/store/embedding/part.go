@@ -18,9 +18,9 @@ import (
 type part struct {
 	*plan
 
-	docs    []target.Document
-	size    int // estimated bytes of the vectors
-	refused map[string]error
+	docs     []target.Document
+	size     int // estimated bytes of the vectors
+	rejected map[string]error
 
 	wanted, missing []wantedVector // all vectors of docs, and those that are not found yet
 }
@@ -94,12 +94,12 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 		defer runtime.GC()
 	}
 
-	refused, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
+	rejected, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
 	if maySpend && err == nil {
-		p.countWastedVectors(refused)
+		p.countWastedVectors(rejected)
 	}
 
-	maps.Copy(p.refused, refused)
+	maps.Copy(p.rejected, rejected)
 	return err
 }
 
@@ -212,10 +212,10 @@ func (p *part) embedField(ctx context.Context, c writeContext, embed int, maySpe
 			if !isOwn[i] {
 				p.embedder.counts.reused.Add(1)
 			}
-		case result.refusal != nil:
+		case result.rejection != nil:
 			*w.vector = target.Vector{Field: w.vector.Field}
-			doc.VectorState = target.VectorsRefused
-			p.refused[doc.ID] = result.refusal
+			doc.VectorState = target.VectorsRejected
+			p.rejected[doc.ID] = result.rejection
 		default:
 			doc.VectorState = max(doc.VectorState, target.VectorsPending)
 		}

@@ -25,12 +25,12 @@ type plan struct {
 func (s *Embedder) newPlan(known *record.Record, generation string, embeds []record.Embed) *plan {
 	p := &plan{embedder: s, generation: generation, embeds: embeds, sources: []string{generation}}
 
-	served, next := known.Served, known.Next
-	if served != nil && next != nil && next.Name == generation && served.Definition.Place == next.Definition.Place {
-		if !next.Definition.InPlace && mayShareModel(served.Definition.Embeds, embeds) {
-			p.sources = append(p.sources, served.Name)
+	live, next := known.Live, known.Next
+	if live != nil && next != nil && next.Name == generation && live.Definition.Place == next.Definition.Place {
+		if !next.Definition.InPlace && mayShareModel(live.Definition.Embeds, embeds) {
+			p.sources = append(p.sources, live.Name)
 		}
-		embeds = slices.Concat(embeds, served.Definition.Embeds)
+		embeds = slices.Concat(embeds, live.Definition.Embeds)
 	}
 
 	for _, e := range embeds {
@@ -58,7 +58,7 @@ func (p *plan) forEachPart(ctx context.Context, docs []target.Document, do func(
 		return err
 	}
 
-	next := &part{plan: p, refused: map[string]error{}}
+	next := &part{plan: p, rejected: map[string]error{}}
 	inputs := 0
 	for _, doc := range docs {
 		texts, err := p.embedder.extractTexts(ctx, doc.Body, p.embeds)
@@ -83,7 +83,7 @@ func (p *plan) forEachPart(ctx context.Context, docs []target.Document, do func(
 			if err := do(next); err != nil {
 				return err
 			}
-			next = &part{plan: p, refused: map[string]error{}}
+			next = &part{plan: p, rejected: map[string]error{}}
 			inputs = 0
 		}
 

@@ -132,7 +132,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 		case status == http.StatusInternalServerError && attempt < maxAttempts:
 			continue
 		default:
-			texts[0].refusal = fmt.Errorf("the embedding provider refuses the text for %s: %w", p.client.cfg.To, err)
+			texts[0].rejection = fmt.Errorf("the embedding provider refuses the text for %s: %w", p.client.cfg.To, err)
 		}
 		return
 	}
@@ -207,7 +207,7 @@ func (p *provider) send(ctx context.Context, leader target.Leader, texts []*text
 
 	for i, t := range texts {
 		if vectors[i+1] == nil {
-			t.refusal = fmt.Errorf("embedding the text for %s: %w", p.client.cfg.To, errInvalidVector)
+			t.rejection = fmt.Errorf("embedding the text for %s: %w", p.client.cfg.To, errInvalidVector)
 			continue
 		}
 		t.values = encodeVector(vectors[i+1])

@@ -130,7 +130,7 @@ func (s *Embedder) EmbedAndWrite(
 		mu       sync.Mutex
 		firstErr atomic.Pointer[error]
 	)
-	refused := map[string]error{}
+	rejected := map[string]error{}
 	total := 0
 	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
 		// An edit does not wait for memory. The store runs only a few writes at once.
@@ -156,7 +156,7 @@ func (s *Embedder) EmbedAndWrite(
 
 			mu.Lock()
 			defer mu.Unlock()
-			maps.Copy(refused, p.refused)
+			maps.Copy(rejected, p.rejected)
 		})
 		return nil
 	})
@@ -165,7 +165,7 @@ func (s *Embedder) EmbedAndWrite(
 	if err := firstErr.Load(); err != nil {
 		return nil, *err
 	}
-	return refused, cmp.Or(err, context.Cause(ctx))
+	return rejected, cmp.Or(err, context.Cause(ctx))
 }
 
 // reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few.

@@ -45,14 +45,14 @@ func TestWrite_SendsEachTextToProviderOnce(t *testing.T) {
 		f.checkEmbeddedCount("a restart and new prices", 0)
 		f.requireCurrentVectors(docs...)
 
-		served := f.reindex()
+		live := f.reindex()
 		f.write(docs...)
 		f.checkEmbeddedCount("a rebuild", 0)
 
 		f.latency = func(int) time.Duration { return time.Second }
 		copy(docs, documents(5, "mug", 2))
 		var both sync.WaitGroup
-		both.Go(func() { f.writeTo(served, docs...) })
+		both.Go(func() { f.writeTo(live, docs...) })
 		f.write(docs...)
 		both.Wait()
 		f.checkEmbeddedCount("a change of 1% in both generations", 5)
@@ -88,11 +88,11 @@ func TestWrite_TextRejectedByProviderDoesNotBlockOtherTexts(t *testing.T) {
 		f.write(docs[37])
 		docs[37] = document(37, devembed.Poison, 2)
 
-		refused := f.write(docs...)
+		rejected := f.write(docs...)
 		got := f.stored(37)
-		if len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["37"]), "cannot process the input") ||
+		if len(rejected) != 1 || !strings.Contains(fmt.Sprint(rejected["37"]), "cannot process the input") ||
 			f.step.CheckProvidersAndSaveUsage(t.Context(), f) != nil {
-			t.Errorf("got the rejections %v, want one for document 37, and no outage", refused)
+			t.Errorf("got the rejections %v, want one for document 37, and no outage", rejected)
 		}
 		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) ||
 			got.ContentHashForTarget() == target.Hash(got.Body) {
@@ -121,10 +121,10 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 
 				docs := documents(400, "mug", 2)
 				began := time.Now()
-				refused := f.write(docs...)
-				if len(refused) > 0 || f.countPending() != 400 || time.Since(began) > requestTimeout {
+				rejected := f.write(docs...)
+				if len(rejected) > 0 || f.countPending() != 400 || time.Since(began) > requestTimeout {
 					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s",
-						len(refused), f.countPending(), time.Since(began))
+						len(rejected), f.countPending(), time.Since(began))
 				}
 				f.requireVector(f.stored(7), fmt.Sprintf("%-30s%10d", "cup", 7))
 				if err := f.step.CheckProvidersAndSaveUsage(t.Context(), f); !strings.Contains(fmt.Sprint(err), want) {
@@ -244,18 +244,18 @@ func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		f.write(document(1, "cup", 1), document(2, "pot", 1))
 		f.cfg.Model = "large"
-		served := f.reindex()
+		live := f.reindex()
 
 		docs := []target.Document{document(1, "mug", 2), document(2, "pot", 2)}
 		f.write(docs...)
 		f.requireCurrentVectors(docs...)
-		f.writeTo(served, docs...)
+		f.writeTo(live, docs...)
 		f.checkEmbeddedCount("a new model", 4)
 
 		f.cfg.Model = "small"
-		f.requireVector(f.generations[served.Name]["1"], "cup")
-		f.requireVector(f.generations[served.Name]["2"], "pot")
-		if f.step.CanEmbedNow(f, served.Definition.Embeds) {
+		f.requireVector(f.generations[live.Name]["1"], "cup")
+		f.requireVector(f.generations[live.Name]["2"], "pot")
+		if f.step.CanEmbedNow(f, live.Definition.Embeds) {
 			t.Error("got the previous model available, want it unavailable")
 		}
 	})

@@ -23,8 +23,8 @@ type text struct {
 	passage string // of a chunk: content without the prefix
 	start   int    // see target.Chunk
 
-	values  []byte
-	refusal error
+	values    []byte
+	rejection error
 }
 
 // extractTexts returns the texts to embed for each of a document's vector fields; none where the

@@ -109,9 +109,9 @@ func (p *part) tryWrite(ctx context.Context, vectors []target.Vector) (err error
 
 // countWastedVectors requires another trial if the target no longer stores any new vector, as after
 // a change of the column's type.
-func (p *part) countWastedVectors(refused map[string]error) {
+func (p *part) countWastedVectors(rejected map[string]error) {
 	t := &p.embedder.trials
-	if slices.ContainsFunc(p.missing, func(w wantedVector) bool { return refused[p.docs[w.doc].ID] == nil }) {
+	if slices.ContainsFunc(p.missing, func(w wantedVector) bool { return rejected[p.docs[w.doc].ID] == nil }) {
 		t.wasted.Store(0)
 	} else if t.wasted.Add(int64(len(p.missing))) >= maxWastedVectors {
 		t.passed.Store(p.generation, false)

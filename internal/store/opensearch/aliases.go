@@ -64,7 +64,7 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 // loaded.
 func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) error {
 	plan := index.plannedAliases()
-	if !plan.Unchecked { // Create was repeated, and the index may be served by now
+	if !plan.Unchecked { // Create was repeated, and the index may be live by now
 		return nil
 	}
 
@@ -113,14 +113,14 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 	if err != nil {
 		return err
 	}
-	served, err := x.indexesBehindAlias(ctx)
+	live, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
 
 	wanted := own.plannedAliases().Aliases
 	var actions []aliasAction
-	for _, previous := range served {
+	for _, previous := range live {
 		if previous.name == own.name {
 			continue
 		}
@@ -132,7 +132,7 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 		actions = append(actions, x.planAliasRemoval(previous, wanted)...)
 	}
 
-	if _, err := x.withholdAliases(ctx, wanted, served); err != nil { // Watch reports them
+	if _, err := x.withholdAliases(ctx, wanted, live); err != nil { // Watch reports them
 		return err
 	}
 
@@ -223,14 +223,14 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
 
-	served, err := x.indexesBehindAlias(ctx)
+	live, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
 
 	var own *indexInfo
 	var held []heldAlias
-	for _, index := range served {
+	for _, index := range live {
 		switch index.name {
 		case x.indexName(generation):
 			own = index

@@ -19,11 +19,11 @@ import (
 type heldAlias struct{ name, index string }
 
 // withholdAliases removes from wanted the aliases that a foreign index holds, and returns them. It
-// leaves the aliases that one of the served indexes has: someone has already chosen to share those.
-func (x *Index) withholdAliases(ctx context.Context, wanted aliases, served []*indexInfo) (held []heldAlias, err error) {
+// leaves the aliases that one of the live indexes has: someone has already chosen to share those.
+func (x *Index) withholdAliases(ctx context.Context, wanted aliases, live []*indexInfo) (held []heldAlias, err error) {
 	names := slices.Sorted(maps.Keys(wanted))
 	for _, name := range names {
-		if name == x.alias || slices.ContainsFunc(served, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
+		if name == x.alias || slices.ContainsFunc(live, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
 			continue
 		}
 

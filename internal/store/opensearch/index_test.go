@@ -89,8 +89,8 @@ func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string
 func (e indexFixture) createGeneration(t *testing.T, name string) {
 	t.Helper()
 	must(t, e.Create(t.Context(), name, target.Owner{}))
-	refused, err := e.Write(t.Context(), name, []target.Document{doc(name)})
-	must(t, errors.Join(err, refused[name]))
+	rejected, err := e.Write(t.Context(), name, []target.Document{doc(name)})
+	must(t, errors.Join(err, rejected[name]))
 }
 
 func doc(id string) target.Document {
@@ -145,14 +145,14 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	cheap := target.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}
 	long := strings.Repeat("x", 600)
 
-	refused, err := e.Write(t.Context(), "1", []target.Document{
+	rejected, err := e.Write(t.Context(), "1", []target.Document{
 		doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2},
 	})
 	must(t, err)
-	requireContains(t, refused["2"], "price", "cheap")
-	requireContains(t, refused[long], "600 bytes")
-	if len(refused) != 3 {
-		t.Errorf("got %v, want the wrong price, the long key and the empty one rejected", refused)
+	requireContains(t, rejected["2"], "price", "cheap")
+	requireContains(t, rejected[long], "600 bytes")
+	if len(rejected) != 3 {
+		t.Errorf("got %v, want the wrong price, the long key and the empty one rejected", rejected)
 	}
 
 	must(t, e.MakeLive(t.Context(), "1", false))
@@ -290,9 +290,9 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 		e.createGeneration(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
 
-		refused, err := e.Write(t.Context(), "1", []target.Document{doc("2"), {ID: "1", Version: 11}})
-		if err == nil || errors.Is(err, target.ErrDataLost) || len(refused) > 0 {
-			t.Errorf("%s: got %v and the rejections %v, want an error after which the store waits", name, err, refused)
+		rejected, err := e.Write(t.Context(), "1", []target.Document{doc("2"), {ID: "1", Version: 11}})
+		if err == nil || errors.Is(err, target.ErrDataLost) || len(rejected) > 0 {
+			t.Errorf("%s: got %v and the rejections %v, want an error after which the store waits", name, err, rejected)
 		}
 		if !errors.As(err, new(target.OutageError)) || strings.Contains(fmt.Sprint(err), "the document") {
 			t.Errorf("%s: got %v, want an error of the whole index", name, err)
@@ -417,8 +417,8 @@ func TestClient_AuthenticatesOverTLSAndSplitsOversizedRequests(t *testing.T) {
 		{CA: ca, Username: "sync", Password: "secret"},
 		{CA: ca, APIKey: "a2V5"},
 	} {
-		if refused, err := write(login); err != nil || len(refused) != 1 || refused["large"] == nil {
-			t.Errorf("got %v and the rejections %v, want only the large document rejected", err, refused)
+		if rejected, err := write(login); err != nil || len(rejected) != 1 || rejected["large"] == nil {
+			t.Errorf("got %v and the rejections %v, want only the large document rejected", err, rejected)
 		}
 	}
 }

@@ -122,11 +122,11 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 // CheckMapping implements target.MappingChecker. It looks at the index that searches use, if
 // kafkasync has created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
-	served, err := x.indexesBehindAlias(ctx)
+	live, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(served) == 0 {
+	if len(live) == 0 {
 		return x.unmappedVectorWarnings(), nil
 	}
 
@@ -137,7 +137,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 
 	var found []kafkasync.Finding
 	inFile := ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")
-	for _, index := range served {
+	for _, index := range live {
 		found = append(found, x.unsearchableVectorWarnings(index)...)
 		found = append(found, x.narrowedAliasWarnings(index)...)
 

@@ -43,9 +43,9 @@ func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...
 		docs = append(docs, target.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
 
-	refused, err := e.Write(t.Context(), generation, docs)
+	rejected, err := e.Write(t.Context(), generation, docs)
 	must(t, errors.Join(err, e.MakeLive(t.Context(), generation, false)))
-	return refused
+	return rejected
 }
 
 func (e indexFixture) requireCount(t *testing.T, name, query string, want int) {
@@ -65,9 +65,9 @@ func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
 		e := open(t, "").withTypedColumns(t, settings)
-		refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary)
-		if len(refused) != 1 || refused["0"] == nil {
-			t.Errorf("got the rejections %v, want only the date that the engine cannot hold", refused)
+		rejected := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary)
+		if len(rejected) != 1 || rejected["0"] == nil {
+			t.Errorf("got the rejections %v, want only the date that the engine cannot hold", rejected)
 		}
 
 		e.requireCount(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
@@ -150,9 +150,9 @@ func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
 		e := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, ""))
 		generation := strconv.Itoa(i + 2)
 		must(t, e.TryWrite(t.Context(), doc("1")))
-		refused := e.createAndServe(t, generation, ordinary)
-		if len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
-			t.Errorf("got the rejections %v and the booleans %q, want none and on", refused, e.BooleanFields())
+		rejected := e.createAndServe(t, generation, ordinary)
+		if len(rejected) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
+			t.Errorf("got the rejections %v and the booleans %q, want none and on", rejected, e.BooleanFields())
 		}
 
 		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)

@@ -28,7 +28,7 @@ func (i *indexInfo) owner() (owner target.Owner) {
 // ListOwners implements target.OwnerRegistry. It lists the indexes that any kafkasync
 // installation has created for this alias, each with its owner.
 func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
-	served, err := x.indexesBehindAlias(ctx)
+	live, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -38,14 +38,14 @@ func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
 	}
 
 	var claims []target.Ownership
-	for i, index := range slices.Concat(served, named) {
+	for i, index := range slices.Concat(live, named) {
 		c := target.Ownership{
 			Generation: strings.TrimPrefix(index.name, x.indexName("")),
 			Owner:      index.owner(),
-			Served:     i < len(served),
+			Live:       i < len(live),
 		}
 		listed := slices.ContainsFunc(claims, func(other target.Ownership) bool { return other.Generation == c.Generation })
-		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
+		if index.isCreatedByKafkasync() && !listed && (c.Live || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}
 	}

@@ -70,10 +70,10 @@ func TestWrite_RetriesDocumentsOneByOneIfEmbeddingModelFailsBulkRequest(t *testi
 		return http.StatusOK, `{"errors":true,"items":[` + strings.Join(items, ",") + `]}`
 	})
 
-	refused, err := x.Write(t.Context(), "1", []target.Document{
+	rejected, err := x.Write(t.Context(), "1", []target.Document{
 		{ID: "sound", Version: 2, Body: []byte("{}")}, {ID: "long", Version: 2, Body: []byte("{}")},
 	})
-	if err != nil || len(refused) != 1 || !errorMatches(refused["long"], "remote service") {
-		t.Errorf("got %v and the rejections %v, want only the long document rejected", err, refused)
+	if err != nil || len(rejected) != 1 || !errorMatches(rejected["long"], "remote service") {
+		t.Errorf("got %v and the rejections %v, want only the long document rejected", err, rejected)
 	}
 }

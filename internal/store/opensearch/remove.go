@@ -13,13 +13,13 @@ import (
 
 // Remove implements target.Switcher. It refuses to delete the live index.
 func (x *Index) Remove(ctx context.Context, generation string) error {
-	served, err := x.indexesBehindAlias(ctx)
+	live, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
 
 	name := x.indexName(generation)
-	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == name }) {
+	if slices.ContainsFunc(live, func(i *indexInfo) bool { return i.name == name }) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the index %s cannot be deleted: the alias still points to it", name),

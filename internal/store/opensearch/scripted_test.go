@@ -59,7 +59,7 @@ func errorMatches(err error, want string) bool {
 }
 
 func TestBulk_ClassifiesItemErrors(t *testing.T) {
-	for name, c := range map[string]struct{ item, refused, err string }{
+	for name, c := range map[string]struct{ item, rejected, err string }{
 		"a newer version": {
 			item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`,
 		},
@@ -80,16 +80,16 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 		"a value that looks like an error of the index": {
 			item: `"index":{"_id":"7","status":400,` +
 				`"error":{"type":"mapper_parsing_exception","reason":"failed to parse 'pipeline with id [x] does not exist'"}}`,
-			refused: "failed to parse",
+			rejected: "failed to parse",
 		},
 		"a fail processor": {
-			item:    `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`,
-			refused: "no price",
+			item:     `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`,
+			rejected: "no price",
 		},
 		"a fail processor in a nested pipeline": {
 			item: `"index":{"_id":"7","status":500,` +
 				`"error":{"type":"exception","caused_by":{"type":"fail_processor_exception","reason":"no price"}}}`,
-			refused: "no price",
+			rejected: "no price",
 		},
 		"another processor": {
 			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`,
@@ -107,9 +107,9 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			return http.StatusOK, `{"errors":true,"items":[{` + c.item + `}]}`
 		})
 
-		refused, err := x.Write(t.Context(), "1", []target.Document{{ID: "7", Version: 2}})
-		if !errorMatches(err, c.err) || !errorMatches(refused["7"], c.refused) {
-			t.Errorf("%s: got %v and the rejections %v, want %q and %q", name, err, refused, c.err, c.refused)
+		rejected, err := x.Write(t.Context(), "1", []target.Document{{ID: "7", Version: 2}})
+		if !errorMatches(err, c.err) || !errorMatches(rejected["7"], c.rejected) {
+			t.Errorf("%s: got %v and the rejections %v, want %q and %q", name, err, rejected, c.err, c.rejected)
 		}
 	}
 }

@@ -133,7 +133,7 @@ func (t *tableTarget) ListOwners(ctx context.Context) (claims []target.Ownership
 
 		generation, err := t.readGenerationRow(ctx, conn)
 		if generation.Name != "" || hasRows {
-			claims = []target.Ownership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
+			claims = []target.Ownership{{Generation: generation.Name, Owner: generation.Owner, Live: true}}
 		}
 		return err
 	})
@@ -219,8 +219,8 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 
 // registerNewDocumentFields adds any unknown fields of the document body to the columns that the
 // store writes. Such a field appears when the query uses SELECT * and the source table gains a
-// column. Watch then notices the changed columns, and requests a reconciliation that fills the new
-// column in the other rows.
+// column. Watch then notices the changed columns, and requests a pass that fills the new column in
+// the other rows.
 func (t *tableTarget) registerNewDocumentFields(
 	ctx context.Context, l *columnLayout, generation string, body []byte,
 ) (*columnLayout, error) {

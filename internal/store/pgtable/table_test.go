@@ -53,8 +53,7 @@ func (p products) write(docs ...target.Document) {
 	}
 }
 
-// requirePassRequested checks whether Watch requests a reconciliation pass, and that it does so
-// only once.
+// requirePassRequested checks whether Watch requests a pass, and that it does so only once.
 func (p products) requirePassRequested(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {
@@ -270,7 +269,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 		t.Errorf("without the state: got %v, want ErrDataLost", err)
 	}
 	claims, err := p.Owners.ListOwners(t.Context())
-	if err != nil || !slices.Equal(claims, []target.Ownership{{Served: true}}) {
+	if err != nil || !slices.Equal(claims, []target.Ownership{{Live: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }

@@ -10,13 +10,13 @@ import (
 // it. Any other pass only suspends it, and it continues in the pauses between those passes.
 // Otherwise one busy tenant would keep it from ever ending.
 
-func (p *ReconciliationState) runsInBackground() bool {
+func (p *Passes) runsInBackground() bool {
 	return p.Current != nil && p.Current.IsRoutineDriftCheck()
 }
 
 // SuspendBackgroundPassIfNeeded makes room for another pass, once that is due. hurry is
 // Answer.Hurry.
-func (p *ReconciliationState) SuspendBackgroundPassIfNeeded(now time.Time, hurry int) {
+func (p *Passes) SuspendBackgroundPassIfNeeded(now time.Time, hurry int) {
 	if !p.runsInBackground() || p.Requested == nil && p.RegularOnly == nil {
 		return
 	}
@@ -29,8 +29,8 @@ func (p *ReconciliationState) SuspendBackgroundPassIfNeeded(now time.Time, hurry
 
 // startBackgroundPass resumes the suspended pass, if there is one. That pass keeps its start time,
 // which says how old its first comparisons are.
-func (p *ReconciliationState) startBackgroundPass(id int, now time.Time) {
-	pass := ReconciliationRun{Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
+func (p *Passes) startBackgroundPass(id int, now time.Time) {
+	pass := Pass{Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Suspended != nil {
 		pass = *p.Suspended
 	}
@@ -41,13 +41,13 @@ func (p *ReconciliationState) startBackgroundPass(id int, now time.Time) {
 }
 
 // IsSuspended reports whether the background pass that began at a time is suspended.
-func (p *ReconciliationState) IsSuspended(began time.Time) bool {
+func (p *Passes) IsSuspended(began time.Time) bool {
 	return p.Suspended != nil && p.Suspended.Began.Equal(began)
 }
 
 // TenantsAwaitingPass returns the tenants whose documents may be stale, because they await a pass
 // of their own. The list is sorted.
-func (p *ReconciliationState) TenantsAwaitingPass() []string {
+func (p *Passes) TenantsAwaitingPass() []string {
 	if p.Requested == nil {
 		return p.RegularOnly
 	}

@@ -49,7 +49,7 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 		}
 	}
 
-	gen := r.Served
+	gen := r.Live
 	if gen == nil {
 		return
 	}
@@ -62,7 +62,7 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	gen.Resending = true
 	gen.Resuming = stop != nil && id != "" && stop.Epoch == epoch(gen.Definition.Pipeline)
 	if gen.Resuming && stop.Delayed {
-		gen.RequestReconciliation(whyDelayed, source.Commit{})
+		gen.RequestFullPass(whyDelayed, source.Commit{})
 	}
 }
 
@@ -83,10 +83,10 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 	// Abort a running comparison. It may have checked a row before the row changed, and the message
 	// for that change may be lost.
 	if gen.Passes.Current != nil {
-		gen.Passes.AbortCurrentRun()
+		gen.Passes.AbortCurrent()
 	}
 
-	gen.RequestReconciliation(WhyRepair, source.Commit{})
+	gen.RequestFullPass(WhyRepair, source.Commit{})
 	gen.Passes.Repair = true
 	gen.Retried = time.Time{} // reconciliation skips rejected documents
 }
@@ -94,8 +94,8 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 // RecordBackfillStarted records the ID of the backfill that sends all rows to this generation.
 //
 // A write-only target is also reconciled by backfills. The new backfill supersedes such a
-// reconciliation, so this method drops the reconciliation and any of its deletes that await
-// approval. The new backfill gets its own check by the delete guard.
+// pass, so this method drops it and any of its deletes that await approval. The new backfill gets
+// its own check by the delete guard.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
 	gen.Stage = Backfilling
 	gen.Backfill = backfill

@@ -99,7 +99,7 @@ func (d *Damage) settledAt() time.Time {
 
 // hasRepairedSince reports whether a pass that began at the given time or later has restored all
 // that was missing. A background pass may leave the deletes of other programs alone.
-func (p *ReconciliationState) hasRepairedSince(at time.Time) bool {
+func (p *Passes) hasRepairedSince(at time.Time) bool {
 	if p.Partial != nil && p.Partial.OnlyMissing && !p.Partial.Began.Before(at) {
 		return true
 	}
@@ -136,7 +136,7 @@ func (gen *Generation) IsRepairingDamage() bool {
 // RepairDamage requests the pass that the live generation's damage needs, once that is due, and
 // ends the damage after the pass. An ephemeral run never waits: tests empty targets repeatedly.
 func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
-	gen := r.Served
+	gen := r.Live
 	if gen == nil || !gen.Damage.IsOpen() {
 		return
 	}

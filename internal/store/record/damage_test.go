@@ -12,7 +12,7 @@ import (
 // seconds at which passes ran, and the last one at which the damage was open.
 func repairsAfter(findings []int, ephemeral bool) (passes []int, openUntil int) {
 	start := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
-	r := &Record{Served: &Generation{Name: "fill", Stage: Sent}}
+	r := &Record{Live: &Generation{Name: "fill", Stage: Sent}}
 
 	for second := range slices.Max(findings) + 300 {
 		now := start.Add(time.Duration(second) * time.Second)
@@ -21,14 +21,14 @@ func repairsAfter(findings []int, ephemeral bool) (passes []int, openUntil int) 
 		}
 
 		r.RepairDamage(now, ephemeral)
-		if r.Served.Damage.IsOpen() {
+		if r.Live.Damage.IsOpen() {
 			openUntil = second
 		}
 
-		if p := &r.Served.Passes; p.Requested != nil {
-			id := p.CurrentOrNextRunID()
-			p.Apply(&ReconciliationEvent{ID: id}, now)
-			p.Apply(&ReconciliationEvent{ID: id, Progress: &PassProgress{}, Ended: true}, now)
+		if p := &r.Live.Passes; p.Requested != nil {
+			id := p.CurrentOrNextID()
+			p.Apply(&PassEvent{ID: id}, now)
+			p.Apply(&PassEvent{ID: id, Progress: &PassProgress{}, Ended: true}, now)
 			passes = append(passes, second)
 		}
 	}
@@ -55,10 +55,10 @@ func TestDamage_EndsWithPassAfterDeletionHasStopped(t *testing.T) {
 }
 
 func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
-	whole := func(r *Record) { r.Served.RequestReconciliation("a view has changed", source.Commit{}) }
-	missing := func(r *Record) { r.Served.RequestMissingDocuments() }
-	start := func(r *Record) { r.Served.Passes.Apply(&ReconciliationEvent{ID: 1}, time.Now()) }
-	abort := func(r *Record) { r.Served.Passes.AbortCurrentRun() }
+	whole := func(r *Record) { r.Live.RequestFullPass("a view has changed", source.Commit{}) }
+	missing := func(r *Record) { r.Live.RequestMissingDocuments() }
+	start := func(r *Record) { r.Live.Passes.Apply(&PassEvent{ID: 1}, time.Now()) }
+	abort := func(r *Record) { r.Live.Passes.AbortCurrent() }
 
 	for name, test := range map[string]struct {
 		steps     []func(*Record)
@@ -69,17 +69,17 @@ func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
 		"a later change":     {[]func(*Record){missing, whole}, true},
 		"an earlier change":  {[]func(*Record){whole, missing}, true},
 		"an aborted pass":    {[]func(*Record){whole, start, missing, abort}, true},
-		"a volatile query":   {[]func(*Record){missing, func(r *Record) { r.Served.Passes.Regular = "now()" }}, true},
+		"a volatile query":   {[]func(*Record){missing, func(r *Record) { r.Live.Passes.Regular = "now()" }}, true},
 		"an earlier release": {[]func(*Record){missing, (*Record).RequireWholePasses}, true},
 	} {
-		r := &Record{Served: &Generation{Stage: Sent}}
+		r := &Record{Live: &Generation{Stage: Sent}}
 		for _, step := range append(test.steps, start) {
 			step(r)
 		}
 
-		p := &r.Served.Passes
+		p := &r.Live.Passes
 		onlyMissing := p.Current.OnlyMissing
-		p.Apply(&ReconciliationEvent{ID: 1, Progress: &PassProgress{}, Ended: true}, time.Now())
+		p.Apply(&PassEvent{ID: 1, Progress: &PassProgress{}, Ended: true}, time.Now())
 		if onlyMissing == test.wantWhole || (p.Last != nil) != test.wantWhole {
 			t.Errorf("%s: got only the missing documents: %t, and the last whole pass %+v, "+
 				"want a whole pass: %t", name, onlyMissing, p.Last, test.wantWhole)
@@ -96,7 +96,7 @@ type damagedStore struct {
 
 func newDamagedStore() *damagedStore {
 	return &damagedStore{
-		Record{Served: &Generation{Name: "fill", Stage: Sent}},
+		Record{Live: &Generation{Name: "fill", Stage: Sent}},
 		time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC),
 	}
 }
@@ -111,21 +111,21 @@ func (s *damagedStore) report(e Event) {
 func (s *damagedStore) find() { s.report(Event{Damage: &Finding{Missing: 3}}) }
 
 func (s *damagedStore) start() {
-	s.report(Event{Pass: &ReconciliationEvent{ID: s.Served.Passes.CurrentOrNextRunID()}})
+	s.report(Event{Pass: &PassEvent{ID: s.Live.Passes.CurrentOrNextID()}})
 }
 
 func (s *damagedStore) end() {
-	s.report(Event{Pass: &ReconciliationEvent{
-		ID: s.Served.Passes.CurrentOrNextRunID(), Progress: &PassProgress{}, Ended: true,
+	s.report(Event{Pass: &PassEvent{
+		ID: s.Live.Passes.CurrentOrNextID(), Progress: &PassProgress{}, Ended: true,
 	}})
 }
 
 func (s *damagedStore) changeTenant() {
-	s.Served.RequestPass("a child row was deleted", source.Commit{Xid: 7}, source.ScopeOf("busy", false))
+	s.Live.RequestPass("a child row was deleted", source.Commit{Xid: 7}, source.ScopeOf("busy", false))
 }
 
 func (s *damagedStore) pace() Pace {
-	return (&Answer{Now: s.now}).PolicyOf(s.Served, s.Served.Passes.Current).Pace
+	return (&Answer{Now: s.now}).PolicyOf(s.Live, s.Live.Passes.Current).Pace
 }
 
 func TestDamage_IsRepairedBesideBusyTenant(t *testing.T) {
@@ -135,15 +135,15 @@ func TestDamage_IsRepairedBesideBusyTenant(t *testing.T) {
 
 	s.changeTenant()
 	s.start()
-	if got := s.Served.Passes.Current; got.Only != nil || s.pace() != PaceRepair {
+	if got := s.Live.Passes.Current; got.Only != nil || s.pace() != PaceRepair {
 		t.Errorf("got the pass %+v at pace %d, want one over all tenants at the pace of a load", got, s.pace())
 	}
 
 	s.changeTenant()
 	s.end()
 	s.start()
-	if got := s.Served.Passes.Current; s.Served.Damage.IsOpen() || got.Only == nil || s.pace() != PaceStore {
-		t.Errorf("got %+v and the pass %+v, want no damage, and the tenant's usual pass", s.Served.Damage, got)
+	if got := s.Live.Passes.Current; s.Live.Damage.IsOpen() || got.Only == nil || s.pace() != PaceStore {
+		t.Errorf("got %+v and the pass %+v, want no damage, and the tenant's usual pass", s.Live.Damage, got)
 	}
 }
 
@@ -157,19 +157,19 @@ func TestDamage_StaysRepairedWhileItIsConfirmed(t *testing.T) {
 	s.changeTenant()
 	s.start()
 	s.end()
-	if d := &s.Served.Damage; !d.IsConfirming() || d.Repairs != 1 {
+	if d := &s.Live.Damage; !d.IsConfirming() || d.Repairs != 1 {
 		t.Errorf("got %+v, want one repair that awaits its confirmation", d)
 	}
 
 	s.find()
-	if d := &s.Served.Damage; !d.IsOpen() || d.IsConfirming() {
+	if d := &s.Live.Damage; !d.IsOpen() || d.IsConfirming() {
 		t.Errorf("after another finding: got %+v, want missing documents", d)
 	}
 }
 
 func TestDamage_DoesNotHurryRegularPassesWhileItBacksOff(t *testing.T) {
 	s := newDamagedStore()
-	s.Served.Passes.Regular = "now()"
+	s.Live.Passes.Regular = "now()"
 
 	for _, want := range []Pace{PaceRepair, PaceStore} {
 		s.find()

@@ -28,7 +28,7 @@ func (gen *Generation) setTrace(now *source.Trace) {
 
 	revised := before != nil && before.Revision != "" && now.Revision != "" && before.Revision != now.Revision
 	if revised && now.Fingerprint == gen.Followed && gen.HasStartedLoading() {
-		gen.RequestReconciliation("a view, function or enum label that the query uses was redefined", source.Commit{})
+		gen.RequestFullPass("a view, function or enum label that the query uses was redefined", source.Commit{})
 	}
 }
 
@@ -43,11 +43,11 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...str
 	switch {
 	case !gen.HasStartedLoading():
 	case gen.Followed == "":
-		gen.RequestReconciliation("kafkasync has started to track the tables that the query reads", source.Commit{})
+		gen.RequestFullPass("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case gen.Followed != fingerprint:
-		gen.RequestReconciliation("a view, function, type or column that the query uses has changed", source.Commit{})
+		gen.RequestFullPass("a view, function, type or column that the query uses has changed", source.Commit{})
 	case gen.hasAlteredTables():
-		gen.RequestReconciliation("a table that the query reads was altered or replaced", source.Commit{})
+		gen.RequestFullPass("a table that the query reads was altered or replaced", source.Commit{})
 	case gen.Passes.isNarrowedBy(whyContinuous, only):
 		gen.RequestPass("changes that needed regular passes are now captured", source.Commit{}, source.TenantScope{Only: gen.Passes.RegularOnly})
 	}
@@ -60,7 +60,7 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...str
 }
 
 // isNarrowedBy reports whether some documents lose their regular passes, and so need a last one.
-func (p *ReconciliationState) isNarrowedBy(regular string, only []string) bool {
+func (p *Passes) isNarrowedBy(regular string, only []string) bool {
 	switch {
 	case p.Regular == "":
 		return false
@@ -89,7 +89,7 @@ func (gen *Generation) hasAlteredTables() bool {
 }
 
 // HasUnhandledSchemaChange reports whether a table, view or function that the query uses has
-// changed, and MarkDependenciesTracked has not yet requested a reconciliation for the change.
+// changed, and MarkDependenciesTracked has not yet requested a pass for the change.
 func (gen *Generation) HasUnhandledSchemaChange() bool {
 	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.hasAlteredTables())
 }

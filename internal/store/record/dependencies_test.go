@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
+func TestSchemaChange_TriggersOnePass(t *testing.T) {
 	gen := &record.Generation{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
 	identities := func(all, used string) func() {
 		return func() { gen.Trace = &source.Trace{Fingerprint: "b", Identity: all, UsedIdentity: used} }
@@ -95,9 +95,9 @@ func TestSameQueryDependencies_IgnoresRowCountEstimates(t *testing.T) {
 	}
 }
 
-func TestRestoredDefinition_TriggersOneReconciliation(t *testing.T) {
+func TestRestoredDefinition_TriggersOnePass(t *testing.T) {
 	gen := &record.Generation{Name: "g", Stage: record.Sent, Followed: "a", Trace: &source.Trace{Fingerprint: "a"}}
-	known := &record.Record{Served: gen}
+	known := &record.Record{Live: gen}
 
 	for _, step := range []struct {
 		name, fingerprint, revision string

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Drift describes the unexplained stale documents that background reconciliation has found in a
+// Drift describes the unexplained stale documents that background passes have found in a
 // generation. A stale document is unexplained if it is not due to a change in flight, a DDL
 // statement, or changes that the pipeline is known to have missed.
 type Drift struct {
@@ -13,7 +13,7 @@ type Drift struct {
 	Found     time.Time `json:"found"`
 	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last succeeded
 
-	// The fields below describe the last reconciliation that found such documents.
+	// The fields below describe the last pass that found such documents.
 
 	// Unrepaired counts the documents that still differed after the repair.
 	Unrepaired int64    `json:"unrepaired,omitempty"`
@@ -25,8 +25,8 @@ const (
 	// DriftRecoveryPeriod is how long a store must have no unexplained stale documents (drift)
 	// before incremental updates are trusted again, and reconciliation slows down.
 	DriftRecoveryPeriod = time.Hour
-	// The pause between two background reconciliations grows from the minimum to the maximum while
-	// they find no stale documents.
+	// The pause between two background passes grows from the minimum to the maximum while they find
+	// no stale documents.
 	minBackgroundPause, maxBackgroundPause = time.Minute, 10 * time.Minute
 )
 
@@ -44,16 +44,16 @@ func (gen *Generation) RepairedStaleDocsRecently(now time.Time) bool {
 }
 
 // hasRecoveredFromDrift reports whether the generation counts as healthy again after stale
-// documents were seen at driftAt: DriftRecoveryPeriod has passed, and a reconciliation that began
-// later has completed.
+// documents were seen at driftAt: DriftRecoveryPeriod has passed, and a pass that began later has
+// completed.
 func (gen *Generation) hasRecoveredFromDrift(driftAt, now time.Time) bool {
 	return driftAt.IsZero() || now.Sub(driftAt) >= DriftRecoveryPeriod && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
 }
 
-// IsBackgroundReconciliationDue reports whether a background reconciliation of the live generation
-// should start.
-func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
-	gen := r.Served
+// IsBackgroundPassDue reports whether a background reconciliation of the live generation should
+// start.
+func (r *Record) IsBackgroundPassDue(now time.Time) bool {
+	gen := r.Live
 	if r.Next != nil || gen.Resending || gen.Definition.Queue {
 		return false
 	}
@@ -64,7 +64,7 @@ func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
 	}
 
 	if gen.RepairedStaleDocsRecently(now) {
-		return now.Sub(ended) >= MinReconciliationPause
+		return now.Sub(ended) >= MinPassPause
 	}
 
 	clean := ended.Sub(cmp.Or(gen.Drift.Found, gen.LoadStartTime()))

@@ -81,7 +81,7 @@ func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
 // CurrentDeleteGuard returns the delete guard's counters for a new scan of a target that now has
 // the given number of documents. The counters restart after 24 hours, unless deletes are awaiting
 // approval.
-func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64) DeleteGuard {
+func (p *Passes) CurrentDeleteGuard(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {
 		g = DeleteGuard{Since: now}
@@ -92,8 +92,8 @@ func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64)
 
 // CauseOfHold returns the change after which deletes were first withheld; "" if it is unknown. Each
 // repeat of that pass inherits it as its reason.
-func (p *ReconciliationState) CauseOfHold() string {
-	for _, pass := range p.recentRuns() {
+func (p *Passes) CauseOfHold() string {
+	for _, pass := range p.recentPasses() {
 		switch {
 		case pass == nil || pass.Held == 0:
 		case p.namesChange(pass.Why):
@@ -107,15 +107,15 @@ func (p *ReconciliationState) CauseOfHold() string {
 	return ""
 }
 
-func (p *ReconciliationState) namesChange(why string) bool {
+func (p *Passes) namesChange(why string) bool {
 	return !slices.Contains([]string{"", p.Regular, WhyWait, WhyRejections, WhyHeld, WhyDamage}, why)
 }
 
 // resetDeleteGuard restarts the 24-hour count for the delete guard, and
 // forgets the deletes that the limit has blocked.
-func (p *ReconciliationState) resetDeleteGuard(now time.Time) {
+func (p *Passes) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
-	for _, one := range []*ReconciliationRun{p.Last, p.Partial, p.Suspended, p.Current} {
+	for _, one := range []*Pass{p.Last, p.Partial, p.Suspended, p.Current} {
 		if one != nil {
 			one.Held = 0
 		}

@@ -41,10 +41,10 @@ type Hold struct {
 }
 
 // Holds returns what 'store adopt' can approve; one call approves the first. Each hold answers one
-// of the store's conditions, but HoldResend and HoldSwitch can also be approved in advance. live
+// of the store's conditions, but HoldResend and HoldSwitch can also be approved in advance. reports
 // says what a consent is limited to.
-func (r *Record) Holds(conditions condition.Set, live Reports) (holds []Hold) {
-	served, next := r.Served, r.Next
+func (r *Record) Holds(conditions condition.Set, reports Reports) (holds []Hold) {
+	live, next := r.Live, r.Next
 	asks := func(kinds ...condition.Kind) bool {
 		return conditions.First(func(c *condition.Condition) bool {
 			return c.Effect == condition.NeedsApproval && slices.Contains(kinds, c.Kind)
@@ -56,19 +56,19 @@ func (r *Record) Holds(conditions condition.Set, live Reports) (holds []Hold) {
 	}
 
 	hasQuery := func(r Report) bool { return r.Conditions.OfKind(condition.HeldQuery) != nil }
-	if at := slices.IndexFunc(live, hasQuery); at >= 0 && asks(condition.HeldQuery) {
-		holds = append(holds, Hold{HoldQuery, live[at].Definition.Hash})
+	if at := slices.IndexFunc(reports, hasQuery); at >= 0 && asks(condition.HeldQuery) {
+		holds = append(holds, Hold{HoldQuery, reports[at].Definition.Hash})
 	}
 
 	blocked := asks(condition.HeldSweep, condition.HeldSwitch)
-	if served != nil && !blocked && asks(condition.HeldDeletes) {
-		holds = append(holds, Hold{HoldDeletes, served.Name})
+	if live != nil && !blocked && asks(condition.HeldDeletes) {
+		holds = append(holds, Hold{HoldDeletes, live.Name})
 	}
-	if served != nil && served.Resending && (next == nil || blocked && !served.Adopt && served.Stage == Backfilling) {
-		holds = append(holds, Hold{HoldResend, served.Name})
+	if live != nil && live.Resending && (next == nil || blocked && !live.Adopt && live.Stage == Backfilling) {
+		holds = append(holds, Hold{HoldResend, live.Name})
 	}
 
-	switch conflict := r.AliasConflict(live); {
+	switch conflict := r.AliasConflict(reports); {
 	case conflict != nil:
 		holds = append(holds, Hold{HoldAlias, conflict.Effect})
 	case next == nil:
@@ -91,7 +91,7 @@ func (r *Record) HasApproved(c *condition.Condition, reporter *Report) bool {
 	case condition.HeldSwitch, condition.HeldSweep:
 		return gen.Adopt
 	case condition.AliasTaken:
-		return r.Served != nil && r.Served.AdoptAlias != ""
+		return r.Live != nil && r.Live.AdoptAlias != ""
 	default:
 		return false
 	}
@@ -104,14 +104,14 @@ func (r *Record) Approve(h Hold, now time.Time) {
 	case HoldQuery:
 		r.Adopted = h.Subject
 	case HoldDeletes:
-		if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
+		if p := &r.Live.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
 			r.Rows = p.Last.Checked
 			p.resetDeleteGuard(now)
 		} else {
 			r.StartVerification(true, now) // repairs the generation, and then resets the counters
 		}
 	case HoldAlias:
-		r.Served.AdoptAlias = h.Subject
+		r.Live.AdoptAlias = h.Subject
 	case HoldResend, HoldSweep, HoldSwitch:
 		if gen := r.Generation(h.Subject); gen != nil {
 			gen.Adopt = true
@@ -122,11 +122,11 @@ func (r *Record) Approve(h Hold, now time.Time) {
 // AliasConflict returns the conflict that a process reports for the live generation. It returns nil
 // during a reindex, whose switch decides about the aliases.
 func (r *Record) AliasConflict(live []Report) *AliasConflict {
-	if r.Served == nil || r.Next != nil {
+	if r.Live == nil || r.Next != nil {
 		return nil
 	}
 	for i := range live {
-		if conflict := live[i].Generations[r.Served.Name].Alias; conflict != nil {
+		if conflict := live[i].Generations[r.Live.Name].Alias; conflict != nil {
 			return conflict
 		}
 	}

@@ -41,12 +41,12 @@ func (r *Record) Validate() error {
 
 // roleInvariants say which fields belong only to the live generation, or only to the next.
 func (r *Record) roleInvariants(gen *Generation) invariants {
-	live := gen == r.Served
-	replaces := !live && r.Served != nil
+	live := gen == r.Live
+	replaces := !live && r.Live != nil
 
 	return invariants{
 		"an active generation is not retired":                      !slices.Contains(r.Retired, gen.Name),
-		"the next generation sorts after the live one":             !replaces || gen.Name > r.Served.Name,
+		"the next generation sorts after the live one":             !replaces || gen.Name > r.Live.Name,
 		"a reindex in place leaves no live generation":             implies(replaces, !gen.Definition.InPlace),
 		"the live generation has all rows, unless it is resending": implies(live, gen.Stage == Sent || gen.Resending),
 		"only the live generation has been loaded":                 implies(!gen.Loaded.IsZero() || gen.LoadWork > 0, live),
@@ -62,15 +62,15 @@ func (gen *Generation) loadInvariants() invariants {
 		"resuming is the first step of a recovery":    implies(gen.Resuming, gen.Resending && gen.Stage == Created),
 		"a sweep is read before it is complete":       gen.Swept <= gen.Sweep,
 		"an address alternates only after a survey":   implies(!gen.Alternated.IsZero(), gen.Presence != ""),
-		"the list of rejections is bounded":           len(gen.Refused) <= MaxListedRejections,
-		"unlisted rejections set MoreRefused":         implies(gen.Unlisted > 0, gen.MoreRefused),
+		"the list of rejections is bounded":           len(gen.Rejected) <= MaxListedRejections,
+		"unlisted rejections set MoreRefused":         implies(gen.Unlisted > 0, gen.MoreRejected),
 		"only an analyzed query is tracked":           implies(gen.Followed != "", gen.Trace != nil),
 	}
 }
 
 func (gen *Generation) passInvariants() invariants {
 	p := &gen.Passes
-	hasEnded := func(pass *ReconciliationRun) bool { return pass != nil && !pass.Ended.IsZero() }
+	hasEnded := func(pass *Pass) bool { return pass != nil && !pass.Ended.IsZero() }
 
 	return invariants{
 		"a queue has no pass":                implies(gen.Definition.Queue, p.Requested == nil && p.Current == nil),
@@ -78,7 +78,7 @@ func (gen *Generation) passInvariants() invariants {
 		"a request has a reason":             p.Requested == nil || p.Requested.Why != "",
 		"a request has a valid scope":        p.Requested == nil || p.Requested.hasValidScope(),
 		"the running pass has a valid scope": p.Current == nil || p.Current.hasValidScope(),
-		"the running pass has the next ID":   p.Current == nil || p.Current.ID == p.CurrentOrNextRunID(),
+		"the running pass has the next ID":   p.Current == nil || p.Current.ID == p.CurrentOrNextID(),
 		"no two ended passes share an ID":    p.Last == nil || p.Partial == nil || p.Last.ID != p.Partial.ID,
 
 		"exactly Last and Partial have ended": hasEnded(p.Last) == (p.Last != nil) && hasEnded(p.Partial) == (p.Partial != nil) &&

@@ -30,7 +30,7 @@ func TestRecord_NamesBrokenInvariant(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		edit(r.Served)
+		edit(r.Live)
 		if err := r.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error that says %q", err, want)
 		}

@@ -28,39 +28,39 @@ func (r *Request) covers(n Need) bool {
 
 // PassFor returns the ID of the first running or requested pass that covers a need; 0 if none does.
 // A background pass covers no need, because it leaves some differences alone.
-func (p *ReconciliationState) PassFor(n Need) int {
+func (p *Passes) PassFor(n Need) int {
 	switch current := p.Current; {
 	case current != nil && !current.IsRoutineDriftCheck() && !current.Began.Before(n.Since) && current.covers(n):
 		return current.ID
 	case p.Requested != nil && p.Requested.covers(n):
-		return p.requestedRunID()
+		return p.requestedID()
 	}
 	return 0
 }
 
-// requestedRunID returns the ID of the pass that will serve a request. A background pass gives way
-// to that pass, and so frees its own ID.
-func (p *ReconciliationState) requestedRunID() int {
+// requestedID returns the ID of the pass that will serve a request. A background pass gives way to
+// that pass, and so frees its own ID.
+func (p *Passes) requestedID() int {
 	if p.Current == nil || p.runsInBackground() {
-		return p.CurrentOrNextRunID()
+		return p.CurrentOrNextID()
 	}
 	return p.Current.ID + 1
 }
 
-// LastPendingRunID returns the ID of the pass after which all requests so far are served; 0 if
-// there is no such pass.
-func (p *ReconciliationState) LastPendingRunID() int {
+// LastPendingID returns the ID of the pass after which all requests so far are served; 0 if there
+// is no such pass.
+func (p *Passes) LastPendingID() int {
 	switch {
 	case p.Requested != nil:
-		return p.requestedRunID()
+		return p.requestedID()
 	case p.Current != nil && !p.runsInBackground():
 		return p.Current.ID
 	}
 	return 0
 }
 
-// NextRunRepeatsCurrent reports whether the requested pass does all that the running one does.
-func (p *ReconciliationState) NextRunRepeatsCurrent() bool {
+// NextRepeatsCurrent reports whether the requested pass does all that the running one does.
+func (p *Passes) NextRepeatsCurrent() bool {
 	if p.Current == nil || p.Requested == nil {
 		return false
 	}

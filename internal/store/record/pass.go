@@ -8,41 +8,40 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReconciliationState tracks the reconciliation of a generation. One reconciliation (a pass) scans
-// the table, and writes or deletes the documents that differ from the query. Only the live
-// generation is reconciled, so a request for a generation that is still loading waits until it goes
-// live.
-type ReconciliationState struct {
+// Passes tracks the reconciliation of a generation. A pass scans the table, and writes or deletes
+// the documents that differ from the query. Only the live generation is reconciled, so a request
+// for a generation that is still loading waits until it goes live.
+type Passes struct {
 	// Regular is the reason why the generation must be reconciled continuously. It is "" if the
 	// generation does not need that.
 	Regular string `json:"regular,omitempty"`
 	// RegularOnly limits those passes to some tenants, sorted. Earlier releases compare all.
 	RegularOnly []string `json:"regular_only,omitempty"`
-	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
-	// that is already running does not satisfy the request.
+	// Requested is the pending request for a pass; nil if there is none. A pass that is already
+	// running does not satisfy the request.
 	Requested *Request `json:"requested,omitempty"`
 	// Repair is set when a restart of the embedded broker has lost unread messages. It is cleared
 	// once a full comparison with the query has made up for them.
 	Repair bool `json:"repair,omitempty"`
 
-	Current *ReconciliationRun `json:"current,omitempty"` // nil between passes
-	Last    *ReconciliationRun `json:"last,omitempty"`    // the last complete pass
+	Current *Pass `json:"current,omitempty"` // nil between passes
+	Last    *Pass `json:"last,omitempty"`    // the last complete pass
 	// Partial is the last pass over only some tenants, or only the missing documents. It says
 	// nothing about the others.
-	Partial *ReconciliationRun `json:"partial,omitempty"`
+	Partial *Pass `json:"partial,omitempty"`
 	// Suspended is a background pass that has given way to other passes. Its ID means nothing.
-	Suspended *ReconciliationRun `json:"suspended,omitempty"`
-	// Rewritten is the start time of the last completed reconciliation that rewrote
-	// nondeterministic documents, such as those that contain now(). See ReconciliationRun.Rewrite.
+	Suspended *Pass `json:"suspended,omitempty"`
+	// Rewritten is the start time of the last completed pass that rewrote nondeterministic
+	// documents, such as those that contain now(). See Pass.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }
 
-// Request is a request for a reconciliation pass, with its reason.
+// Request is a request for a pass, with its reason.
 type Request struct {
 	Why string `json:"why"`
-	// These fields identify a transaction, as in source.Commit. The reconciliation reads nothing
-	// until that transaction is visible to queries. All three may be zero.
+	// These fields identify a transaction, as in source.Commit. The pass reads nothing until that
+	// transaction is visible to queries. All three may be zero.
 	Pos       string    `json:"pos,omitempty"`
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
@@ -63,15 +62,15 @@ func (r *Request) CommitsToAwait() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// ReconciliationRun is one run of reconciliation: a comparison of all documents with the query.
-// Request.Why holds the reason for the run, and is empty for a routine background check.
-type ReconciliationRun struct {
+// Pass is one comparison of all documents with the query. Request.Why holds the reason for it, and
+// is empty for a background pass.
+type Pass struct {
 	ID int `json:"id"`
 	Request
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
-	// Rewrite is set if this reconciliation also writes the documents that differ on every load,
-	// such as those that contain now().
+	// Rewrite is set if this pass also writes the documents that differ on every load, such as
+	// those that contain now().
 	Rewrite bool `json:"rewrite,omitempty"`
 	// Backfill is set only for a write-only target, such as an HTTP endpoint. Its documents cannot
 	// be compared with the query, so the backfill with this ID resends all rows instead.
@@ -92,7 +91,7 @@ type ScanPosition struct {
 	Listed string `json:"listed,omitempty"` // see target.Reader.List
 }
 
-// PassProgress is the progress of a reconciliation, as reported by the store process that runs it.
+// PassProgress is the progress of a pass, as reported by the store process that runs it.
 type PassProgress struct {
 	ScanPosition
 
@@ -107,32 +106,31 @@ type PassProgress struct {
 	// happens with now(). UnstableField names one of the fields that differed.
 	Unstable      int64  `json:"unstable,omitempty"`
 	UnstableField string `json:"unstable_field,omitempty"`
-	// Work is the time that the reconciliation has spent in the database and the target. It
-	// excludes the pauses for throttling.
+	// Work is the time that the pass has spent in the database and the target. It excludes the
+	// pauses for throttling.
 	Work time.Duration `json:"work,omitempty"`
 }
 
-// ReconciliationEvent tells the leader that a reconciliation has started, made progress or ended.
-type ReconciliationEvent struct {
+// PassEvent tells the leader that a pass has started, made progress or ended.
+type PassEvent struct {
 	ID int `json:"id"`
-	// Documents is the number of documents in the target when the reconciliation starts.
+	// Documents is the number of documents in the target when the pass starts.
 	Documents int64         `json:"documents,omitempty"`
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
-	// Began is the reconciliation's start time. The ID of an aborted reconciliation is reused for
-	// the next one, so the start time is needed to tell their events apart. Earlier releases leave
-	// the field zero.
+	// Began is the pass's start time. The ID of an aborted pass is reused for the next one, so the
+	// start time is needed to tell their events apart. Earlier releases leave the field zero.
 	Began time.Time `json:"began,omitzero"`
 	// Background is set at the start of a background pass, which may use the pause before a pass
 	// over some tenants. A leader of an earlier release starts that pass instead.
 	Background bool `json:"background,omitempty"`
-	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
+	// Aborted is set together with Ended if the pass stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
 }
 
 const (
-	// MinReconciliationPause is the minimum pause between two reconciliations of a store.
-	MinReconciliationPause = 5 * time.Second
+	// MinPassPause is the minimum pause between two passes of a store.
+	MinPassPause = 5 * time.Second
 	// RewriteEvery is how often periodic reconciliation rewrites the documents whose content is
 	// different each time the query runs, such as those that contain now().
 	RewriteEvery = time.Hour
@@ -149,14 +147,14 @@ const (
 	WhyHeld       = "the delete guard is withholding deletes"
 )
 
-// RequestReconciliation requests a new full comparison of the generation with the query. If commit
-// is not zero, the comparison waits until queries can see that transaction. Requests that arrive
-// before the comparison starts are merged into one.
-func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
+// RequestFullPass requests a new full comparison of the generation with the query. If commit is not
+// zero, the comparison waits until queries can see that transaction. Requests that arrive before
+// the comparison starts are merged into one.
+func (gen *Generation) RequestFullPass(why string, commit source.Commit) {
 	gen.RequestPass(why, commit, source.TenantScope{})
 }
 
-// RequestPass is like RequestReconciliation, for the documents in a scope.
+// RequestPass is like RequestFullPass, for the documents in a scope.
 func (gen *Generation) RequestPass(why string, commit source.Commit, scope source.TenantScope) {
 	gen.request(Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope})
 }
@@ -173,8 +171,8 @@ func (gen *Generation) request(r Request) {
 
 	p := &gen.Passes
 	p.Requested = mergeRequests(p.Requested, r)
-	if p.runsInBackground() && p.NextRunRepeatsCurrent() {
-		p.AbortCurrentRun()
+	if p.runsInBackground() && p.NextRepeatsCurrent() {
+		p.AbortCurrent()
 	}
 }
 
@@ -198,11 +196,11 @@ func mergeRequests(earlier *Request, later Request) *Request {
 
 // IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
 // (drift).
-func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
+func (p *Pass) IsRoutineDriftCheck() bool { return p.Why == "" }
 
-// AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
-// the same ID. If the aborted one had been requested, that request becomes pending again.
-func (p *ReconciliationState) AbortCurrentRun() {
+// AbortCurrent ends the running pass without a result. The next pass gets the same ID. If the
+// aborted one had been requested, that request becomes pending again.
+func (p *Passes) AbortCurrent() {
 	switch aborted := p.Current.Request; {
 	case p.runsInBackground():
 	case p.Requested == nil:
@@ -213,9 +211,9 @@ func (p *ReconciliationState) AbortCurrentRun() {
 	p.Current = nil
 }
 
-// ReasonForRequestedRun returns the reason for the requested reconciliation that is running or
-// waiting to start; "" if there is none.
-func (p *ReconciliationState) ReasonForRequestedRun() string {
+// ReasonForRequested returns the reason for the requested pass that is running or waiting to start;
+// "" if there is none.
+func (p *Passes) ReasonForRequested() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -225,24 +223,24 @@ func (p *ReconciliationState) ReasonForRequestedRun() string {
 	return ""
 }
 
-// IsRunDue reports whether a reconciliation should start now. While the delete
-// guard is blocking deletes, reconciliation repeats, because the missing rows may come back.
-func (p *ReconciliationState) IsRunDue(now time.Time) bool {
-	return p.isRunWanted() && p.Current == nil && p.hasPaused(now)
+// IsDue reports whether a pass should start now. While the delete guard is blocking deletes,
+// reconciliation repeats, because the missing rows may come back.
+func (p *Passes) IsDue(now time.Time) bool {
+	return p.isWanted() && p.Current == nil && p.hasPaused(now)
 }
 
-func (p *ReconciliationState) isRunWanted() bool {
+func (p *Passes) isWanted() bool {
 	return p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
 }
 
 // hasPaused reports whether the pause after the last pass is over.
-func (p *ReconciliationState) hasPaused(now time.Time) bool {
+func (p *Passes) hasPaused(now time.Time) bool {
 	last := p.Latest()
 	if last == nil || p.Repair {
 		return true
 	}
 
-	pause := MinReconciliationPause
+	pause := MinPassPause
 	if last == p.Partial && !last.OnlyMissing { // most of its work is to list the whole target, which no share limits
 		pause = max(pause, min(last.Work, time.Minute))
 	}
@@ -250,7 +248,7 @@ func (p *ReconciliationState) hasPaused(now time.Time) bool {
 }
 
 // Latest returns the pass that has ended last, whatever its scope; nil if none has.
-func (p *ReconciliationState) Latest() *ReconciliationRun {
+func (p *Passes) Latest() *Pass {
 	if p.Partial != nil && (p.Last == nil || p.Partial.ID > p.Last.ID) {
 		return p.Partial
 	}
@@ -258,36 +256,35 @@ func (p *ReconciliationState) Latest() *ReconciliationRun {
 }
 
 // needsWholePass reports whether the next pass must compare all documents, whatever is requested.
-func (p *ReconciliationState) needsWholePass() bool {
+func (p *Passes) needsWholePass() bool {
 	return p.Regular != "" && p.RegularOnly == nil || p.Repair || p.DeletesAwaitingApproval() > 0
 }
 
 // NeedsOnlySomeTenants reports whether each pass that is running or due is limited to some tenants.
-func (p *ReconciliationState) NeedsOnlySomeTenants() bool {
+func (p *Passes) NeedsOnlySomeTenants() bool {
 	if p.needsWholePass() || p.Requested != nil && p.Requested.Only == nil {
 		return false
 	}
 	return p.Current == nil || p.Current.Only != nil || p.runsInBackground()
 }
 
-// CurrentOrNextRunID returns the ID of the running reconciliation, or of the next one if none is
-// running.
-func (p *ReconciliationState) CurrentOrNextRunID() int {
+// CurrentOrNextID returns the ID of the running pass, or of the next one if none is running.
+func (p *Passes) CurrentOrNextID() int {
 	if last := p.Latest(); last != nil {
 		return last.ID + 1
 	}
 	return 1
 }
 
-// recentRuns returns the passes whose withheld deletes still count, oldest first. Any may be nil.
-func (p *ReconciliationState) recentRuns() [3]*ReconciliationRun {
-	return [...]*ReconciliationRun{p.Latest(), p.Suspended, p.Current}
+// recentPasses returns the passes whose withheld deletes still count, oldest first. Any may be nil.
+func (p *Passes) recentPasses() [3]*Pass {
+	return [...]*Pass{p.Latest(), p.Suspended, p.Current}
 }
 
 // DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
 // delete guard requires an operator's confirmation.
-func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
-	for _, one := range p.recentRuns() {
+func (p *Passes) DeletesAwaitingApproval() (n int64) {
+	for _, one := range p.recentPasses() {
 		if one != nil {
 			n = max(n, one.Held)
 		}
@@ -296,8 +293,8 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 }
 
 // TenantsAwaitingApproval returns the tenants whose own guard withholds deletes.
-func (p *ReconciliationState) TenantsAwaitingApproval() (tenants []string) {
-	for _, one := range p.recentRuns() {
+func (p *Passes) TenantsAwaitingApproval() (tenants []string) {
+	for _, one := range p.recentPasses() {
 		if one != nil && one.Held > 0 {
 			tenants = slicesx.SortedSet(tenants, one.HeldTenants)
 		}
@@ -309,32 +306,32 @@ func (p *ReconciliationState) TenantsAwaitingApproval() (tenants []string) {
 // documents that a backfill did not resend. If the table was emptied by mistake, the sweep would
 // delete everything. So it waits until the backfill's row count is known, and any mass delete is
 // approved.
-func (p *ReconciliationState) MustPostponeSweep() bool {
+func (p *Passes) MustPostponeSweep() bool {
 	return p.Current != nil || p.DeletesAwaitingApproval() > 0
 }
 
-// Apply records that a reconciliation has started, made progress or ended. It ignores a duplicate
-// event, and an event of any reconciliation but the current or the suspended one.
-func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
+// Apply records that a pass has started, made progress or ended. It ignores a duplicate event, and
+// an event of any reconciliation but the current or the suspended one.
+func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	switch {
 	case e.Progress != nil && p.IsSuspended(e.Began): // it ends only once it has an ID again
 		p.Suspended = p.advanced(p.Suspended, e.Progress, now)
-	case e.ID != p.CurrentOrNextRunID():
+	case e.ID != p.CurrentOrNextID():
 	case e.Progress == nil && p.Current == nil:
-		p.startRun(e, now)
+		p.startPass(e, now)
 	case e.Progress == nil, p.Current == nil, !e.Began.IsZero() && !e.Began.Equal(p.Current.Began):
 	case e.Aborted:
-		p.AbortCurrentRun()
+		p.AbortCurrent()
 	default:
 		p.Current = p.advanced(p.Current, e.Progress, now)
 		if e.Ended {
-			p.endRun(p.Current, now)
+			p.endPass(p.Current, now)
 		}
 	}
 }
 
 // advanced returns a copy of a pass with more progress, and counts its deletes for the guard.
-func (p *ReconciliationState) advanced(from *ReconciliationRun, to *PassProgress, now time.Time) *ReconciliationRun {
+func (p *Passes) advanced(from *Pass, to *PassProgress, now time.Time) *Pass {
 	p.Guard.Deleted += max(0, to.Deleted-from.Deleted)
 
 	pass := *from
@@ -349,7 +346,7 @@ func (p *ReconciliationState) advanced(from *ReconciliationRun, to *PassProgress
 	return &pass
 }
 
-func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
+func (p *Passes) endPass(pass *Pass, now time.Time) {
 	partial := pass.Only != nil || pass.OnlyMissing
 	pass.Ended = now
 	pass.Cursor = ""
@@ -372,15 +369,15 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 	}
 }
 
-func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
+func (p *Passes) startPass(e *PassEvent, now time.Time) {
 	p.Guard = p.CurrentDeleteGuard(now, e.Documents)
 
-	if !p.isRunWanted() || e.Background && p.NeedsOnlySomeTenants() {
+	if !p.isWanted() || e.Background && p.NeedsOnlySomeTenants() {
 		p.startBackgroundPass(e.ID, now)
 		return
 	}
 
-	pass := &ReconciliationRun{
+	pass := &Pass{
 		ID:      e.ID,
 		Request: Request{Why: p.Regular},
 		Began:   now,
@@ -414,7 +411,7 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 // before v0.9.0. That process does not know Partial, so it would propose a used ID for its next
 // pass.
 func (r *Record) RequireWholePasses() {
-	if r.Served != nil && r.Served.Passes.Requested != nil {
-		r.Served.Passes.Requested.OnlyMissing = false
+	if r.Live != nil && r.Live.Passes.Requested != nil {
+		r.Live.Passes.Requested.OnlyMissing = false
 	}
 }

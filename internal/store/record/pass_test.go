@@ -34,9 +34,9 @@ func TestPassFor_CountsOnlyPassesThatCoverTheNeed(t *testing.T) {
 		"that tenant":               {nil, tenant, record.Need{Tenants: []string{"a"}}, 1},
 		"a further tenant":          {tenant, whole, record.Need{Tenants: []string{"a", "b"}}, 2},
 	} {
-		passes := record.ReconciliationState{Requested: test.requested}
+		passes := record.Passes{Requested: test.requested}
 		if test.running != nil {
-			passes.Current = &record.ReconciliationRun{ID: 1, Request: *test.running, Began: noon}
+			passes.Current = &record.Pass{ID: 1, Request: *test.running, Began: noon}
 		}
 
 		if got := passes.PassFor(test.need); got != test.want {
@@ -46,20 +46,20 @@ func TestPassFor_CountsOnlyPassesThatCoverTheNeed(t *testing.T) {
 }
 
 func (r tenantRecord) startBackgroundPass(now time.Time) {
-	passes := &r.Served.Passes
-	passes.Apply(&record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Background: true}, now)
+	passes := &r.Live.Passes
+	passes.Apply(&record.PassEvent{ID: passes.CurrentOrNextID(), Background: true}, now)
 }
 
 func TestBackgroundPass_ResumesAfterPassOverTenant(t *testing.T) {
 	r := newTenantRecord()
-	passes := &r.Served.Passes
+	passes := &r.Live.Passes
 	began := noon.Add(-time.Hour)
 	r.startBackgroundPass(began)
 
 	r.send(&record.TenantEvent{Compare: []string{"a"}})
 	passes.SuspendBackgroundPassIfNeeded(noon, 0)
 	late := &record.PassProgress{ScanPosition: record.ScanPosition{Cursor: "7"}}
-	passes.Apply(&record.ReconciliationEvent{ID: 1, Began: began, Progress: late, Ended: true}, noon)
+	passes.Apply(&record.PassEvent{ID: 1, Began: began, Progress: late, Ended: true}, noon)
 	if got, want := r.startPass(), "only [a], emptied []"; got != want || passes.Last != nil {
 		t.Fatalf("got a pass over %s after %+v, want %s, and no complete pass", got, passes.Last, want)
 	}
@@ -78,7 +78,7 @@ func TestBackgroundPass_ResumesAfterPassOverTenant(t *testing.T) {
 		t.Errorf("got %+v, want no background pass with the ID that a wait awaits", passes.Current)
 	}
 
-	r.Served.RequestReconciliation("a shared table has changed", source.Commit{})
+	r.Live.RequestFullPass("a shared table has changed", source.Commit{})
 	r.startPass()
 	r.endPass(false)
 	if passes.Suspended != nil {
@@ -96,10 +96,10 @@ func TestDeleteGuard_RemembersCauseOfHold(t *testing.T) {
 		"no change":               {record.WhyWait, "", ""},
 	} {
 		r := newTenantRecord()
-		passes := &r.Served.Passes
+		passes := &r.Live.Passes
 		request := func(why string) {
 			if why != "" {
-				r.Served.RequestReconciliation(why, source.Commit{})
+				r.Live.RequestFullPass(why, source.Commit{})
 			}
 		}
 
@@ -108,7 +108,7 @@ func TestDeleteGuard_RemembersCauseOfHold(t *testing.T) {
 			r.startPass()
 			request(whys[1])
 			held := &record.PassProgress{Held: 1}
-			passes.Apply(&record.ReconciliationEvent{ID: passes.Current.ID, Progress: held, Ended: true}, noon)
+			passes.Apply(&record.PassEvent{ID: passes.Current.ID, Progress: held, Ended: true}, noon)
 
 			if got := passes.CauseOfHold(); got != test.want {
 				t.Errorf("%s, pass %d: got the cause %q, want %q", name, passes.Last.ID, got, test.want)

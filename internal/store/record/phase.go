@@ -40,13 +40,13 @@ func (p Phase) AllowsPasses() bool { return p == Repairing || p == Following }
 
 // IsSettled reports whether nothing in the record explains a document that differs from the query.
 func (r *Record) IsSettled() bool {
-	return r.IsSettledApartFromTenants() && r.Served.Passes.Regular == "" && r.Served.Passes.Requested == nil
+	return r.IsSettledApartFromTenants() && r.Live.Passes.Regular == "" && r.Live.Passes.Requested == nil
 }
 
 // IsSettledApartFromTenants is IsSettled for the documents outside TenantsAwaitingPass.
 func (r *Record) IsSettledApartFromTenants() bool {
-	gen := r.Served
-	if gen.Phase() != Following || r.Next != nil || gen.MoreRefused || gen.Damage.IsOpen() || gen.HasUnhandledSchemaChange() {
+	gen := r.Live
+	if gen.Phase() != Following || r.Next != nil || gen.MoreRejected || gen.Damage.IsOpen() || gen.HasUnhandledSchemaChange() {
 		return false
 	}
 
@@ -85,7 +85,7 @@ type Policy struct {
 }
 
 // PolicyOf returns the current policy for a pass of gen. It may change while the pass runs.
-func (a *Answer) PolicyOf(gen *Generation, pass *ReconciliationRun) Policy {
+func (a *Answer) PolicyOf(gen *Generation, pass *Pass) Policy {
 	routine := pass.IsRoutineDriftCheck()
 	hurried := a.Hurry >= pass.ID
 	othersWait := gen.Passes.IsSuspended(pass.Began) || gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil

@@ -16,23 +16,23 @@ import (
 func reachableRecords() (all []*record.Record) {
 	flags := []func(*record.Record){
 		func(r *record.Record) { r.Next = &record.Generation{} },
-		func(r *record.Record) { r.Served.Outdated = record.ReasonManualRebuild },
-		func(r *record.Record) { r.Served.Outdated = "lost" },
-		func(r *record.Record) { r.Served.Resending = true },
-		func(r *record.Record) { r.Served.Resending, r.Served.Stage = true, record.Backfilling },
+		func(r *record.Record) { r.Live.Outdated = record.ReasonManualRebuild },
+		func(r *record.Record) { r.Live.Outdated = "lost" },
+		func(r *record.Record) { r.Live.Resending = true },
+		func(r *record.Record) { r.Live.Resending, r.Live.Stage = true, record.Backfilling },
 		func(r *record.Record) {
-			r.Served.Resending, r.Served.Resuming, r.Served.Stage = true, true, record.Created
+			r.Live.Resending, r.Live.Resuming, r.Live.Stage = true, true, record.Created
 		},
-		func(r *record.Record) { r.Served.Passes.Repair, r.Served.Passes.Requested = true, &record.Request{} },
-		func(r *record.Record) { r.Served.Passes.Requested = &record.Request{} },
-		func(r *record.Record) { r.Served.Passes.Regular = "now()" },
-		func(r *record.Record) { r.Served.MoreRefused = true },
-		func(r *record.Record) { r.Served.Sweep = 1 },
+		func(r *record.Record) { r.Live.Passes.Repair, r.Live.Passes.Requested = true, &record.Request{} },
+		func(r *record.Record) { r.Live.Passes.Requested = &record.Request{} },
+		func(r *record.Record) { r.Live.Passes.Regular = "now()" },
+		func(r *record.Record) { r.Live.MoreRejected = true },
+		func(r *record.Record) { r.Live.Sweep = 1 },
 	}
 
 	for set := range 1 << len(flags) {
 		gen := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
-		r := &record.Record{Served: gen}
+		r := &record.Record{Live: gen}
 		for i, flag := range flags {
 			if set&(1<<i) != 0 {
 				flag(r)
@@ -46,11 +46,11 @@ func reachableRecords() (all []*record.Record) {
 // Each question is answered from the phase, and from the flags that it stands for.
 func TestPhase_AgreesWithFlags(t *testing.T) {
 	for _, r := range reachableRecords() {
-		gen := r.Served
-		passes := &r.Served.Passes
-		phase := r.Served.Phase()
+		gen := r.Live
+		passes := &r.Live.Passes
+		phase := r.Live.Phase()
 		repairs := passes.Repair || gen.Resending && !gen.Resuming
-		explained := r.Next != nil || gen.HasLostData() || gen.Resending || gen.MoreRefused ||
+		explained := r.Next != nil || gen.HasLostData() || gen.Resending || gen.MoreRejected ||
 			passes.Regular != "" || passes.Requested != nil
 
 		for question, answers := range map[string][2]bool{
@@ -81,15 +81,15 @@ func TestPhase_AgreesWithFlags(t *testing.T) {
 
 func TestPhase_IsFollowingIfResendBeganAsGenerationWentLive(t *testing.T) {
 	r := &record.Record{Next: &record.Generation{Name: "1", Stage: record.Backfilling}}
-	r.ApplyStoreEvent(&record.Event{Generation: "1", Served: true}, noon)
-	if r.Served.Phase() != record.Following {
-		t.Errorf("got %+v, want a generation that 'store wait' accepts", r.Served)
+	r.ApplyStoreEvent(&record.Event{Generation: "1", Live: true}, noon)
+	if r.Live.Phase() != record.Following {
+		t.Errorf("got %+v, want a generation that 'store wait' accepts", r.Live)
 	}
 }
 
 func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 	drifted := record.Drift{Repaired: noon.Add(-time.Minute)}
-	regular := record.ReconciliationState{Regular: "now()"}
+	regular := record.Passes{Regular: "now()"}
 
 	for name, c := range map[string]struct {
 		why   string
@@ -118,7 +118,7 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 			want: record.Policy{Pace: record.PaceStore, AwaitsWrites: true},
 		},
 		"between tenants' regular ones": {
-			gen: record.Generation{Passes: record.ReconciliationState{
+			gen: record.Generation{Passes: record.Passes{
 				Regular:     "a cascade",
 				RegularOnly: []string{"a"},
 			}},
@@ -129,11 +129,11 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
 		},
 		"an awaited repair": {
-			why: record.WhyRepair, gen: record.Generation{Passes: record.ReconciliationState{Repair: true}}, hurry: 1,
+			why: record.WhyRepair, gen: record.Generation{Passes: record.Passes{Repair: true}}, hurry: 1,
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
 		},
 	} {
-		pass := &record.ReconciliationRun{ID: 1, Request: record.Request{Why: c.why}}
+		pass := &record.Pass{ID: 1, Request: record.Request{Why: c.why}}
 		if got := (&record.Answer{Now: noon, Hurry: c.hurry}).PolicyOf(&c.gen, pass); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
@@ -141,12 +141,12 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 }
 
 func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
-	served, next := &record.Generation{Name: "1"}, &record.Generation{Name: "2"}
+	live, next := &record.Generation{Name: "1"}, &record.Generation{Name: "2"}
 	inPlace := &record.Generation{Name: "2", Definition: record.Definition{InPlace: true}}
 	resending := &record.Generation{Name: "1", Resending: true, Stage: record.Backfilling}
 	deleting := &record.Generation{
 		Name:   "1",
-		Passes: record.ReconciliationState{Last: &record.ReconciliationRun{PassProgress: record.PassProgress{Held: 1}}},
+		Passes: record.Passes{Last: &record.Pass{PassProgress: record.PassProgress{Held: 1}}},
 	}
 	alias := record.Report{
 		Generations: map[string]record.Progress{"1": {Alias: &record.AliasConflict{Effect: "takes it"}}},
@@ -157,12 +157,12 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 	switchTo := one(record.HoldSwitch, "2")
 
 	for i, c := range []struct {
-		served, next *record.Generation
-		report       record.Report
-		blocked      bool
-		want         []record.Hold
+		live, next *record.Generation
+		report     record.Report
+		blocked    bool
+		want       []record.Hold
 	}{
-		{served: served},
+		{live: live},
 		{next: inPlace},
 		{next: inPlace, blocked: true, want: one(record.HoldSweep, "2")},
 		{
@@ -171,28 +171,28 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 			want:   slices.Concat(one(record.HoldOwner, "2"), switchTo),
 		},
 		{
-			served: served,
+			live:   live,
 			report: record.Report{Released: record.Released{Shrinks: true}, Definition: record.Definition{Hash: "h"}},
 			want:   one(record.HoldQuery, "h"),
 		},
-		{served: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
-		{served: deleting, next: next, blocked: true, want: switchTo},
-		{served: resending, want: one(record.HoldResend, "1")},
-		{served: resending, next: next, want: switchTo},
-		{served: resending, next: next, blocked: true, want: slices.Concat(one(record.HoldResend, "1"), switchTo)},
-		{served: served, report: alias, want: one(record.HoldAlias, "takes it")},
-		{served: served, next: next, report: alias, want: switchTo},
+		{live: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
+		{live: deleting, next: next, blocked: true, want: switchTo},
+		{live: resending, want: one(record.HoldResend, "1")},
+		{live: resending, next: next, want: switchTo},
+		{live: resending, next: next, blocked: true, want: slices.Concat(one(record.HoldResend, "1"), switchTo)},
+		{live: live, report: alias, want: one(record.HoldAlias, "takes it")},
+		{live: live, next: next, report: alias, want: switchTo},
 	} {
 		c.report.Upgrade()
 		found := c.report.Conditions
 		if c.blocked {
 			found = append(found, condition.Condition{Kind: condition.HeldSweep, Effect: condition.NeedsApproval})
 		}
-		if c.served == deleting {
+		if c.live == deleting {
 			found = append(found, condition.Condition{Kind: condition.HeldDeletes, Effect: condition.NeedsApproval})
 		}
 
-		got := (&record.Record{Served: c.served, Next: c.next}).Holds(found, record.Reports{c.report})
+		got := (&record.Record{Live: c.live, Next: c.next}).Holds(found, record.Reports{c.report})
 		if !slices.Equal(got, c.want) {
 			t.Errorf("case %d: got %v, want %v", i, got, c.want)
 		}

@@ -13,7 +13,7 @@ func (r *Record) Places(locate func(place, generation string) string) (all []str
 		all = slicesx.AppendNew(all, place)
 	}
 
-	if gen := r.Served; gen != nil {
+	if gen := r.Live; gen != nil {
 		all = append(all, gen.Definition.Place)
 		add(gen.Definition.Place, gen.Name, "its live ")
 	}

@@ -17,7 +17,7 @@ func TestPlaces_NameEveryIndex(t *testing.T) {
 		d := record.Definition{Place: place}
 		r := record.Record{
 			Retired: []string{"1"},
-			Served:  &record.Generation{Name: "2", Definition: d},
+			Live:    &record.Generation{Name: "2", Definition: d},
 			Next:    &record.Generation{Name: "3", Definition: d},
 		}
 

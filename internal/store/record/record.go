@@ -12,8 +12,8 @@ import (
 // Record is the replicated state of one store. Its JSON is in the Raft log, so fields may only be
 // added.
 type Record struct {
-	Served *Generation `json:"served,omitempty"` // complete, and visible to applications
-	Next   *Generation `json:"next,omitempty"`   // still loading; will replace Served
+	Live *Generation `json:"served,omitempty"` // complete, and visible to applications
+	Next *Generation `json:"next,omitempty"`   // still loading; will replace Live
 	// Retired names the replaced generations whose documents and consumer groups are
 	// not deleted yet.
 	Retired      []string      `json:"former,omitempty"`
@@ -144,27 +144,27 @@ type Generation struct {
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
-	// Refused lists up to MaxListedRejections rejected documents, which are missing or stale in the
-	// target. MoreRefused is set if there are more. Unlisted counts those during a reindex, and is
-	// 0 if their number is unknown. It counts a document again if it is rejected again.
-	Refused     []Rejection `json:"refused,omitempty"`
-	MoreRefused bool        `json:"more_refused,omitempty"`
-	Unlisted    int64       `json:"unlisted,omitempty"`
-	Retried     time.Time   `json:"retried,omitzero"` // time of the last retry; zero if one is due
+	// Rejected lists up to MaxListedRejections rejected documents, which are missing or stale in
+	// the target. MoreRejected is set if there are more. Unlisted counts those during a reindex,
+	// and is 0 if their number is unknown. It counts a document again if it is rejected again.
+	Rejected     []Rejection `json:"refused,omitempty"`
+	MoreRejected bool        `json:"more_refused,omitempty"`
+	Unlisted     int64       `json:"unlisted,omitempty"`
+	Retried      time.Time   `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
 	// Fields are the sorted field names of the documents. They are nil until a store process has
 	// reported them, and always nil if Definition.InPlace is set.
 	Fields []string `json:"fields,omitempty"`
 
-	Passes  ReconciliationState `json:"passes,omitzero"`
-	Drift   Drift               `json:"drift,omitzero"`
-	Sample  Sample              `json:"sample,omitzero"`
-	Damage  Damage              `json:"damage,omitzero"`
-	Tenants Tenants             `json:"tenants,omitzero"`
+	Passes  Passes  `json:"passes,omitzero"`
+	Drift   Drift   `json:"drift,omitzero"`
+	Sample  Sample  `json:"sample,omitzero"`
+	Damage  Damage  `json:"damage,omitzero"`
+	Tenants Tenants `json:"tenants,omitzero"`
 	// Verifying is the progress of Record.Verification, if it has the same ID.
 	Verifying *VerificationProgress `json:"verifying,omitempty"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
-	// this generation. It serves as an estimate of how long a reconciliation takes.
+	// this generation. It serves as an estimate of how long a pass takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
@@ -200,12 +200,12 @@ func (gen *Generation) LoadStartTime() time.Time {
 // ActiveGenerations returns the live generation and the one that is loading, if they exist,
 // oldest first.
 func (r *Record) ActiveGenerations() []*Generation {
-	return slices.DeleteFunc([]*Generation{r.Served, r.Next}, func(gen *Generation) bool { return gen == nil })
+	return slices.DeleteFunc([]*Generation{r.Live, r.Next}, func(gen *Generation) bool { return gen == nil })
 }
 
 // NewestGeneration returns the generation that started last, or nil.
 func (r *Record) NewestGeneration() *Generation {
-	return cmp.Or(r.Next, r.Served)
+	return cmp.Or(r.Next, r.Live)
 }
 
 // Generation returns the active generation with the given name, or nil.
@@ -283,8 +283,8 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	r.scheduleGenerationDeletion(r.Next)
 	r.Next = next
 	if d.InPlace { // both generations would write the same keys, each with its own query
-		r.scheduleGenerationDeletion(r.Served)
-		r.Served = nil
+		r.scheduleGenerationDeletion(r.Live)
+		r.Live = nil
 	}
 }
 
@@ -338,7 +338,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Fields != nil {
 		gen.Fields = e.Fields
 	}
-	if e.TakeOver != "" && gen == r.Served && r.Next != nil && r.Next.Definition.Hash == e.TakeOver {
+	if e.NextQuery != "" && gen == r.Live && r.Next != nil && r.Next.Definition.Hash == e.NextQuery {
 		gen.Definition.Query = r.Next.Definition.Query
 	}
 	if e.Trace != nil {
@@ -365,16 +365,16 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.applyTenantEvent(e.Tenants)
 	}
 	if e.RequestPass != "" {
-		gen.RequestReconciliation(e.RequestPass, source.Commit{})
+		gen.RequestFullPass(e.RequestPass, source.Commit{})
 	}
 
-	if e.Served && gen == r.Next {
+	if e.Live && gen == r.Next {
 		r.makeNextLive(e.LoadWork, now)
 	}
 
 	// A resend of rejected documents may set the stage back just before the generation goes live.
 	// Nothing else would advance that stage again.
-	if gen == r.Served && !gen.Resending {
+	if gen == r.Live && !gen.Resending {
 		gen.Stage = Sent
 	}
 
@@ -383,12 +383,12 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 
 // makeNextLive replaces the live generation with the one that has been loaded.
 func (r *Record) makeNextLive(loadWork time.Duration, now time.Time) {
-	r.scheduleGenerationDeletion(r.Served)
-	r.Served = r.Next
+	r.scheduleGenerationDeletion(r.Live)
+	r.Live = r.Next
 	r.Next = nil
 
-	r.Served.LoadWork = loadWork
-	r.Served.Loaded = now
+	r.Live.LoadWork = loadWork
+	r.Live.Loaded = now
 
 	if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
 		r.Verification = &Verification{ID: v.ID}

@@ -16,11 +16,11 @@ var (
 	one, two = record.Definition{Hash: "one"}, record.Definition{Hash: "two"}
 )
 
-// servedRecord returns a record whose first generation is complete.
-func servedRecord(d record.Definition) *record.Record {
+// liveRecord returns a record whose first generation is complete.
+func liveRecord(d record.Definition) *record.Record {
 	r := &record.Record{}
 	r.StartReindexIfNeeded(d, noon)
-	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Served: true}, noon)
+	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Live: true}, noon)
 	return r
 }
 
@@ -31,7 +31,7 @@ func describeGenerations(r *record.Record) string {
 		}
 		return gen.Name[len("20261121-"):] + " " + gen.Definition.Hash
 	}
-	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Retired))
+	return fmt.Sprintf("served %s, next %s, %d former", name(r.Live), name(r.Next), len(r.Retired))
 }
 
 func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
@@ -64,19 +64,19 @@ func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
 		},
 		"after a loss, once": {func(r *record.Record) {
 			for range 2 {
-				r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Outdated: "lost"}, later)
+				r.ApplyStoreEvent(&record.Event{Generation: r.Live.Name, Outdated: "lost"}, later)
 				r.StartReindexIfNeeded(one, later)
 			}
 		}, "served 120000 one, next 130000 one, 0 former"},
 		"not for the loss of a generation that was replaced": {func(r *record.Record) {
-			former := r.Served.Name
+			former := r.Live.Name
 			r.StartReindexIfNeeded(two, later)
-			r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Served: true}, later)
-			r.ApplyStoreEvent(&record.Event{Generation: former, Outdated: "lost", Served: true, Removed: true}, later)
+			r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Live: true}, later)
+			r.ApplyStoreEvent(&record.Event{Generation: former, Outdated: "lost", Live: true, Removed: true}, later)
 			r.StartReindexIfNeeded(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
-		r := servedRecord(one)
+		r := liveRecord(one)
 		c.do(r)
 		if describeGenerations(r) != c.want {
 			t.Errorf("%s: got %s, want %s", name, describeGenerations(r), c.want)
@@ -85,7 +85,7 @@ func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
 }
 
 func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
-	r := servedRecord(one)
+	r := liveRecord(one)
 	now := noon.Add(24 * time.Hour)
 	var pauses []time.Duration
 	for range 10 {
@@ -113,8 +113,8 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 }
 
 func TestApplyEvent_OlderEventDoesNotUndoProgress(t *testing.T) {
-	r := servedRecord(one)
-	gen := r.Served
+	r := liveRecord(one)
+	gen := r.Live
 	gen.Stage = record.Sent
 
 	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
@@ -126,12 +126,12 @@ func TestApplyEvent_OlderEventDoesNotUndoProgress(t *testing.T) {
 }
 
 func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
-	r := servedRecord(one)
-	gen := r.Served
+	r := liveRecord(one)
+	gen := r.Live
 	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
 			rejected := []record.Rejection{{ID: strconv.Itoa(id), Why: why}}
-			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Refused: rejected}, noon)
+			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Rejected: rejected}, noon)
 		}
 	}
 
@@ -139,24 +139,24 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	applyRejections(1, 3, "new")
 	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"0", "9"}}, noon)
 	want := []record.Rejection{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}
-	if !slices.Equal(gen.Refused, want) || gen.MoreRefused {
-		t.Errorf("got %v, want %v", gen.Refused, want)
+	if !slices.Equal(gen.Rejected, want) || gen.MoreRejected {
+		t.Errorf("got %v, want %v", gen.Rejected, want)
 	}
 
 	applyRejections(1, 2+record.MaxListedRejections, "new")
 	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"1"}}, noon)
-	if len(gen.Refused) != record.MaxListedRejections-1 || !gen.MoreRefused {
+	if len(gen.Rejected) != record.MaxListedRejections-1 || !gen.MoreRejected {
 		t.Errorf("got %d listed rejections and unlisted ones: %t, want %d and true",
-			len(gen.Refused), gen.MoreRefused, record.MaxListedRejections-1)
+			len(gen.Rejected), gen.MoreRejected, record.MaxListedRejections-1)
 	}
 }
 
 func TestApply_LateRejectionDoesNotPostponeRetry(t *testing.T) {
 	for more, want := range map[bool]time.Time{false: noon, true: {}} {
-		r := servedRecord(one)
-		r.Served.MoreRefused = more
-		r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Refused: []record.Rejection{{ID: "1"}}}, noon)
-		if got := r.Served.Retried; !got.Equal(want) {
+		r := liveRecord(one)
+		r.Live.MoreRejected = more
+		r.ApplyStoreEvent(&record.Event{Generation: r.Live.Name, Rejected: []record.Rejection{{ID: "1"}}}, noon)
+		if got := r.Live.Retried; !got.Equal(want) {
 			t.Errorf("with unlisted rejections %t: got the last retry at %v, want %v", more, got, want)
 		}
 	}
@@ -164,7 +164,7 @@ func TestApply_LateRejectionDoesNotPostponeRetry(t *testing.T) {
 
 func TestAutomaticVerification_StartsOnceAWeek(t *testing.T) {
 	const day = 24 * time.Hour
-	r := servedRecord(one)
+	r := liveRecord(one)
 	r.StartVerificationIfDue(noon.Add(6 * day))
 	if r.Verification != nil {
 		t.Fatalf("got %+v after six days, want none", r.Verification)
@@ -177,7 +177,7 @@ func TestAutomaticVerification_StartsOnceAWeek(t *testing.T) {
 
 	end := func(id int) {
 		result := &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}
-		r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Verified: result}, noon.Add(8*day))
+		r.ApplyStoreEvent(&record.Event{Generation: r.Live.Name, Verified: result}, noon.Add(8*day))
 	}
 	requested := r.StartVerification(false, noon.Add(7*day)).ID
 	end(requested - 1)

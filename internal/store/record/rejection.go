@@ -18,8 +18,8 @@ const MaxListedRejections = 100
 
 // Rejections returns the reason for each listed rejection, by document ID.
 func (gen *Generation) Rejections() map[string]string {
-	reasons := make(map[string]string, len(gen.Refused))
-	for _, r := range gen.Refused {
+	reasons := make(map[string]string, len(gen.Rejected))
+	for _, r := range gen.Rejected {
 		reasons[r.ID] = r.Why
 	}
 	return reasons
@@ -30,50 +30,50 @@ func (gen *Generation) Rejections() map[string]string {
 // maxCountedRejections.
 const documentsPerRejection, maxCountedRejections = 1000, 10_000
 
-// CountsRejections reports whether the rejections that Refused has no room for must be reported
+// CountsRejections reports whether the rejections that Rejected has no room for must be reported
 // one by one. A count must begin with the first of them.
 func (gen *Generation) CountsRejections() bool {
-	return !gen.MoreRefused || gen.Unlisted > 0 && gen.Unlisted <= maxCountedRejections
+	return !gen.MoreRejected || gen.Unlisted > 0 && gen.Unlisted <= maxCountedRejections
 }
 
 // HasManyRejections reports whether a generation with so many documents has too many rejected ones
 // to blame single rows.
 func (gen *Generation) HasManyRejections(documents int64) bool {
-	if !gen.MoreRefused {
+	if !gen.MoreRejected {
 		return false
 	}
 	return !gen.CountsRejections() || (MaxListedRejections+gen.Unlisted)*documentsPerRejection > documents
 }
 
 // ForgetUnlistedRejections is for the start of work that loads all documents again.
-func (gen *Generation) ForgetUnlistedRejections() { gen.MoreRefused, gen.Unlisted = false, 0 }
+func (gen *Generation) ForgetUnlistedRejections() { gen.MoreRejected, gen.Unlisted = false, 0 }
 
 func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
-	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
+	gen.Rejected = slices.DeleteFunc(gen.Rejected, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
 
-	// With MoreRefused, 'store retry' empties the list. A report that was sent before that must not
-	// postpone the retry.
-	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 && !gen.MoreRefused {
+	// With MoreRejected, 'store retry' empties the list. A report that was sent before that must
+	// not postpone the retry.
+	if e.Retried || len(gen.Rejected) == 0 && len(e.Rejected) > 0 && !gen.MoreRejected {
 		gen.Retried = now
 	}
 
 	unlisted := e.Unlisted
-	for _, one := range e.Refused {
-		switch at := slices.IndexFunc(gen.Refused, func(r Rejection) bool { return r.ID == one.ID }); {
+	for _, one := range e.Rejected {
+		switch at := slices.IndexFunc(gen.Rejected, func(r Rejection) bool { return r.ID == one.ID }); {
 		case at >= 0:
-			gen.Refused[at] = one
-		case len(gen.Refused) < MaxListedRejections:
-			gen.Refused = append(gen.Refused, one)
+			gen.Rejected[at] = one
+		case len(gen.Rejected) < MaxListedRejections:
+			gen.Rejected = append(gen.Rejected, one)
 		default:
 			unlisted++
 		}
 	}
 
 	switch {
-	case e.MoreRefused && e.Unlisted == 0: // from a process that does not count
+	case e.MoreRejected && e.Unlisted == 0: // from a process that does not count
 		gen.Unlisted = 0
 	case gen.CountsRejections():
 		gen.Unlisted += unlisted
 	}
-	gen.MoreRefused = gen.MoreRefused || e.MoreRefused || unlisted > 0
+	gen.MoreRejected = gen.MoreRejected || e.MoreRejected || unlisted > 0
 }

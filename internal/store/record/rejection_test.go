@@ -7,8 +7,8 @@ import (
 )
 
 func TestHasManyRejections_ToleratesOnlyCountedProportion(t *testing.T) {
-	counted := func(n int64) Event { return Event{MoreRefused: true, Unlisted: n} }
-	uncounted := Event{MoreRefused: true}
+	counted := func(n int64) Event { return Event{MoreRejected: true, Unlisted: n} }
+	uncounted := Event{MoreRejected: true}
 
 	for name, test := range map[string]struct {
 		events    []Event
@@ -22,18 +22,18 @@ func TestHasManyRejections_ToleratesOnlyCountedProportion(t *testing.T) {
 		"the count has ended":       {[]Event{counted(maxCountedRejections + 1)}, 1e9, true},
 		"an earlier release first":  {[]Event{uncounted, counted(1)}, 1_000_000, true},
 		"an earlier release later":  {[]Event{counted(1), uncounted, counted(1)}, 1_000_000, true},
-		"two writers fill the list": {[]Event{{Refused: []Rejection{{ID: "late"}}}}, 1_000_000, false},
+		"two writers fill the list": {[]Event{{Rejected: []Rejection{{ID: "late"}}}}, 1_000_000, false},
 	} {
 		gen := &Generation{}
 		for i := range MaxListedRejections {
-			gen.Refused = append(gen.Refused, Rejection{ID: fmt.Sprint(i)})
+			gen.Rejected = append(gen.Rejected, Rejection{ID: fmt.Sprint(i)})
 		}
 		for _, e := range test.events {
 			gen.updateRejectedDocuments(&e, time.Now())
 		}
 
-		if got := gen.HasManyRejections(test.documents); got != test.want || gen.MoreRefused != (test.events != nil) {
-			t.Errorf("%s: got %t, and more than are listed: %t, want %t", name, got, gen.MoreRefused, test.want)
+		if got := gen.HasManyRejections(test.documents); got != test.want || gen.MoreRejected != (test.events != nil) {
+			t.Errorf("%s: got %t, and more than are listed: %t, want %t", name, got, gen.MoreRejected, test.want)
 		}
 	}
 }

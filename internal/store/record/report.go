@@ -116,7 +116,7 @@ type Reach struct {
 // Progress is a store process's progress with one generation: the live generation or the one being
 // built.
 type Progress struct {
-	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
+	Lag       time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
 	Checked   int64         `json:"checked"`   // documents checked by the running verification
 	// PendingVectors counts the documents whose vectors are missing or outdated.
@@ -142,7 +142,7 @@ type Event struct {
 	Generation string `json:"fill"`
 
 	Created  bool   `json:"created,omitempty"`  // the generation exists in the target
-	Served   bool   `json:"served,omitempty"`   // applications see the generation
+	Live     bool   `json:"served,omitempty"`   // applications see the generation
 	Removed  bool   `json:"removed,omitempty"`  // the generation was deleted from the target
 	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
@@ -152,11 +152,11 @@ type Event struct {
 	Sweep int64 `json:"sweep,omitempty"` // sequence number of a sweep that was read
 	Swept int64 `json:"swept,omitempty"` // sequence number of a completed sweep
 
-	Refused     []Rejection `json:"refused,omitempty"`
-	MoreRefused bool        `json:"more_refused,omitempty"` // more were rejected than Refused lists
-	Unlisted    int64       `json:"unlisted,omitempty"`     // how many more; a repeated event counts twice
-	Accepted    []string    `json:"accepted,omitempty"`     // previously rejected IDs
-	Retried     bool        `json:"retried,omitempty"`      // all rejected documents were retried
+	Rejected     []Rejection `json:"refused,omitempty"`
+	MoreRejected bool        `json:"more_refused,omitempty"` // more were rejected than Rejected lists
+	Unlisted     int64       `json:"unlisted,omitempty"`     // how many more; a repeated event counts twice
+	Accepted     []string    `json:"accepted,omitempty"`     // previously rejected IDs
+	Retried      bool        `json:"retried,omitempty"`      // all rejected documents were retried
 
 	Verified   *Verification         `json:"verified,omitempty"`
 	Verifying  *VerificationProgress `json:"verifying,omitempty"`
@@ -165,18 +165,18 @@ type Event struct {
 	AliasAdopted string `json:"alias_adopted,omitempty"` // clears this Generation.AdoptAlias
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
-	// TakeOver is set if the old query has started to fail during a reindex, as after a column was
+	// NextQuery is set if the old query has started to fail during a reindex, as after a column was
 	// dropped. It holds the Definition.Hash of the generation being built. The live generation is
 	// then updated with that generation's query until the reindex is complete.
-	TakeOver string `json:"take_over,omitempty"`
+	NextQuery string `json:"take_over,omitempty"`
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
 
-	Regular     *string              `json:"regular,omitempty"`      // sets ReconciliationState.Regular
-	RequestPass string               `json:"request_pass,omitempty"` // why a reconciliation is needed
-	Pass        *ReconciliationEvent `json:"pass,omitempty"`
-	Drift       *Drift               `json:"drift,omitempty"`
-	LoadWork    time.Duration        `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
+	Regular     *string       `json:"regular,omitempty"`      // sets Passes.Regular
+	RequestPass string        `json:"request_pass,omitempty"` // why a pass is needed
+	Pass        *PassEvent    `json:"pass,omitempty"`
+	Drift       *Drift        `json:"drift,omitempty"`
+	LoadWork    time.Duration `json:"load_work,omitempty"` // with Live: see Generation.LoadWork
 
 	Sample *SampleChange `json:"sample,omitempty"`
 	Damage *Finding      `json:"damage,omitempty"`
@@ -239,9 +239,8 @@ type Answer struct {
 	// It holds the request's ID while a 'store wait' command needs that analysis, and is 0
 	// otherwise.
 	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry is the ID of the last reconciliation that a 'store wait' command is waiting for. The
-	// process runs all reconciliations up to that ID at full speed, within a limit for the whole
-	// pipeline.
+	// Hurry is the ID of the last pass that a 'store wait' command is waiting for. The process runs
+	// all passes up to that ID at full speed, within a limit for the whole pipeline.
 	Hurry int `json:"hurry,omitempty"`
 	// Explain is the 'store explain' command that is waiting, or nil.
 	Explain *ExplainRequest `json:"explain,omitempty"`
@@ -280,10 +279,10 @@ type LongPollResponse struct {
 }
 
 // IsStoreIdle reports whether the store does nothing but apply new changes, so that its processes
-// may report their status less often. A running background reconciliation still counts as idle,
-// because it can pause for hours.
+// may report their status less often. A running background pass still counts as idle, because it
+// can pause for hours.
 func (a *Answer) IsStoreIdle() bool {
-	r, gen := &a.Record, a.Record.Served
+	r, gen := &a.Record, a.Record.Live
 	if !r.IsSettled() || len(r.Retired) > 0 || r.Verification.IsRunning() || a.PeerStalled {
 		return false
 	}

@@ -43,7 +43,7 @@ func (live Reports) DefinitionsDiffer() bool {
 func (live Reports) Progress(known *Record, generation string) Progress {
 	all := Progress{Documents: -1}
 	for i := range live {
-		all.Behind = max(all.Behind, live[i].Generations[generation].Behind)
+		all.Lag = max(all.Lag, live[i].Generations[generation].Lag)
 	}
 
 	if p, has := cmp.Or(live.InCharge(known), &Report{}).Generations[generation]; has {

@@ -13,6 +13,6 @@ const (
 
 // ResendWork returns the capped duration of a resend. The duration includes any time in which the
 // target was down, which must not lengthen the pause before the next resend.
-func (p *ReconciliationRun) ResendWork() time.Duration {
+func (p *Pass) ResendWork() time.Duration {
 	return min(p.Ended.Sub(p.Began), time.Second+time.Duration(p.Checked)*MaxWorkPerRow)
 }

@@ -223,19 +223,19 @@ func (gen *Generation) RequestPassForSkipped(scope source.TenantScope) {
 }
 
 func (gen *Generation) awaitRequestedPass() {
-	gen.Tenants.Awaited = gen.Passes.requestedRunID()
+	gen.Tenants.Awaited = gen.Passes.requestedID()
 }
 
 // ReindexAwaitsPass reports whether the new generation needs a pass before it replaces the live
 // one.
 func (r *Record) ReindexAwaitsPass() bool {
-	if r.Served == nil || r.Next == nil || r.Next.Adopt {
+	if r.Live == nil || r.Next == nil || r.Next.Adopt {
 		return false
 	}
 
 	passes := &r.Next.Passes
 	isPending := passes.Requested != nil || passes.Current != nil // an abort frees its ID
-	return isPending && passes.CurrentOrNextRunID() <= r.Next.Tenants.Awaited
+	return isPending && passes.CurrentOrNextID() <= r.Next.Tenants.Awaited
 }
 
 // inheritTenants lets a new generation know the tenants that its census cannot see, such as those

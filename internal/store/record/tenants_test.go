@@ -15,23 +15,23 @@ import (
 type tenantRecord struct{ *record.Record }
 
 func newTenantRecord() tenantRecord {
-	return tenantRecord{servedRecord(record.Definition{Hash: "one", Tenants: &source.Tenants{Match: "*"}})}
+	return tenantRecord{liveRecord(record.Definition{Hash: "one", Tenants: &source.Tenants{Match: "*"}})}
 }
 
 func (r tenantRecord) send(e *record.TenantEvent) {
-	r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Tenants: e}, noon)
+	r.ApplyStoreEvent(&record.Event{Generation: r.Live.Name, Tenants: e}, noon)
 }
 
 // startPass starts the next pass, and describes its scope.
 func (r tenantRecord) startPass() string {
-	passes := &r.Served.Passes
-	passes.Apply(&record.ReconciliationEvent{ID: passes.CurrentOrNextRunID()}, noon)
+	passes := &r.Live.Passes
+	passes.Apply(&record.PassEvent{ID: passes.CurrentOrNextID()}, noon)
 	return fmt.Sprintf("only %v, emptied %v", passes.Current.Only, passes.Current.Emptied)
 }
 
 func (r tenantRecord) endPass(aborted bool) {
-	passes := &r.Served.Passes
-	passes.Apply(&record.ReconciliationEvent{
+	passes := &r.Live.Passes
+	passes.Apply(&record.PassEvent{
 		ID: passes.Current.ID, Progress: &record.PassProgress{}, Ended: true, Aborted: aborted,
 	}, noon)
 }
@@ -51,7 +51,7 @@ func TestTenants_ShareOnePassThatSurvivesAnAbort(t *testing.T) {
 	}
 
 	r.endPass(false)
-	if passes := &r.Served.Passes; passes.Last != nil || passes.Requested != nil || passes.CurrentOrNextRunID() != 2 {
+	if passes := &r.Live.Passes; passes.Last != nil || passes.Requested != nil || passes.CurrentOrNextID() != 2 {
 		t.Errorf("got %+v, want a pass that has ended, but does not count as a complete one", passes)
 	}
 }
@@ -59,7 +59,7 @@ func TestTenants_ShareOnePassThatSurvivesAnAbort(t *testing.T) {
 func TestTenants_PassOverAllRemembersWhoWasEmptied(t *testing.T) {
 	r := newTenantRecord()
 	r.send(&record.TenantEvent{Emptied: []string{"a"}})
-	r.Served.RequestReconciliation("a shared table has changed", source.Commit{Pos: "1"})
+	r.Live.RequestFullPass("a shared table has changed", source.Commit{Pos: "1"})
 	r.send(&record.TenantEvent{Compare: []string{"b"}})
 
 	if got, want := r.startPass(), "only [], emptied [a]"; got != want {
@@ -75,14 +75,14 @@ func TestTenants_FailingOnesGetPassOnceTheyRecover(t *testing.T) {
 	}
 
 	r.send(&failed)
-	tenants := &r.Served.Tenants
-	if len(tenants.Failing) != 20 || len(tenants.Faults) != record.MaxTenantFaults || r.Served.Passes.Requested != nil {
+	tenants := &r.Live.Tenants
+	if len(tenants.Failing) != 20 || len(tenants.Faults) != record.MaxTenantFaults || r.Live.Passes.Requested != nil {
 		t.Fatalf("got %+v and the request %+v, want 20 failing tenants, some errors, and no pass",
-			tenants, r.Served.Passes.Requested)
+			tenants, r.Live.Passes.Requested)
 	}
 
 	r.send(&record.TenantEvent{Recovered: []string{"t01"}})
-	tenants = &r.Served.Tenants
+	tenants = &r.Live.Tenants
 	got := r.startPass()
 	if got != "only [t01], emptied []" || tenants.IsFailing("t01") || tenants.Faults["t01"] != nil {
 		t.Errorf("got a pass over %s and %+v, want one over t01, which no longer fails", got, tenants)
@@ -100,7 +100,7 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 	// The running pass may already have skipped the tenant.
 	r.Next.Stage = record.Sent
 	passes := &r.Next.Passes
-	passes.Apply(&record.ReconciliationEvent{ID: 1}, noon)
+	passes.Apply(&record.PassEvent{ID: 1}, noon)
 	passes.Current.Why = "a tenant has changed"
 	recovered := &record.TenantEvent{Recovered: []string{"revoked"}}
 	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Tenants: recovered}, noon)
@@ -109,11 +109,11 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 		if !r.ReindexAwaitsPass() {
 			t.Fatalf("got no hold before pass %d has ended, want one", id)
 		}
-		passes.Apply(&record.ReconciliationEvent{ID: id}, noon)
-		passes.Apply(&record.ReconciliationEvent{ID: id, Progress: &record.PassProgress{}, Ended: true}, noon)
+		passes.Apply(&record.PassEvent{ID: id}, noon)
+		passes.Apply(&record.PassEvent{ID: id, Progress: &record.PassProgress{}, Ended: true}, noon)
 	}
 
-	r.Next.RequestReconciliation("a shared table has changed", source.Commit{})
+	r.Next.RequestFullPass("a shared table has changed", source.Commit{})
 	if r.ReindexAwaitsPass() {
 		t.Error("got a hold for a later pass, want none")
 	}
@@ -121,20 +121,20 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 
 func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 	r := newTenantRecord()
-	r.Served.Trace = &source.Trace{Fingerprint: "1"}
-	r.Served.Followed = "1"
+	r.Live.Trace = &source.Trace{Fingerprint: "1"}
+	r.Live.Followed = "1"
 
 	for _, step := range []struct {
 		name string
 		do   func()
 		want string
 	}{
-		{"a cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a", "b") }, "[a b]"},
+		{"a cascade", func() { r.Live.MarkDependenciesTracked("a cascade", "a", "b") }, "[a b]"},
 		{"a request", func() { r.send(&record.TenantEvent{Compare: []string{"c"}}) }, "[a b c]"},
-		{"b loses the cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a") }, "[a b]"},
+		{"b loses the cascade", func() { r.Live.MarkDependenciesTracked("a cascade", "a") }, "[a b]"},
 		{"the next pass", func() {}, "[a]"},
 		{"a background pass", func() { r.startBackgroundPass(noon) }, "[]"},
-		{"a loses the cascade", func() { r.Served.MarkDependenciesTracked("") }, "[a]"},
+		{"a loses the cascade", func() { r.Live.MarkDependenciesTracked("") }, "[a]"},
 	} {
 		step.do()
 		if got, want := r.startPass(), "only "+step.want+", emptied []"; got != want {
@@ -146,10 +146,10 @@ func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
 
 func TestTenants_DropOutlastsLateMessages(t *testing.T) {
 	r := newTenantRecord()
-	tenants := &r.Served.Tenants
+	tenants := &r.Live.Tenants
 	r.send(&record.TenantEvent{Listed: map[string]string{"a": "1"}})
 
-	r.Served.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf("a", true), noon)
+	r.Live.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf("a", true), noon)
 	if !tenants.HasUnlisted() {
 		t.Error("got no reason for a census, want the drop")
 	}
@@ -173,10 +173,10 @@ func TestTenants_RememberedDropsAreBounded(t *testing.T) {
 	r := newTenantRecord()
 	for n := range 1100 {
 		scope := source.ScopeOf(strconv.Itoa(n), true)
-		r.Served.RequestPassForLog("a drop", source.Commit{}, scope, noon.Add(time.Duration(n)))
+		r.Live.RequestPassForLog("a drop", source.Commit{}, scope, noon.Add(time.Duration(n)))
 	}
 
-	if dropped := r.Served.Tenants.Dropped; len(dropped) != 1000 || dropped["100"].IsZero() {
+	if dropped := r.Live.Tenants.Dropped; len(dropped) != 1000 || dropped["100"].IsZero() {
 		t.Errorf("got %d drops, want the last 1000", len(dropped))
 	}
 }
@@ -185,13 +185,13 @@ func TestTenants_ChangesOfFailingOneWaitForItsRecovery(t *testing.T) {
 	r := newTenantRecord()
 	r.send(&record.TenantEvent{Failed: []string{"a"}})
 
-	r.Served.RequestPassForLog("a change", source.Commit{Xid: 7}, source.ScopeOf("a", false), noon)
-	if got := r.Served.Passes.Requested; got != nil {
+	r.Live.RequestPassForLog("a change", source.Commit{Xid: 7}, source.ScopeOf("a", false), noon)
+	if got := r.Live.Passes.Requested; got != nil {
 		t.Errorf("got the request %+v, want none", got)
 	}
 
 	r.send(&record.TenantEvent{Recovered: []string{"a"}})
-	if got := r.Served.Passes.Requested; !slices.Equal(got.Only, []string{"a"}) || got.Xid != 7 {
+	if got := r.Live.Passes.Requested; !slices.Equal(got.Only, []string{"a"}) || got.Xid != 7 {
 		t.Errorf("got the request %+v, want one for the tenant that awaits the change", got)
 	}
 }
@@ -219,12 +219,12 @@ func TestTenants_GetNoPassForDDLOnUnusedColumns(t *testing.T) {
 		{name: "the tenant is recreated", listed: "3", used: "z", dropped: true, pass: true},
 	} {
 		if step.dropped {
-			r.Served.Tenants.Dropped = map[string]time.Time{"a": noon}
+			r.Live.Tenants.Dropped = map[string]time.Time{"a": noon}
 		}
-		r.Served.Passes.Requested = nil
+		r.Live.Passes.Requested = nil
 
 		r.send(&record.TenantEvent{Listed: ofTenant(step.listed), Used: ofTenant(step.used)})
-		if got := r.Served.Passes.Requested != nil; got != step.pass {
+		if got := r.Live.Passes.Requested != nil; got != step.pass {
 			t.Errorf("%s: got a pass: %t, want %t", step.name, got, step.pass)
 		}
 	}

@@ -20,7 +20,7 @@ func (u Updates) Continue() bool { return u == UpdatesContinue || u == UpdatesAs
 // MergeUpdates combines the reports of a store's live processes. Each process has its own
 // partitions, so one process that is stuck leaves documents stale.
 func MergeUpdates(known *Record, live []Report) Updates {
-	if known.Served == nil || known.Served.HasLostData() {
+	if known.Live == nil || known.Live.HasLostData() {
 		return UpdatesIncomplete
 	}
 

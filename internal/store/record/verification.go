@@ -82,8 +82,8 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 // noteOmittedTenants adds the failing tenants to a running verification. One that recovers stays
 // omitted, because the scan may have passed it.
 func (r *Record) noteOmittedTenants() {
-	if v := r.Verification; v.IsRunning() && r.Served != nil && len(r.Served.Tenants.Failing) > 0 {
-		v.Omitted = slicesx.SortedSet(v.Omitted, r.Served.Tenants.Failing)
+	if v := r.Verification; v.IsRunning() && r.Live != nil && len(r.Live.Tenants.Failing) > 0 {
+		v.Omitted = slicesx.SortedSet(v.Omitted, r.Live.Tenants.Failing)
 	}
 }
 
@@ -112,11 +112,11 @@ const verifyInterval = 7 * 24 * time.Hour
 // if verifyInterval has passed since the last one. A verification finds changes for which no
 // message was published, for example because the `touches` setting is wrong.
 func (r *Record) StartVerificationIfDue(now time.Time) {
-	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
+	if r.Live == nil || r.Next != nil || r.Verification.IsRunning() {
 		return
 	}
 
-	last := r.Served.LoadStartTime()
+	last := r.Live.LoadStartTime()
 	if v := r.Verification; v != nil && v.Ended.After(last) {
 		last = v.Ended
 	}

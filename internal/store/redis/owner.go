@@ -62,7 +62,7 @@ func (o ownerRegistry) ListOwners(ctx context.Context) ([]target.Ownership, erro
 		return nil, o.keyspace.wrapWithRemedy("reading the owner of the keys in", err)
 	}
 
-	claim := target.Ownership{Served: true}
+	claim := target.Ownership{Live: true}
 	claim.Generation, _ = fields[0].(string)
 	field, _ := fields[1].(string)
 	if text, ok := strings.CutPrefix(field, claim.Generation+" "); ok {

@@ -123,11 +123,11 @@ func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
 func TestWrite_RejectsReservedID(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	dest, _, _ := newFilledTarget(t)
-	refused, err := dest.Writer.Write(t.Context(), generation, []target.Document{
+	rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{
 		doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2),
 	})
-	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
-		t.Errorf("got %v and %v, want one document rejected", refused, err)
+	if err != nil || len(rejected) != 1 || rejected["kafkasync:versions"] == nil {
+		t.Errorf("got %v and %v, want one document rejected", rejected, err)
 	}
 
 	must(t, write(t, dest, doc("3", 2)))

@@ -19,8 +19,8 @@ import (
 // "query_bytes" is the length of the leading part that came from the query, here the 7 bytes before
 // the first comma, so that this part can be hashed without parsing the JSON.
 const (
-	lengthKey  = `,"query_bytes":`
-	refusedKey = `,"refused":true`
+	lengthKey   = `,"query_bytes":`
+	rejectedKey = `,"refused":true`
 )
 
 func (t *keyspace) pendingVectorsKey() string { return t.prefix + metadataKeyPrefix + "pending" }
@@ -34,8 +34,8 @@ func encodeValue(doc *target.Document) []byte {
 	length := len(doc.Body) - len("}")
 	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
 	value = doc.AppendEmbeddedTextHashes(append(value, `"kafkasync":{"e":`...))
-	if doc.VectorState == target.VectorsRefused {
-		value = append(value, refusedKey...)
+	if doc.VectorState == target.VectorsRejected {
+		value = append(value, rejectedKey...)
 	}
 	return append(strconv.AppendInt(append(value, lengthKey...), int64(length), 10), "}}"...)
 }
@@ -57,8 +57,8 @@ func decodeValue(value []byte) (doc target.Document, vectors []byte) {
 	}
 
 	doc.Body = append(slices.Clip(value[:length]), '}')
-	if bytes.HasSuffix(head, []byte(refusedKey)) {
-		doc.VectorState = target.VectorsRefused
+	if bytes.HasSuffix(head, []byte(rejectedKey)) {
+		doc.VectorState = target.VectorsRejected
 	}
 	return doc, append([]byte("{"), value[length+1:]...)
 }

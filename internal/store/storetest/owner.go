@@ -14,9 +14,9 @@ func (gen generation) requireOwner(t *testing.T, name string, owner target.Owner
 	t.Helper()
 	claims, err := gen.Owners.ListOwners(t.Context())
 	must(t, err)
-	served := slices.DeleteFunc(claims, func(c target.Ownership) bool { return !c.Served })
-	if want := (target.Ownership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
-		t.Fatalf("got the served claims %+v, want %+v", served, want)
+	live := slices.DeleteFunc(claims, func(c target.Ownership) bool { return !c.Live })
+	if want := (target.Ownership{Generation: name, Owner: owner, Live: true}); len(live) != 1 || live[0] != want {
+		t.Fatalf("got the served claims %+v, want %+v", live, want)
 	}
 }
 
@@ -61,7 +61,7 @@ func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	owner := target.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
 	claims, err := gen.Owners.ListOwners(t.Context())
-	want := target.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}
+	want := target.Ownership{Generation: newer, Owner: owner, Live: gen.Switch == nil}
 	if err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}

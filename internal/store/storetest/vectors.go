@@ -32,7 +32,7 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 		with("1", 2, "[0.5,-1.0,1e-09]", target.VectorsCurrent),
 		with("2", 2, "[0.25,0.5,1.0]", target.VectorsPending),
 		with("3", 2, "", target.VectorsPending),
-		with("4", 2, "", target.VectorsRefused),
+		with("4", 2, "", target.VectorsRejected),
 	}
 	must(t, gen.Writer.TryWrite(t.Context(), docs[0]))
 	gen.writeDocuments(t, docs...)
@@ -73,7 +73,7 @@ func (gen generation) requireVectors(t *testing.T, docs []target.Document, pendi
 	must(t, err)
 
 	for _, d := range docs {
-		if (hashes[d.ID] == target.Hash(d.Body)) == (d.VectorState == target.VectorsRefused) || hashes[d.ID] == 0 {
+		if (hashes[d.ID] == target.Hash(d.Body)) == (d.VectorState == target.VectorsRejected) || hashes[d.ID] == 0 {
 			t.Errorf("document %s: got the hash %d, want that of its body, unless its text was rejected",
 				d.ID, hashes[d.ID])
 		}

@@ -36,9 +36,9 @@ type VectorState uint8
 
 // The states of a document's vectors.
 const (
-	VectorsCurrent VectorState = iota
-	VectorsPending             // a vector is missing or outdated until the provider is available
-	VectorsRefused             // the provider has refused a text, so its vector is missing
+	VectorsCurrent  VectorState = iota
+	VectorsPending              // a vector is missing or outdated until the provider is available
+	VectorsRejected             // the provider has rejected a text, so its vector is missing
 )
 
 // ContentHashForTarget returns the hash that a target stores for the document. The hash excludes
@@ -47,7 +47,7 @@ const (
 // If the provider has rejected the document's text, the result is deliberately a different hash.
 // The document then never matches the query, just like any other rejected document.
 func (d *Document) ContentHashForTarget() uint64 {
-	if d.VectorState == VectorsRefused {
+	if d.VectorState == VectorsRejected {
 		return Hash(d.Body) ^ 2
 	}
 	return Hash(d.Body)

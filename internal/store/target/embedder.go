@@ -40,7 +40,7 @@ type Embedder interface {
 	// VectorsPending.
 	EmbedAndWrite(
 		ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document,
-	) (refused map[string]error, err error)
+	) (rejected map[string]error, err error)
 
 	// AddCost adds to cost what EmbedAndWrite would send to the provider for one field.
 	AddCost(ctx context.Context, cost *EmbedCost, known *record.Record, generation string, e record.Embed, docs []Document) error

@@ -26,7 +26,7 @@ func (o Owner) IsKnownToDifferFrom(other Owner) bool {
 type Ownership struct {
 	Generation string // "" for the rows of another program, which the initial load would delete
 	Owner      Owner
-	Served     bool // applications see the generation
+	Live       bool // applications see the generation
 }
 
 // OwnerRegistry records in the target which store each generation belongs to, so that two stores or

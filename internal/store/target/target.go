@@ -49,7 +49,7 @@ type Writer interface {
 	// of that document, or has recently applied a delete with a higher version. A document with an
 	// equal version is written again. The map holds, by ID, the reason for each document that the
 	// target rejects; all other documents were applied.
-	Write(ctx context.Context, generation string, docs []Document) (refused map[string]error, err error)
+	Write(ctx context.Context, generation string, docs []Document) (rejected map[string]error, err error)
 	// DeleteBelowVersion deletes all documents whose version is lower than the given version.
 	DeleteBelowVersion(ctx context.Context, generation string, version int64) error
 	// TryWrite returns an error if the target is unreachable or would reject doc. It leaves no data
@@ -156,8 +156,8 @@ type MappingChecker interface {
 // Watcher detects bulk changes by other programs that a DataLossDetector cannot detect, such as a
 // TRUNCATE of the target table.
 type Watcher interface {
-	// Watch calls requestPass, which schedules a reconciliation, if another program has changed the
-	// target in bulk since the last successful call.
+	// Watch calls requestPass, which schedules a pass, if another program has changed the target in
+	// bulk since the last successful call.
 	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 

@@ -156,12 +156,12 @@ func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (
 	}
 
 	var parsed struct {
-		Refused rejections `json:"refused"`
+		Rejected rejections `json:"refused"`
 	}
 	if len(bytes.TrimSpace(responseBody)) > 0 && json.Unmarshal(responseBody, &parsed) != nil {
 		return nil, r.protocolError("responds with an unexpected body", string(responseBody))
 	}
-	return parsed.Refused, nil
+	return parsed.Rejected, nil
 }
 
 // rejections holds the reasons for rejected documents, by ID.

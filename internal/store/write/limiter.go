@@ -211,7 +211,7 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 	case strings.HasPrefix(why, failingReason):
 		rejected[id] = errors.New(why)
 	// If many documents fail, a part of the target is down.
-	case one.strikes >= MaxStrikes && time.Since(one.since) >= FailingFor && len(known.Refused) < record.MaxListedRejections/2:
+	case one.strikes >= MaxStrikes && time.Since(one.since) >= FailingFor && len(known.Rejected) < record.MaxListedRejections/2:
 		rejected[id] = errors.New(failingReason + kafkasync.Flatten(err).What)
 	case one.strikes > 0 || one.times > 1 && !kafkasync.Unreachable(err):
 		return &condition.DocumentError{ID: id, Err: err}
@@ -223,7 +223,7 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 
 // FailingIDs returns the documents that blame has rejected. Retry them every FailingFor.
 func FailingIDs(known *record.Generation) (ids []string) {
-	for _, r := range known.Refused {
+	for _, r := range known.Rejected {
 		if strings.HasPrefix(r.Why, failingReason) {
 			ids = append(ids, r.ID)
 		}

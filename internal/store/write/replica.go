@@ -52,8 +52,8 @@ type confirmedReplica struct {
 func (r *confirmedReplica) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	loaded := make([]bool, len(keys))
 	var stopped error
-	failed := r.Documents.Load(ctx, keys, func(i int, fields []source.Field, refused error) error {
-		loaded[i] = refused == nil
+	failed := r.Documents.Load(ctx, keys, func(i int, fields []source.Field, rejected error) error {
+		loaded[i] = rejected == nil
 		if loaded[i] {
 			stopped = each(i, fields, nil)
 		}
@@ -83,8 +83,8 @@ func (r *confirmedReplica) Load(ctx context.Context, keys []string, each func(in
 			indexes = append(indexes, i)
 		}
 	}
-	return r.primary.documents.Load(ctx, missing, func(i int, fields []source.Field, refused error) error {
-		return each(indexes[i], fields, refused)
+	return r.primary.documents.Load(ctx, missing, func(i int, fields []source.Field, rejected error) error {
+		return each(indexes[i], fields, rejected)
 	})
 }
 

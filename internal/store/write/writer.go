@@ -103,7 +103,7 @@ func (w *Writer) writeRequest(ctx context.Context, docs []target.Document, rejec
 }
 
 // writeToTarget sends one request. If the generation has vector fields, it embeds them first.
-func (w *Writer) writeToTarget(ctx context.Context, docs []target.Document) (refused map[string]error, err error) {
+func (w *Writer) writeToTarget(ctx context.Context, docs []target.Document) (rejected map[string]error, err error) {
 	c := w.cfg
 	if len(c.Embeds) > 0 {
 		ctx, done := c.Meter.embedding(ctx)
@@ -156,12 +156,12 @@ var ErrSlowTarget = errors.New("the target is slow, so the remaining documents a
 // rejected.
 func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, rejected map[string]error) error {
 	known := w.cfg.state()
-	if len(rejected) == 0 && len(known.Refused) == 0 {
+	if len(rejected) == 0 && len(known.Rejected) == 0 {
 		return nil
 	}
 
 	before := known.Rejections()
-	room := record.MaxListedRejections - len(known.Refused)
+	room := record.MaxListedRejections - len(known.Rejected)
 	e := record.Event{Generation: w.cfg.Generation}
 	for i := range docs {
 		id := docs[i].ID
@@ -179,22 +179,22 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 
 		switch why := record.Truncate(rejected[id].Error(), record.MaxReasonBytes); {
 		case listed && why == was:
-		case listed, len(e.Refused) < room:
-			e.Refused = append(e.Refused, record.Rejection{ID: id, Why: why})
+		case listed, len(e.Rejected) < room:
+			e.Rejected = append(e.Rejected, record.Rejection{ID: id, Why: why})
 		case w.cfg.isLoading() && w.cfg.Target.Switch != nil && known.CountsRejections():
-			e.MoreRefused = true
+			e.MoreRejected = true
 			e.Unlisted++
 		default:
-			e.MoreRefused = !known.MoreRefused
+			e.MoreRejected = !known.MoreRejected
 		}
 	}
 
-	if len(e.Refused) == 0 && len(e.Accepted) == 0 && !e.MoreRefused {
+	if len(e.Rejected) == 0 && len(e.Accepted) == 0 && !e.MoreRejected {
 		return nil
 	}
-	if len(e.Refused) > 0 {
+	if len(e.Rejected) > 0 {
 		w.cfg.Logger.WarnContext(ctx, "documents were rejected",
-			"fill", w.cfg.Generation, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+			"fill", w.cfg.Generation, "count", len(rejected), "id", e.Rejected[0].ID, "why", e.Rejected[0].Why)
 	}
 	return w.cfg.Leader.Send(ctx, e)
 }

@@ -17,7 +17,7 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 
 	registered := ct.memory.CapturedTables()
 	withTopics := tablesWithAssignedTopics(registered, inv.hasTable)
-	uncoverable := ct.publisher.uncapturableTables(inv.publication, withTopics, found)
+	uncapturable := ct.publisher.uncapturableTables(inv.publication, withTopics, found)
 	covered := capturedTableMembershipIDs(registered)
 
 	fit := map[uint32]bool{}
@@ -25,7 +25,7 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 	for i := range found {
 		t := &found[i]
 		e := inv.byName(t.Name)
-		err := uncoverable[t.Name]
+		err := uncapturable[t.Name]
 
 		switch {
 		case e == nil:

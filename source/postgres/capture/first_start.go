@@ -52,12 +52,12 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 	p.AllowPublishedGeneratedColumns(found)
 
 	exists := func(name string) bool { return slices.Contains(all, name) }
-	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
-	fit := slicesx.Filter(found, func(t catalog.Table) bool { return uncoverable[t.Name] == nil })
+	uncapturable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
+	fit := slicesx.Filter(found, func(t catalog.Table) bool { return uncapturable[t.Name] == nil })
 
 	if len(fit) == 0 {
 		for i := range found {
-			errs = append(errs, uncoverable[found[i].Name])
+			errs = append(errs, uncapturable[found[i].Name])
 		}
 	}
 	return fit, errors.Join(errs...)

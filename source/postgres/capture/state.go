@@ -94,8 +94,8 @@ func (s *State) UnpublishWithoutStream(ctx context.Context, conn *pgx.Conn, prob
 	}
 
 	// Do not check whether two tables map to the same topic: that is known only while streaming.
-	_, uncoverable := s.publisher.filterPublishableTables(inv.publication, found)
-	maps.Copy(problems, uncoverable)
+	_, uncapturable := s.publisher.filterPublishableTables(inv.publication, found)
+	maps.Copy(problems, uncapturable)
 	maps.Copy(problems, ct.problems)
 	s.report.problems.Store(&problems)
 	return nil

@@ -14,8 +14,8 @@ import (
 )
 
 // maxNewPartitions is how many of the newest partitions are checked for being empty. DDL on a
-// query's tables normally triggers a reconciliation. Adding empty partitions does not, as long as
-// at most this many were added since the last check (see source.Trace.Earlier).
+// query's tables normally triggers a pass. Adding empty partitions does not, as long as at most
+// this many were added since the last check (see source.Trace.Earlier).
 const maxNewPartitions = 64
 
 // relationRowsSQL returns a row for each of the given tables, their partitions and their

@@ -30,22 +30,22 @@ const maxTouchRounds = 5
 // config file. If a restart of the embedded Kafka broker has lost messages, the generation must
 // also have been repaired.
 func (w *call) awaitGenerationLoaded(ctx context.Context) error {
-	w.served = nil
+	w.live = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		live, served := w.stores.Live(w.name), known.Served
+		live, liveGeneration := w.stores.Live(w.name), known.Live
 		ready := w.stores.Raft.Ready() == nil
-		if !ready || served.Phase() != record.Following || known.Next != nil || served.AdoptAlias != "" {
+		if !ready || liveGeneration.Phase() != record.Following || known.Next != nil || liveGeneration.AdoptAlias != "" {
 			return false, nil
 		}
 
 		if len(live) == 0 || w.isConfigReloadPending(&live[0]) || live.DefinitionsDiffer() {
 			return false, nil
 		}
-		if d := &live[0].Definition; d.Hash != served.Definition.Hash || !d.Tenants.Equal(served.Definition.Tenants) {
+		if d := &live[0].Definition; d.Hash != liveGeneration.Definition.Hash || !d.Tenants.Equal(liveGeneration.Definition.Tenants) {
 			return false, nil
 		}
 
-		w.served = new(*served)
+		w.live = new(*liveGeneration)
 		return true, nil
 	})
 }
@@ -82,13 +82,13 @@ func (w *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline
 	if err := w.awaitTenantCapture(ctx, m); err != nil {
 		return err
 	}
-	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
+	return w.awaitBackfills(ctx, m, w.live.Definition.Table)
 }
 
 // awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
 // response to requestID. The analysis is needed because the WAL does not show that a view was
 // replaced. If the schema has changed, the wait continues until the pipeline tracks the query's new
-// tables and a reconciliation has been requested.
+// tables and a pass has been requested.
 func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.stores.Live(w.name).InCharge(known)
@@ -99,7 +99,7 @@ func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	}
 
 	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
-		if !known.Served.HasUnhandledSchemaChange() {
+		if !known.Live.HasUnhandledSchemaChange() {
 			return true, nil
 		}
 		return false, w.updateLiveGenerationRecord(ctx, func(*record.Generation) {})
@@ -112,7 +112,7 @@ func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 func (w *call) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
 	return w.stores.Update(ctx, w.name, func(known *record.Record) {
 		w.stores.MarkTracked(w.name, known)
-		if gen := known.Generation(w.served.Name); gen != nil {
+		if gen := known.Generation(w.live.Name); gen != nil {
 			edit(gen)
 		}
 	})
@@ -128,7 +128,7 @@ func (w *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	}
 
 	var passed func(source.Position) bool
-	ownWork := ownLookups{pipeline: m, group: w.stores.Group(w.name, w.served.Name)}
+	ownWork := ownLookups{pipeline: m, group: w.stores.Group(w.name, w.live.Name)}
 	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
@@ -198,8 +198,8 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 
 	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
 		var tenants *source.Tenants
-		if known.Served != nil {
-			tenants = known.Served.Definition.Tenants
+		if known.Live != nil {
+			tenants = known.Live.Definition.Tenants
 		}
 
 		closed := true
@@ -209,7 +209,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
-			case owner != "" && isStuckTenant(known.Served, m, g.Table):
+			case owner != "" && isStuckTenant(known.Live, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
 				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",
 					"kafkasync backfill start "+m.Name+" --table "+g.Table)
@@ -227,7 +227,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 func (w *call) awaitChangesSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
-			gen := known.Served
+			gen := known.Live
 			before = gen.Sweep
 			return gen.Sweep == gen.Swept || gen.Passes.MustPostponeSweep() && gen.Definition.InPlace && !w.request.Strict, nil
 		})
@@ -245,13 +245,13 @@ func (w *call) awaitChangesSearchable(ctx context.Context) error {
 		}
 
 		// Repeat the wait if the store has read a backfill's final message while catching up, which
-		// changes Served.Sweep. The store then sweeps stale documents, and searches see those
-		// deletes only after another index refresh.
+		// changes Live.Sweep. The store then sweeps stale documents, and searches see those deletes
+		// only after another index refresh.
 		known, err := w.stores.Record(w.name)
-		if err != nil || known.Served == nil {
+		if err != nil || known.Live == nil {
 			return cmp.Or(err, errGenerationReplaced)
 		}
-		after = known.Served.Sweep
+		after = known.Live.Sweep
 	}
 	return nil
 }
@@ -262,7 +262,7 @@ func (w *call) awaitDeferredRows(ctx context.Context, m *supervisor.Pipeline) er
 	w.state.mu.Lock()
 	until := w.state.published
 	w.state.mu.Unlock()
-	group := w.stores.Group(w.name, w.served.Name)
+	group := w.stores.Group(w.name, w.live.Name)
 	return w.pollUntil(ctx, "the lookups of deferred rows", func(*record.Record) (bool, error) {
 		return !m.Dependencies.HasDeferredRows(group, until, !w.request.SkipPass), nil
 	})

@@ -24,7 +24,7 @@ func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
 		switch c.Kind {
 		case condition.Paused, condition.PipelineStopped:
 			return true
-		case condition.HeldDeletes: // the rows may be back, so awaitReconciliation runs a pass first
+		case condition.HeldDeletes: // the rows may be back, so awaitPass runs a pass first
 			return false
 		case condition.AliasTaken:
 			// A reindex decides about the alias, and a drift check reads the index by its own name.
@@ -89,7 +89,7 @@ func (w *call) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
 
 	known, err := w.stores.Record(w.name)
-	gen := known.Served
+	gen := known.Live
 	if err != nil || gen == nil {
 		return result, err
 	}
@@ -132,7 +132,7 @@ func describeStale(c *condition.Condition, gen *record.Generation) string {
 	}
 
 	var ids []string
-	for _, r := range gen.Refused[:min(len(gen.Refused), 10)] {
+	for _, r := range gen.Rejected[:min(len(gen.Rejected), 10)] {
 		ids = append(ids, r.ID)
 	}
 	return fmt.Sprintf("rejected documents, such as %q", ids)

@@ -13,64 +13,64 @@ import (
 )
 
 const (
-	// maxQuickReconciliation is the longest expected duration, at full speed, of a reconciliation
-	// that 'store wait' waits for. The command skips a longer one unless --strict is given.
-	maxQuickReconciliation = 5 * time.Second
-	// maxQuickReconciliationRows is the largest table, in rows, whose reconciliation counts as
-	// quick if no duration has been measured.
-	maxQuickReconciliationRows = 10_000
-	// maxAwaitedReconciliations is how many reconciliations the leader remembers for 'store wait':
-	// the running one, the next one, and the last finished one. A client that retries then finds
-	// its earlier reconciliation, and does not start another.
-	maxAwaitedReconciliations = 3
+	// maxQuickPass is the longest expected duration, at full speed, of a pass that 'store wait'
+	// waits for. The command skips a longer one unless --strict is given.
+	maxQuickPass = 5 * time.Second
+	// maxQuickPassRows is the largest table, in rows, whose reconciliation counts as quick if no
+	// duration has been measured.
+	maxQuickPassRows = 10_000
+	// maxAwaitedPasses is how many passes the leader remembers for 'store wait': the running one,
+	// the next one, and the last finished one. A client that retries then finds its earlier
+	// reconciliation, and does not start another.
+	maxAwaitedPasses = 3
 )
 
-// awaitedReconciliation identifies a reconciliation that 'store wait' calls are waiting for.
-type awaitedReconciliation struct {
+// awaitedPass identifies a pass that 'store wait' calls are waiting for.
+type awaitedPass struct {
 	generation string
 	id         int
 	covers     time.Time // the pass applies everything that was committed before this time
 }
 
-// lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live generation
-// that a 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
+// lastAwaitedPassID returns the highest ID of a reconciliation of the live generation that a 'store
+// wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
 // record.Answer.Hurry). The caller holds shared.mu.
-func (w *shared) lastAwaitedReconciliationID(liveGeneration *record.Generation) int {
-	last := len(w.awaitedReconciliations) - 1
-	if last >= 0 && liveGeneration != nil && w.awaitedReconciliations[last].generation == liveGeneration.Name {
-		return w.awaitedReconciliations[last].id
+func (w *shared) lastAwaitedPassID(liveGeneration *record.Generation) int {
+	last := len(w.awaitedPasses) - 1
+	if last >= 0 && liveGeneration != nil && w.awaitedPasses[last].generation == liveGeneration.Name {
+		return w.awaitedPasses[last].id
 	}
 	return 0
 }
 
-// awaitReconciliation waits for a full comparison of the store's documents with the query, if Kafka
-// messages alone cannot bring the store up to date. The comparison must see all changes that were
-// committed before the 'store wait' call.
-func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) error {
-	if w.request.SkipPass || w.served.Definition.Queue {
+// awaitPass waits for a full comparison of the store's documents with the query, if Kafka messages
+// alone cannot bring the store up to date. The comparison must see all changes that were committed
+// before the 'store wait' call.
+func (w *call) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
+	if w.request.SkipPass || w.live.Definition.Queue {
 		return nil
 	}
 
 	var id int
 	return w.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
-		gen := known.Served
+		gen := known.Live
 		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
 
-		id = cmp.Or(id, w.requestedReconciliationID(gen))
+		id = cmp.Or(id, w.requestedPassID(gen))
 		if id == 0 {
-			why, always := w.whyReconciliationIsNeeded(gen, m)
+			why, always := w.whyPassIsNeeded(gen, m)
 			w.skipped = ""
 			if why == "" {
 				return true, nil
 			}
-			if w.request.Strict || w.expectsQuickReconciliation(known) {
-				id, err = w.requestReconciliation(ctx, always)
+			if w.request.Strict || w.expectsQuickPass(known) {
+				id, err = w.requestPass(ctx, always)
 				return false, err
 			}
 			w.skipped = why
-		} else if gen.Passes.CurrentOrNextRunID() <= id {
+		} else if gen.Passes.CurrentOrNextID() <= id {
 			return false, nil
 		}
 
@@ -78,10 +78,9 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 	})
 }
 
-// whyReconciliationIsNeeded returns why documents may still be stale after the store has applied
-// all Kafka messages, or "". If needsNewRun is set, the caller must request a new pass over all
-// documents.
-func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
+// whyPassIsNeeded returns why documents may still be stale after the store has applied all Kafka
+// messages, or "". If needsNewPass is set, the caller must request a new pass over all documents.
+func (w *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewPass bool) {
 	w.state.mu.Lock()
 	traced := w.state.traced
 	w.state.mu.Unlock()
@@ -115,7 +114,7 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 	if volatileTenants(gen) != nil {
 		return whyVolatileTenants, false
 	}
-	return gen.Passes.ReasonForRequestedRun(), false
+	return gen.Passes.ReasonForRequested(), false
 }
 
 // needOfDamage returns what a pass must do about a generation's damage, if the wait needs one. A
@@ -135,11 +134,10 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// expectsQuickReconciliation reports whether a reconciliation is expected to take at most
-// maxQuickReconciliation.
-func (w *call) expectsQuickReconciliation(known *record.Record) bool {
+// expectsQuickPass reports whether a pass is expected to take at most maxQuickPass.
+func (w *call) expectsQuickPass(known *record.Record) bool {
 	r := w.stores.Live(w.name).InCharge(known)
-	gen := known.Served
+	gen := known.Live
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
@@ -147,21 +145,21 @@ func (w *call) expectsQuickReconciliation(known *record.Record) bool {
 	p := &gen.Passes
 	_, damaged := w.needOfDamage(gen)
 	onlySomeTenants := gen.Definition.Tenants != nil && p.NeedsOnlySomeTenants() && !damaged
-	if onlySomeTenants && cmp.Or(p.ReasonForRequestedRun(), p.Regular) != "" {
-		return p.Partial == nil || p.Partial.Work <= maxQuickReconciliation
+	if onlySomeTenants && cmp.Or(p.ReasonForRequested(), p.Regular) != "" {
+		return p.Partial == nil || p.Partial.Work <= maxQuickPass
 	}
 
 	work := gen.LoadWork
 	if last := p.Last; last != nil {
 		work = cmp.Or(last.Work, work)
 	}
-	return work <= maxQuickReconciliation && (work > 0 || known.Rows <= maxQuickReconciliationRows)
+	return work <= maxQuickPass && (work > 0 || known.Rows <= maxQuickPassRows)
 }
 
-// requestedReconciliationID returns the ID of an already requested reconciliation that covers
-// everything committed before this 'store wait' began, or 0. The request may come from a concurrent
-// 'store wait', or from this client before it retried.
-func (w *call) requestedReconciliationID(gen *record.Generation) int {
+// requestedPassID returns the ID of an already requested pass that covers everything committed
+// before this 'store wait' began, or 0. The request may come from a concurrent 'store wait', or
+// from this client before it retried.
+func (w *call) requestedPassID(gen *record.Generation) int {
 	// No commit causes damage, so that pass may be too early for it.
 	var repair int
 	if need, damaged := w.needOfDamage(gen); damaged {
@@ -172,8 +170,8 @@ func (w *call) requestedReconciliationID(gen *record.Generation) int {
 
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
-	for _, g := range w.state.awaitedReconciliations {
-		if g.generation == w.served.Name && g.covers.After(w.called) && g.id >= repair {
+	for _, g := range w.state.awaitedPasses {
+		if g.generation == w.live.Name && g.covers.After(w.called) && g.id >= repair {
 			return g.id
 		}
 	}
@@ -181,9 +179,9 @@ func (w *call) requestedReconciliationID(gen *record.Generation) int {
 }
 
 // requestNeededPasses adds to the pending passes what the wait needs beyond them.
-func (w *call) requestNeededPasses(gen *record.Generation, needsNewRun bool) {
-	if needsNewRun {
-		gen.RequestReconciliation(record.WhyWait, source.Commit{})
+func (w *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
+	if needsNewPass {
+		gen.RequestFullPass(record.WhyWait, source.Commit{})
 	}
 	if only := volatileTenants(gen); only != nil {
 		gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
@@ -198,16 +196,16 @@ func (w *call) requestNeededPasses(gen *record.Generation, needsNewRun bool) {
 	}
 }
 
-// requestReconciliation speeds up the passes that the wait needs, and returns the ID of the last; 0
-// if it needs none. Those passes see all changes that the pipeline has published.
-func (w *call) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
+// requestPass speeds up the passes that the wait needs, and returns the ID of the last; 0 if it
+// needs none. Those passes see all changes that the pipeline has published.
+func (w *call) requestPass(ctx context.Context, needsNewPass bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 
 	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
 		w.state.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
-			hurried = w.state.lastAwaitedReconciliationID(gen)
+			hurried = w.state.lastAwaitedPassID(gen)
 		}
 		covers = cmp.Or(w.published, w.state.publishPhaseBegan)
 		if len(w.upstream.stores) > 0 {
@@ -215,40 +213,40 @@ func (w *call) requestReconciliation(ctx context.Context, needsNewRun bool) (id 
 		}
 		w.state.mu.Unlock()
 
-		w.requestNeededPasses(gen, needsNewRun)
+		w.requestNeededPasses(gen, needsNewPass)
 
 		p := &gen.Passes
 
 		// The running pass only speeds up, unless the next one would repeat its work. The passes of
 		// a write-only target are backfills, which cannot be aborted.
-		r := w.stores.Live(w.name).InCharge(&record.Record{Served: gen})
-		if p.NextRunRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
-			p.AbortCurrentRun()
+		r := w.stores.Live(w.name).InCharge(&record.Record{Live: gen})
+		if p.NextRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
+			p.AbortCurrent()
 		}
 
-		if id = p.LastPendingRunID(); id == 0 { // the pass has just ended
+		if id = p.LastPendingID(); id == 0 { // the pass has just ended
 			return
 		}
 		p.SuspendBackgroundPassIfNeeded(time.Now(), id)
 
-		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
-		// could see the request first, and start the reconciliation throttled.
-		w.trackAwaitedReconciliation(awaitedReconciliation{generation: gen.Name, id: id})
+		// Mark the pass as urgent before the request is saved. Otherwise a store process could see
+		// the request first, and start the pass throttled.
+		w.trackAwaitedPass(awaitedPass{generation: gen.Name, id: id})
 	})
 	if err != nil || id == 0 {
 		return 0, err
 	}
 
-	w.trackAwaitedReconciliation(awaitedReconciliation{generation: w.served.Name, id: id, covers: covers})
+	w.trackAwaitedPass(awaitedPass{generation: w.live.Name, id: id, covers: covers})
 	w.stores.Wake(w.name)
 	return id, nil
 }
 
-func (w *call) trackAwaitedReconciliation(g awaitedReconciliation) {
+func (w *call) trackAwaitedPass(g awaitedPass) {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 
-	neededPasses := w.state.awaitedReconciliations
+	neededPasses := w.state.awaitedPasses
 	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].id == g.id {
 		if g.covers.After(neededPasses[last].covers) {
 			neededPasses[last] = g
@@ -256,7 +254,7 @@ func (w *call) trackAwaitedReconciliation(g awaitedReconciliation) {
 		return
 	}
 
-	w.state.awaitedReconciliations = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedReconciliations):], g)
+	w.state.awaitedPasses = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedPasses):], g)
 }
 
 // awaitSpotCheck makes a strict wait notice damage that is older than the call, but that no

@@ -24,9 +24,9 @@ type shared struct {
 	catchUp, drain, analyze, spotCheck int64 // request IDs: see record.Answer
 	lastRequestID                      int64
 
-	traced                 time.Time               // when a process last reported tables that may be new
-	listed                 time.Time               // when a process last reported new or altered tenants
-	awaitedReconciliations []awaitedReconciliation // the last few, oldest first
+	traced        time.Time     // when a process last reported tables that may be new
+	listed        time.Time     // when a process last reported new or altered tenants
+	awaitedPasses []awaitedPass // the last few, oldest first
 }
 
 // turn returns the semaphore of the call that runs a phase.
@@ -65,7 +65,7 @@ func (s *Waiter) Hurry(name string, gen *record.Generation) int {
 	state := s.shared.Of(name)
 	state.mu.Lock()
 	defer state.mu.Unlock()
-	return state.lastAwaitedReconciliationID(gen)
+	return state.lastAwaitedPassID(gen)
 }
 
 // Exchange notes a process's report, whose event is stored, and adds the requests to the answer.
@@ -75,7 +75,7 @@ func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, a
 	state.mu.Lock()
 	defer state.mu.Unlock()
 
-	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+	if r.Event != nil && r.Event.Trace != nil && answer.Record.Live != nil {
 		state.noteTrace(before, r.Event.Trace)
 	}
 	if e := r.Event; e != nil && e.Tenants != nil && len(e.Tenants.Listed) > 0 {
@@ -86,7 +86,7 @@ func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, a
 	answer.Drain = state.drain
 	answer.Analyze = state.analyze
 	answer.SpotCheck = state.spotCheck
-	answer.Hurry = state.lastAwaitedReconciliationID(answer.Record.Served)
+	answer.Hurry = state.lastAwaitedPassID(answer.Record.Live)
 }
 
 // noteTrace notes whether a reported trace may have a replaced table. The caller holds shared.mu.

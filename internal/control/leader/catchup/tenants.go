@@ -15,7 +15,7 @@ import (
 // may have taken that tenant for one whose grant is missing.
 func (w *call) awaitCensusOfDrops(ctx context.Context) error {
 	known := w.stores.SharedRecords()[w.name]
-	if known == nil || known.Served == nil || !known.Served.Tenants.HasUnlisted() {
+	if known == nil || known.Live == nil || !known.Live.Tenants.HasUnlisted() {
 		return nil
 	}
 	return w.awaitQueryAnalysis(ctx, w.ask(w.name, w.state, &w.state.analyze))
@@ -29,16 +29,16 @@ func (w *call) awaitTenantCapture(ctx context.Context, m *supervisor.Pipeline) e
 	w.state.mu.Unlock()
 
 	poller, polls := m.Source.(source.CatalogPoller)
-	if w.served.Definition.Tenants == nil || !polls {
+	if w.live.Definition.Tenants == nil || !polls {
 		return nil
 	}
-	if poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.served, m) {
+	if poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.live, m) {
 		return nil
 	}
 
 	began := time.Now()
 	err := w.pollUntil(ctx, "the pipeline to capture the tables of new tenants", func(known *record.Record) (bool, error) {
-		return poller.LastCatalogPollTime().After(began) && !registry.IsCapturingTenants(known.Served, m), nil
+		return poller.LastCatalogPollTime().After(began) && !registry.IsCapturingTenants(known.Live, m), nil
 	})
 	if err != nil {
 		return err

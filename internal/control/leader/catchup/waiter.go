@@ -95,9 +95,9 @@ type call struct {
 	// passes that their messages request. It is zero unless the store has tenants.
 	published time.Time
 
-	served  *record.Generation
+	live    *record.Generation
 	step    string // what the call is waiting for; "" while another call runs a phase
-	skipped string // the reason for a reconciliation that the call did not wait for
+	skipped string // the reason for a pass that the call did not wait for
 
 	upstream upstreamWait
 }
@@ -107,7 +107,7 @@ func (w *call) run(ctx context.Context) error {
 		return err
 	}
 
-	m, err := w.stores.Pipelines.Require(w.stores.Raft, w.served.Definition.Pipeline)
+	m, err := w.stores.Pipelines.Require(w.stores.Raft, w.live.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (w *call) run(ctx context.Context) error {
 		err = w.awaitUpstream(ctx, m)
 	}
 
-	if err == nil && w.served.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
+	if err == nil && w.live.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
 		w.state.mu.Lock()
 		w.published = w.state.publishPhaseBegan
 		w.state.mu.Unlock()
@@ -131,7 +131,7 @@ func (w *call) run(ctx context.Context) error {
 		err = w.awaitSpotCheck(ctx)
 	}
 	if err == nil {
-		err = w.awaitReconciliation(ctx, m)
+		err = w.awaitPass(ctx, m)
 	}
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Rec
 		if err := cmp.Or(err, cluster.RequireLeader(w.stores.Raft), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if gen := known.Served; w.served != nil && (gen.Phase() != record.Following || gen.Name != w.served.Name) {
+		if gen := known.Live; w.live != nil && (gen.Phase() != record.Following || gen.Name != w.live.Name) {
 			return false, errGenerationReplaced
 		}
 		return done(&known)

@@ -102,10 +102,10 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 	w := newFixture(t)
 	w.sendReport(record.Report{Process: "1", Definition: definition()})
 	w.editRecord(func(r *record.Record) {
-		r.Served, r.Next = r.Next, nil
-		r.Served.Stage = record.Sent
-		r.Served.Refused = []record.Rejection{{ID: "7"}}
-		r.Served.Passes.Regular = "now()"
+		r.Live, r.Next = r.Next, nil
+		r.Live.Stage = record.Sent
+		r.Live.Rejected = []record.Rejection{{ID: "7"}}
+		r.Live.Passes.Regular = "now()"
 	})
 
 	state := w.shared.Of("search")
@@ -121,7 +121,7 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
 	}
 
-	w.editRecord(func(r *record.Record) { r.Served.Passes.Regular = "" })
+	w.editRecord(func(r *record.Record) { r.Live.Passes.Regular = "" })
 	_, err = w.Wait(t.Context(), api.WaitForStore{Store: "search", Strict: true})
 	refusal, ok := errors.AsType[*api.Refusal](err)
 	if !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
@@ -129,7 +129,7 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 	}
 }
 
-func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
+func TestWaitCommand_WaitsOnlyForQuickPass(t *testing.T) {
 	w := newFixture(t)
 	w.sendReport(record.Report{
 		Process: "1", Definition: definition(), Ready: true, Verifiable: true, Analyzed: new(int64),
@@ -146,12 +146,12 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 		"a small store never measured": {1000, 0, 0, true},
 		"a large store never measured": {1e6, 0, 0, false},
 	} {
-		last := &record.ReconciliationRun{PassProgress: record.PassProgress{Work: tt.pass}}
+		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{
-			Rows:   tt.rows,
-			Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}},
+			Rows: tt.rows,
+			Live: &record.Generation{LoadWork: tt.load, Passes: record.Passes{Last: last}},
 		}
-		if got := (&call{Waiter: w.Waiter, name: "search"}).expectsQuickReconciliation(known); got != tt.want {
+		if got := (&call{Waiter: w.Waiter, name: "search"}).expectsQuickPass(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
@@ -159,7 +159,7 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 
 func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 	const altered = "a table was altered"
-	whole := func(gen *record.Generation) { gen.RequestReconciliation(altered, source.Commit{}) }
+	whole := func(gen *record.Generation) { gen.RequestFullPass(altered, source.Commit{}) }
 	oneTenant := func(gen *record.Generation) { gen.RequestPass(altered, source.Commit{}, source.ScopeOf("a", false)) }
 	missing := (*record.Generation).RequestMissingDocuments
 	nothing := func(*record.Generation) {}
@@ -181,14 +181,14 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		running, requested func(*record.Generation)
-		needsNewRun        bool
+		needsNewPass       bool
 		wantID             int
 		wantAbort          bool
 	}{
 		"a sufficient pass":        {running: whole, requested: nothing, wantID: 1},
 		"a repair of damage":       {running: missing, requested: oldDamage, wantID: 1},
 		"a later change":           {running: whole, requested: whole, wantID: 1, wantAbort: true},
-		"a volatile query":         {running: whole, requested: nothing, needsNewRun: true, wantID: 1, wantAbort: true},
+		"a volatile query":         {running: whole, requested: nothing, needsNewPass: true, wantID: 1, wantAbort: true},
 		"a tenant's later change":  {running: whole, requested: oneTenant, wantID: 2},
 		"a tenant beside routine":  {running: nothing, requested: oneTenant, wantID: 1, wantAbort: true},
 		"damage behind a pass":     {running: whole, requested: newDamage, wantID: 2},
@@ -206,34 +206,34 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 			w.sendReport(report)
 
 			startPass := func(r *record.Record) {
-				r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now())
+				r.Live.Passes.Apply(&record.PassEvent{ID: 1}, time.Now())
 			}
 			w.editRecord(func(r *record.Record) {
-				r.Served, r.Next = r.Next, nil
-				r.Served.Stage = record.Sent
-				test.running(r.Served)
+				r.Live, r.Next = r.Next, nil
+				r.Live.Stage = record.Sent
+				test.running(r.Live)
 				startPass(r)
-				test.requested(r.Served)
+				test.requested(r.Live)
 			})
 
 			waiter := &call{
 				Waiter: w.Waiter,
 				name:   "search",
 				state:  w.shared.Of("search"),
-				served: w.sendReport(report).Record.Served,
+				live:   w.sendReport(report).Record.Live,
 			}
-			id, err := waiter.requestReconciliation(t.Context(), test.needsNewRun)
+			id, err := waiter.requestPass(t.Context(), test.needsNewPass)
 
 			answer := w.sendReport(report)
-			aborted := answer.Record.Served.Passes.Current == nil
+			aborted := answer.Record.Live.Passes.Current == nil
 			if err != nil || id != test.wantID || answer.Hurry != id || aborted != test.wantAbort {
 				t.Fatalf("got pass %d, hurry %d, aborted %t and %v, want pass %d hurried, and aborted %t",
 					id, answer.Hurry, aborted, err, test.wantID, test.wantAbort)
 			}
 
 			w.editRecord(startPass)
-			_, err = waiter.requestReconciliation(t.Context(), true)
-			if err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
+			_, err = waiter.requestPass(t.Context(), true)
+			if err != nil || w.sendReport(report).Record.Live.Passes.Current == nil {
 				t.Errorf("got %v and an abort, want the hurried pass left running by a second wait", err)
 			}
 		})

@@ -29,11 +29,11 @@ func (r *Registry) TableWriters(all map[string]*record.Record) (names []string) 
 // UpstreamOf returns the writers whose targets a store's query reads. It compares table names and
 // not URLs, because a store may reach the captured database through a pooler.
 func (r *Registry) UpstreamOf(reader string, writers []string, all map[string]*record.Record) (names []string) {
-	if all[reader] == nil || all[reader].Served == nil {
+	if all[reader] == nil || all[reader].Live == nil {
 		return nil
 	}
 
-	own := all[reader].Served
+	own := all[reader].Live
 	if m := r.Pipelines.Find(own.Definition.Pipeline); m != nil && m.Slotless { // MySQL holds no targets
 		return nil
 	}

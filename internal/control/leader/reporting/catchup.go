@@ -45,7 +45,7 @@ func addLookupProgress(one *api.Store, rate int) {
 // addPassProgress extrapolates the progress that the running pass has last saved. The passes of a
 // write-only target save none, and the size of a pass over some tenants is unknown.
 func addPassProgress(one *api.Store, known *record.Record, now time.Time) {
-	passes := &known.Served.Passes
+	passes := &known.Live.Passes
 	c := one.CatchUp
 
 	run := passes.Current

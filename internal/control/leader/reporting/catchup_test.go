@@ -18,7 +18,7 @@ func TestCatchUp_GivesStoreThatIsHoursBehindItsHeadline(t *testing.T) {
 	shop.Backfill.Rate = 100
 	s := New(registry.New(&config.Config{Pipelines: []config.Pipeline{shop}}, nil, nil), nil, nil)
 
-	running := &record.ReconciliationRun{Advanced: now, Rate: 100}
+	running := &record.Pass{Advanced: now, Rate: 100}
 	running.Checked = 280_000
 	running.OnlyMissing = true
 
@@ -26,19 +26,19 @@ func TestCatchUp_GivesStoreThatIsHoursBehindItsHeadline(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		stage  api.StaleStage
-		passes record.ReconciliationState
+		passes record.Passes
 		unsent int
 		want   string
 	}{
 		{
 			"a repair", api.StagePass,
-			record.ReconciliationState{Current: running},
+			record.Passes{Current: running},
 			0, "280,000 of about 1,000,000 documents done, about 2.0 h left",
 		},
-		{"a pass that has not begun", api.StagePass, record.ReconciliationState{}, 0, "due within 5.0 h"},
+		{"a pass that has not begun", api.StagePass, record.Passes{}, 0, "due within 5.0 h"},
 		{
 			"a large lookup", api.StageDeferred,
-			record.ReconciliationState{},
+			record.Passes{},
 			360_000, "about 360,000 documents to go, about 1.0 h left",
 		},
 	} {
@@ -51,7 +51,7 @@ func TestCatchUp_GivesStoreThatIsHoursBehindItsHeadline(t *testing.T) {
 			StaleStage:        tt.stage,
 			Tables:            []api.StoreTable{{Deferred: &api.DeferredRows{Large: true, Unsent: tt.unsent}}},
 		}
-		s.addCatchUp(&one, &record.Record{Rows: 1_000_000, Served: &record.Generation{Passes: tt.passes}}, nil, now)
+		s.addCatchUp(&one, &record.Record{Rows: 1_000_000, Live: &record.Generation{Passes: tt.passes}}, nil, now)
 
 		status := api.Status{
 			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"film"}}},

@@ -71,7 +71,7 @@ func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines
 
 	one.WriteOnly = len(live) > 0 && !live[0].Verifiable
 	one.Throttle = s.stores.Throttle(one.Pipeline)
-	if gen := known.Served; gen != nil && len(live) > 0 && !one.WriteOnly && s.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
+	if gen := known.Live; gen != nil && len(live) > 0 && !one.WriteOnly && s.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
 		checked := gen.LoadStartTime()
 		if last := gen.Passes.Last; last != nil {
 			checked = last.Ended
@@ -79,7 +79,7 @@ func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines
 		one.UncheckedSeconds = new(max(0, time.Since(checked).Seconds()))
 	}
 
-	if one.BehindSeconds >= minExplainedLag && !known.IsPaused() {
+	if one.LagSeconds >= minExplainedLag && !known.IsPaused() {
 		one.WaitingFor = bottleneckOf(one, live, pipelines)
 	}
 }
@@ -87,7 +87,7 @@ func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines
 // bottleneckOf returns the stage that has the most lag; "" if the measurements do not say.
 func bottleneckOf(one *api.Store, live record.Reports, pipelines []api.Pipeline) record.Bottleneck {
 	// If no stage accounts for half of the lag, the lag is that of the consumer group.
-	worst, most := record.OnKafka, one.BehindSeconds/2
+	worst, most := record.OnKafka, one.LagSeconds/2
 	consider := func(stage record.Bottleneck, lag float64) {
 		if lag > most {
 			worst, most = stage, lag
@@ -101,7 +101,7 @@ func bottleneckOf(one *api.Store, live record.Reports, pipelines []api.Pipeline)
 	}
 	for i := range live {
 		p := live[i].Generations[one.Generation]
-		consider(p.Bottleneck, p.Behind.Seconds())
+		consider(p.Bottleneck, p.Lag.Seconds())
 	}
 	for i := range one.Tables {
 		if d := one.Tables[i].Deferred; d != nil {

@@ -22,23 +22,23 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 
 		// Show the size and lag of the live generation. During the initial load there is none yet,
 		// so show those of the generation being built.
-		if gen == known.Served || known.Served == nil {
+		if gen == known.Live || known.Live == nil {
 			one.Documents = p.Documents
 			one.Target = gen.Definition.Place
 			one.Generation = gen.Name
 			one.Query = gen.Definition.Query
 			if len(live) > 0 {
-				one.BehindSeconds = p.Behind.Seconds()
+				one.LagSeconds = p.Lag.Seconds()
 			}
 		}
-		if len(gen.Refused) > 0 || gen.MoreRefused {
-			one.Refused = gen.Refused
-			one.MoreRefused = gen.MoreRefused
+		if len(gen.Rejected) > 0 || gen.MoreRejected {
+			one.Rejected = gen.Rejected
+			one.MoreRejected = gen.MoreRejected
 		}
 
 		if gen == known.Next {
-			one.State = api.StoreFilling
-			one.Filling = &api.StoreLoadProgress{Why: gen.Why, Documents: p.Documents, Since: gen.Began}
+			one.State = api.StoreLoading
+			one.Loading = &api.StoreLoadProgress{Why: gen.Why, Documents: p.Documents, Since: gen.Began}
 			continue
 		}
 
@@ -48,8 +48,8 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 		one.Drift = api.NewDriftStatus(gen, time.Now())
 
 		if phase := gen.Phase(); phase == record.Recovering || phase == record.Repairing {
-			one.State = api.StoreFilling
-			one.Filling = &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
+			one.State = api.StoreLoading
+			one.Loading = &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
 		} else if phase == record.Resuming {
 			one.State = api.StoreStarting
 		}
@@ -80,7 +80,7 @@ func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 func addDamageStatus(one *api.Store, known *record.Record, live record.Reports) {
 	one.DamagedAt = known.Damaged
 
-	gen := known.Served
+	gen := known.Live
 	if gen == nil {
 		return
 	}

@@ -57,7 +57,7 @@ func (s *Reporter) AddStoresToStatus(status *api.Status) {
 		s.addLag(f, status)
 		stale.AddTo(f.Store)
 		if known.Next != nil {
-			f.Store.Filling.Total = estimateTotalRows(status.Backfills, known.Next)
+			f.Store.Loading.Total = estimateTotalRows(status.Backfills, known.Next)
 		}
 
 		s.addTableStatus(f.Store, known)
@@ -121,7 +121,7 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 	own, embedded := s.tallies.Of(name).snapshot()
 
 	f := &diagnosis.Facts{
-		Store:         &api.Store{Name: name, Processes: len(live), Documents: -1, BehindSeconds: -1},
+		Store:         &api.Store{Name: name, Processes: len(live), Documents: -1, LagSeconds: -1},
 		Record:        known,
 		Reports:       live,
 		Own:           condition.Of("", decodeErr).With(own...),
@@ -168,16 +168,16 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 func (s *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 	one := f.Store
 
-	if p := f.Pipeline; p != nil && one.BehindSeconds >= 0 {
-		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
+	if p := f.Pipeline; p != nil && one.LagSeconds >= 0 {
+		one.LagSeconds = max(one.LagSeconds, p.LagSeconds)
 	}
 	if p := f.Pipeline; p != nil && p.IsStalled() && one.Updates != record.UpdatesIncomplete {
 		one.Updates = record.UpdatesStopped
 	}
 
 	status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
-		if gen := f.Record.Served; gen != nil && c.Group == s.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
-			one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
+		if gen := f.Record.Live; gen != nil && c.Group == s.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
+			one.LagSeconds = max(one.LagSeconds, c.IdleSeconds)
 		}
 		return record.IsStoreGroup(c.Group, f.Cluster, one.Name)
 	})

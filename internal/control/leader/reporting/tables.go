@@ -11,8 +11,8 @@ import (
 )
 
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
-// long the table's changes take to reach the documents. one.BehindSeconds must already be set; the
-// age of deferred rows is added to it.
+// long the table's changes take to reach the documents. one.LagSeconds must already be set; the age
+// of deferred rows is added to it.
 func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 	gen := known.NewestGeneration()
 	if gen == nil || gen.Trace == nil || gen.Followed == "" {
@@ -24,14 +24,14 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 	}
 
 	d := tableLagInputs{
-		lag:        time.Duration(one.BehindSeconds * float64(time.Second)),
+		lag:        time.Duration(one.LagSeconds * float64(time.Second)),
 		queued:     m.Dependencies.OldestQueuedChangeAge(),
 		generation: gen,
 		now:        time.Now(),
 	}
-	deferred, age := s.stores.DeferredRows(one.Name, known.Served)
-	if one.BehindSeconds >= 0 {
-		one.BehindSeconds = max(one.BehindSeconds, age.Seconds())
+	deferred, age := s.stores.DeferredRows(one.Name, known.Live)
+	if one.LagSeconds >= 0 {
+		one.LagSeconds = max(one.LagSeconds, age.Seconds())
 	}
 
 	for i, t := range s.stores.ClassifyTables(gen, m) {
@@ -52,7 +52,7 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
 		}
-		if gen == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
+		if gen == known.Live && one.State != api.StoreWaiting && one.LagSeconds >= 0 {
 			shown.DelaySeconds = new(max(rows.Age, d.replicationLagOfTable(&t, gen.Trace.Tables[i].Lookups)).Seconds())
 		}
 		one.Tables = append(one.Tables, shown)

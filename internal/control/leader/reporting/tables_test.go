@@ -9,13 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
+func TestTableLag_IncludesLookupAndPassDelays(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(record.Definition{Hash: "query"}, began)
 	now := began.Add(time.Hour)
 	request := &record.Request{Why: "a change"}
-	last := &record.ReconciliationRun{Began: now.Add(-30 * time.Second)}
+	last := &record.Pass{Began: now.Add(-30 * time.Second)}
 	awaitPass := dependency.Table{Reason: "no link"}
 	unseen := dependency.Table{Reason: "a materialized view", Unseen: true}
 
@@ -23,39 +23,39 @@ func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 		name    string
 		table   dependency.Table
 		lookups []source.Lookup
-		passes  record.ReconciliationState
+		passes  record.Passes
 		want    float64
 	}{
 		{
 			name:    "a child",
 			lookups: []source.Lookup{{Direct: true}},
-			passes:  record.ReconciliationState{Requested: request, Last: last},
+			passes:  record.Passes{Requested: request, Last: last},
 			want:    1,
 		},
 		{name: "a parent", lookups: []source.Lookup{{Direct: true}, {}}, want: 3},
-		{name: "no pass is pending", table: awaitPass, passes: record.ReconciliationState{Last: last}, want: 3},
+		{name: "no pass is pending", table: awaitPass, passes: record.Passes{Last: last}, want: 3},
 		{
 			name:   "a pass is requested",
 			table:  awaitPass,
-			passes: record.ReconciliationState{Requested: request, Last: last},
+			passes: record.Passes{Requested: request, Last: last},
 			want:   30,
 		},
 		{
 			name:   "a pass runs",
 			table:  awaitPass,
-			passes: record.ReconciliationState{Current: &record.ReconciliationRun{Request: *request}, Last: last},
+			passes: record.Passes{Current: &record.Pass{Request: *request}, Last: last},
 			want:   30,
 		},
 		{
 			name:   "regular passes",
 			table:  unseen,
-			passes: record.ReconciliationState{Regular: "a view", Last: last},
+			passes: record.Passes{Regular: "a view", Last: last},
 			want:   30,
 		},
 		{
 			name:   "no pass since the fill",
 			table:  unseen,
-			passes: record.ReconciliationState{Regular: "a view"},
+			passes: record.Passes{Regular: "a view"},
 			want:   3600,
 		},
 	} {

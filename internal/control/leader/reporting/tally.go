@@ -86,7 +86,7 @@ func (s *Reporter) lagSeconds(name string, now time.Time) float64 {
 		}
 
 		for _, progress := range r.Generations {
-			lag = max(lag, progress.Behind.Seconds())
+			lag = max(lag, progress.Lag.Seconds())
 		}
 		if p := s.stores.Pipelines.Find(r.Definition.Pipeline); p != nil {
 			lag = max(lag, p.Status.SampleMetrics(now).LagSeconds)

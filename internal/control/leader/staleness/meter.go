@@ -199,7 +199,7 @@ func (m *measurement) measure(name string) staleness {
 	}
 
 	result := notLoaded()
-	if gen := m.byName[name].Served; gen != nil && !gen.HasLostData() {
+	if gen := m.byName[name].Live; gen != nil && !gen.HasLostData() {
 		g := m.stateOf(name, gen)
 		g.own = (&stageReader{m, g, name, m.byName[name], gen}).oldestWork()
 

@@ -268,7 +268,7 @@ func (r *stageReader) passBound() time.Duration {
 		work = max(work, p.Current.Work)
 	}
 
-	run := record.MinReconciliationPause + time.Duration(float64(work)/share)
+	run := record.MinPassPause + time.Duration(float64(work)/share)
 	if writeOnly || p.Repair { // these follow the pipeline's backfill_rate
 		run += r.backfillTime()
 	}
@@ -284,7 +284,7 @@ func (r *stageReader) inEmbedding() []waiting {
 	var pending int64
 	if len(r.gen.Definition.Embeds) > 0 {
 		pending = r.reports[r.name].Progress(r.known, r.gen.Name).PendingVectors
-		pending = max(0, pending-int64(len(r.gen.Refused))) // a rejected document keeps its old vector
+		pending = max(0, pending-int64(len(r.gen.Rejected))) // a rejected document keeps its old vector
 	}
 
 	if pending < r.pendingVectors || r.pendingVectors == 0 {
@@ -349,7 +349,7 @@ func (r *stageReader) inKafka(published bool) []waiting {
 	live := r.reports[r.name]
 	for i := range live {
 		p, runs := live[i].Generations[r.gen.Name]
-		behind = max(behind, p.Behind)
+		behind = max(behind, p.Lag)
 		if runs && p.Done == nil {
 			w.Due = later(w.Due, sent.Add(polledTransit))
 		}

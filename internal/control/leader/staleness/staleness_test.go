@@ -61,12 +61,12 @@ func TestPass_OfTenantStaysDueAfterBackgroundPass(t *testing.T) {
 
 	gen := &record.Generation{Definition: record.Definition{Tenants: &source.Tenants{Match: "*"}}}
 	gen.RequestPass("a child row was deleted", source.Commit{}, source.ScopeOf("a", false))
-	gen.Passes.Last = &record.ReconciliationRun{ID: 1, Began: now, Ended: now}
+	gen.Passes.Last = &record.Pass{ID: 1, Began: now, Ended: now}
 
 	r := &stageReader{
 		measurement:         &measurement{Meter: New(registry.New(&config.Config{}, nil, nil), nil, nil)},
 		generationStaleness: newGenerationStaleness("a", waitingSince(api.StagePass, committed, 0), now),
-		known:               &record.Record{Served: gen},
+		known:               &record.Record{Live: gen},
 		gen:                 gen,
 	}
 	if got := r.inPass(); len(got) != 1 || !got[0].Since.Equal(committed) {
@@ -125,7 +125,7 @@ func TestStaleness_PendingVectorsAreOverdueOnlyWithoutProgress(t *testing.T) {
 		report := record.Report{Generations: map[string]record.Progress{"a": {PendingVectors: step.pending}}}
 		m := &measurement{now: began.Add(step.after), reports: map[string]record.Reports{"search": {report}}}
 
-		got := (&stageReader{m, state, "search", &record.Record{Served: gen}, gen}).inEmbedding()
+		got := (&stageReader{m, state, "search", &record.Record{Live: gen}, gen}).inEmbedding()
 		if len(got) != 1 || !got[0].Since.Equal(began) || got[0].Due.Before(m.now) != step.overdue {
 			t.Errorf("after %s: got %+v, want the age of the first vector, and overdue: %t",
 				step.after, got, step.overdue)

@@ -77,7 +77,7 @@ func Of(s *api.Store) condition.Set {
 		all = append(all, condition.FromReleased(kind, condition.Blocks, new(s.AsFault())))
 	}
 
-	all = all.With(rejectedIn(s, &record.Generation{Refused: s.Refused, MoreRefused: s.MoreRefused}, false)...)
+	all = all.With(rejectedIn(s, &record.Generation{Rejected: s.Rejected, MoreRejected: s.MoreRejected}, false)...)
 	all = all.With(measured(s, all, time.Now())...)
 	all = all.With(condition.Warnings(condition.Warning, "", s.Warnings...)...)
 

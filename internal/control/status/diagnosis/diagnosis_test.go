@@ -31,7 +31,7 @@ func reindexing() *Facts {
 			Updates:           record.UpdatesContinue,
 			Reconciliation:    &api.Reconciliation{},
 		},
-		Record:       &record.Record{Served: generation("live"), Next: generation("next")},
+		Record:       &record.Record{Live: generation("live"), Next: generation("next")},
 		Reports:      record.Reports{{Process: "1", Paused: new(false)}},
 		Uncaptured:   map[string]map[string]error{},
 		HeardFromAll: true,
@@ -72,7 +72,7 @@ func causes() map[condition.Kind]cause {
 			f.Reports = append(f.Reports, record.Report{Definition: record.Definition{Hash: "old"}})
 		},
 		condition.Untracked: func(f *Facts, _ *record.Generation) {
-			f.Record.Served.Followed = ""
+			f.Record.Live.Followed = ""
 			f.Reports = append(f.Reports, record.Report{Derives: true})
 		},
 		condition.MissedDeletes: func(f *Facts, _ *record.Generation) {
@@ -111,7 +111,7 @@ func causesInGenerations() map[condition.Kind]cause {
 		},
 		condition.DataLost: func(_ *Facts, gen *record.Generation) { gen.Outdated = "the index was deleted" },
 		condition.Rejected: func(_ *Facts, gen *record.Generation) {
-			gen.Refused = []record.Rejection{{ID: rowData, Why: rowData}}
+			gen.Rejected = []record.Rejection{{ID: rowData, Why: rowData}}
 		},
 		condition.FailingTenants: func(_ *Facts, gen *record.Generation) {
 			var e record.TenantEvent
@@ -196,7 +196,7 @@ func TestConditions_NoKindHidesAnother(t *testing.T) {
 func TestConditions_KeepRowDataApart(t *testing.T) {
 	for kind, cause := range causes() {
 		f := reindexing()
-		cause(f, f.Record.Served)
+		cause(f, f.Record.Live)
 
 		got := Conditions(f).WithoutRowData().OfKind(kind).Fault()
 		if got.What == "" || strings.Contains(got.Error(), rowData) {
@@ -209,7 +209,7 @@ func TestConditions_PutLiveGenerationFirst(t *testing.T) {
 	f := reindexing()
 	causes()[condition.HeldSwitch](f, f.Record.Next)
 	causes()[condition.Rejected](f, f.Record.Next)
-	causes()[condition.Rejected](f, f.Record.Served)
+	causes()[condition.Rejected](f, f.Record.Live)
 
 	got := Conditions(f)
 	if len(got) != 3 || got[0].Next || got[0].Kind != condition.Rejected || !got[1].Next || !got[2].Next {
@@ -219,7 +219,7 @@ func TestConditions_PutLiveGenerationFirst(t *testing.T) {
 
 func TestConditions_DoNotAdviseWaitingForReindexThatIsHeld(t *testing.T) {
 	f := reindexing()
-	causes()[condition.DataLost](f, f.Record.Served)
+	causes()[condition.DataLost](f, f.Record.Live)
 	if got := Conditions(f)[0].Fix; got != record.FixReindexing {
 		t.Errorf("got the fix %q, want %q", got, record.FixReindexing)
 	}

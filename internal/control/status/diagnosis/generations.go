@@ -19,7 +19,7 @@ func lostData(f *Facts) condition.Set {
 	rebuild := "kafkasync store rebuild " + f.Store.Name
 
 	var text condition.Text
-	switch served := f.Record.Served; {
+	switch live := f.Record.Live; {
 	case gen != nil && gen.HasLostData() && !gen.Alternated.IsZero():
 		text.What = "the target's address alternates between servers that accept writes, and some lack the store's documents"
 		text.Risk = "applications get stale or missing documents"
@@ -32,9 +32,9 @@ func lostData(f *Facts) condition.Set {
 		text.Fix = "find out what deletes the documents, and check that all store processes always reach the same server. " +
 			"To reindex now: " + rebuild
 
-	case served != nil && served.HasLostData():
-		gen = served
-		text.What = served.Outdated + ", so search results are incomplete until the reindex has finished"
+	case live != nil && live.HasLostData():
+		gen = live
+		text.What = live.Outdated + ", so search results are incomplete until the reindex has finished"
 		text.Fix = record.FixReindexing
 
 	default:
@@ -44,15 +44,15 @@ func lostData(f *Facts) condition.Set {
 }
 
 func moved(f *Facts) condition.Set {
-	served, next := f.Record.Served, f.Record.Next
-	if served == nil || next == nil {
+	live, next := f.Record.Live, f.Record.Next
+	if live == nil || next == nil {
 		return nil
 	}
-	if next.Definition.Place == served.Definition.Place && next.Definition.Pipeline == served.Definition.Pipeline {
+	if next.Definition.Place == live.Definition.Place && next.Definition.Pipeline == live.Definition.Pipeline {
 		return nil
 	}
 
-	return found(condition.Moved, condition.Blocks, served.Name, condition.Text{
+	return found(condition.Moved, condition.Blocks, live.Name, condition.Text{
 		What: "the store's index or pipeline was changed in the config file, " +
 			"so the previous index is not updated while the new index is loading",
 		Fix: record.FixReindexing,
@@ -61,7 +61,7 @@ func moved(f *Facts) condition.Set {
 
 // isReindex reports whether a generation loads beside a live one, so that searches do not see it.
 func (f *Facts) isReindex(gen *record.Generation) bool {
-	return f.Record.Served != nil && gen == f.Record.Next
+	return f.Record.Live != nil && gen == f.Record.Next
 }
 
 func rejected(f *Facts) (all condition.Set) {
@@ -72,12 +72,12 @@ func rejected(f *Facts) (all condition.Set) {
 }
 
 func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Set {
-	if len(gen.Refused) == 0 && !gen.MoreRefused {
+	if len(gen.Rejected) == 0 && !gen.MoreRejected {
 		return nil
 	}
 
-	count := human.Pluralize(len(gen.Refused), "document")
-	if gen.MoreRefused {
+	count := human.Pluralize(len(gen.Rejected), "document")
+	if gen.MoreRejected {
 		count = "more than " + count
 	}
 
@@ -92,8 +92,8 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 		text.What += " in its reindex"
 		text.Risk = "the new index lacks these documents"
 	}
-	if len(gen.Refused) > 0 {
-		text.RowData = "for example, document " + gen.Refused[0].ID + ": " + gen.Refused[0].Why
+	if len(gen.Rejected) > 0 {
+		text.RowData = "for example, document " + gen.Rejected[0].ID + ": " + gen.Rejected[0].Why
 	}
 
 	return found(condition.Rejected, condition.Stale, gen.Name, text)

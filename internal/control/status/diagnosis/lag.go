@@ -15,9 +15,9 @@ const PipelineLagFix = "if the lag persists, run 'kafkasync check', which tests 
 
 // lag reports a store that is beyond its bound, unless one of the other conditions has the cause.
 func lag(s *api.Store, others condition.Set) condition.Set {
-	if s.StaleBoundSeconds == 0 && s.Filling == nil { // a leader of an earlier release knows only the lag
+	if s.StaleBoundSeconds == 0 && s.Loading == nil { // a leader of an earlier release knows only the lag
 		lagging := *s
-		lagging.StaleSeconds = s.BehindSeconds
+		lagging.StaleSeconds = s.LagSeconds
 		lagging.StaleBoundSeconds = api.UsualStaleBoundSeconds
 		s = &lagging
 	}

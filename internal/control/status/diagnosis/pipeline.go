@@ -27,7 +27,7 @@ func stalledPipeline(f *Facts) condition.Set {
 // untracked needs a process that analyzes the query. Those of earlier releases do not, and send a
 // warning of their own about joined tables.
 func untracked(f *Facts) condition.Set {
-	gen := f.Record.Served
+	gen := f.Record.Live
 	derives := slices.ContainsFunc(f.Reports, func(r record.Report) bool { return r.Derives })
 	if !derives || gen == nil || gen.Followed != "" || gen.Passes.Regular != "" || gen.Definition.Queue {
 		return nil

@@ -36,7 +36,7 @@ func TestStatus_WarnsIfStreamMayHaveMissedDeletes(t *testing.T) {
 			Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue},
 		}
 		got := missedDeletes(&Facts{
-			Record: &record.Record{Served: gen}, Repairs: test.repairs, Now: began.Add(test.after),
+			Record: &record.Record{Live: gen}, Repairs: test.repairs, Now: began.Add(test.after),
 		})
 		if (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("%s: got %v, want %q", name, got, test.want)

@@ -133,7 +133,7 @@ func ConsumerState(c *api.Consumer) string {
 	switch {
 	case !c.Running:
 		return "is not running"
-	case c.Behind == 0:
+	case c.Lag == 0:
 		return "is caught up"
 	case c.IdleSeconds >= maxIdle:
 		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in at least one partition"
@@ -151,9 +151,9 @@ func FormatRaftLag(n api.Node, leader string) string {
 	case !n.Reachable:
 		return "unreachable"
 	case leader != "":
-		return fmt.Sprint(n.Behind)
-	case n.Behind > 0:
-		return fmt.Sprintf("at least %d", n.Behind)
+		return fmt.Sprint(n.Lag)
+	case n.Lag > 0:
+		return fmt.Sprintf("at least %d", n.Lag)
 	default:
 		return "not known"
 	}

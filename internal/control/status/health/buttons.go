@@ -57,7 +57,7 @@ func storeButton(label, effect string, o api.ManageStore) StatusPageButton {
 
 // VerifyAndRebuildButtons returns the buttons of a fully loaded, running store.
 func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
-	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 || s.PausedSince != nil {
+	if s.Removed || s.State == api.StoreStarting || s.Loading != nil || s.Processes == 0 || s.PausedSince != nil {
 		return nil
 	}
 

@@ -13,18 +13,18 @@ import (
 func idleConsumerProblems(s *api.Status) (found []Problem) {
 	for i := range s.Consumers {
 		c := &s.Consumers[i]
-		if c.Behind == 0 || c.IdleSeconds < maxIdle {
+		if c.Lag == 0 || c.IdleSeconds < maxIdle {
 			continue
 		}
 
 		one := Problem{
 			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
-				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Behind), "message")),
+				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Lag), "message")),
 			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
 				"to see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Behind), "message"))
+			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Lag), "message"))
 			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group, and run: " +
 				api.ForgetConsumer{Group: c.Group}.CommandLine()
 		}

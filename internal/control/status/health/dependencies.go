@@ -13,8 +13,8 @@ const maxShownAdvice = 2
 
 // describeTableTracking describes how changes to a query's tables reach the store. The first line
 // lists the tables whose changes update only the affected documents (api.TableTraced). The other
-// tables need a full reconciliation, and are grouped into one line per reason. There are no lines
-// if the query reads only the store's root table.
+// tables need a full pass, and are grouped into one line per reason. There are no lines if the
+// query reads only the store's root table.
 func describeTableTracking(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {

@@ -130,7 +130,7 @@ func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped",
 		LastError: api.LastErrorOf(fmt.Errorf("choosing the columns of t: %w", &kafkasync.Fault{What: what, Fix: fix})),
-		Uncovered: []api.UncapturedTable{
+		Uncaptured: []api.UncapturedTable{
 			api.NewUncapturedTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"}),
 		},
 	}}}

@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// describeLastReconciliation describes the last reconciliation. Its age is an upper bound on the
-// staleness of any document.
-func describeLastReconciliation(r *api.Reconciliation) []ProgressLine {
+// describeLastPass describes the last pass. Its age is an upper bound on the staleness of any
+// document.
+func describeLastPass(r *api.Reconciliation) []ProgressLine {
 	switch {
 	case r == nil:
 		return nil

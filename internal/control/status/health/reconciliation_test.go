@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
+func TestPass_ResultsAppearInStatus(t *testing.T) {
 	const compared = "was last compared with its query 30 s ago"
 	now := time.Now()
-	last := func(p record.PassProgress) *record.ReconciliationRun {
-		return &record.ReconciliationRun{
+	last := func(p record.PassProgress) *record.Pass {
+		return &record.Pass{
 			Request:      record.Request{Why: "a gap"},
 			Began:        now.Add(-30 * time.Second),
 			Ended:        now.Add(-10 * time.Second),
@@ -24,28 +24,28 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 	}
 
 	for _, test := range []struct {
-		passes            record.ReconciliationState
+		passes            record.Passes
 		activity, problem string
 	}{
 		{
-			passes:   record.ReconciliationState{Last: last(record.PassProgress{Checked: 1000, Unstable: 2})},
+			passes:   record.Passes{Last: last(record.PassProgress{Checked: 1000, Unstable: 2})},
 			activity: compared,
 		},
 		{
-			passes:   record.ReconciliationState{Requested: &record.Request{Why: "a gap"}},
+			passes:   record.Passes{Requested: &record.Request{Why: "a gap"}},
 			activity: "(a gap): no reconciliation has finished yet",
 		},
 		{
-			passes:   record.ReconciliationState{Regular: "now()", Last: last(record.PassProgress{})},
+			passes:   record.Passes{Regular: "now()", Last: last(record.PassProgress{})},
 			activity: "(now()): the last complete reconciliation started 30",
 		},
 		{
-			passes:   record.ReconciliationState{Last: last(record.PassProgress{Held: 60})},
+			passes:   record.Passes{Last: last(record.PassProgress{Held: 60})},
 			activity: compared,
 			problem:  "kafkasync store adopt search",
 		},
 		{
-			passes: record.ReconciliationState{
+			passes: record.Passes{
 				Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"}),
 			},
 			activity: compared,
@@ -80,7 +80,7 @@ func TestDriftWarning_ClearsAfterAnHourWithoutStaleDocuments(t *testing.T) {
 		t.Errorf("got %s without a later pass, want the count, the ids and the fields", got)
 	}
 
-	gen.Passes.Last = &record.ReconciliationRun{Began: found.Add(time.Minute)}
+	gen.Passes.Last = &record.Pass{Began: found.Add(time.Minute)}
 	if early, late := shown(59*time.Minute), shown(time.Hour); early == "[]" || late != "[]" {
 		t.Errorf("got %s and then %s, want a problem for an hour", early, late)
 	}

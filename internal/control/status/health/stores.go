@@ -12,7 +12,7 @@ import (
 // ProgressLinesOfStore returns a store's work in progress, how its tables are tracked, and the
 // results of its last verification and reconciliation.
 func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
-	if f := s.Filling; f != nil {
+	if f := s.Loading; f != nil {
 		a := ProgressLine{Text: "is running its initial load", Share: -1}
 		if f.Why == record.WhyRepair {
 			a.Text = "is being repaired, because " + f.Why
@@ -57,7 +57,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	}
 
 	return slices.Concat(all, describeStaleness(s), describeLoad(s),
-		describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
+		describeTableTracking(s.Tables), describeBusyTables(s), describeLastPass(s.Reconciliation))
 }
 
 // FormatVerificationResult formats the result of a verification.

@@ -29,7 +29,7 @@ func uncapturedTablesOfStores(s *api.Status) (found []Problem) {
 // uncapturedTableProblems returns one problem for each reason why tables of a pipeline are not
 // fully published.
 func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Problem) {
-	groups := groupBy(p.Uncovered, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
+	groups := groupBy(p.Uncaptured, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
 	if last := maxUncapturedCauses - 1; len(groups) > maxUncapturedCauses {
 		groups = append(groups[:last:last], slices.Concat(groups[last:]...))
 	}

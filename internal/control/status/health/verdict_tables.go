@@ -16,7 +16,7 @@ const maxFixes = 20
 
 func missingTableProblems(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
-		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
+		if p.State == "streaming" && len(p.Tables)+len(p.Uncaptured) == 0 {
 			found = append(found, Problem{
 				What:   "Pipeline " + p.Name + " publishes nothing",
 				Detail: "no table matches the pipeline's table rules, or the database user lacks the privileges to see the tables",

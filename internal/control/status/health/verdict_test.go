@@ -99,7 +99,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{
+				p.Uncaptured = []api.UncapturedTable{
 					api.NewUncapturedTable("public.notes", &kafkasync.Fault{
 						What: "public.notes has no primary key", Fix: "ALTER TABLE",
 					}),
@@ -116,7 +116,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"several tables that lack the same", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{
+				p.Uncaptured = []api.UncapturedTable{
 					api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					api.NewUncapturedTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 					api.NewUncapturedTable("a",
@@ -127,12 +127,12 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"many tables that need different statements", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{
+				p.Uncaptured = []api.UncapturedTable{
 					api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"}),
 				}
 				for range 2 {
 					for i := range 21 {
-						p.Uncovered = append(p.Uncovered,
+						p.Uncaptured = append(p.Uncaptured,
 							api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
@@ -237,9 +237,9 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"consumers that stand still", api.Status{Pipelines: well, Consumers: []api.Consumer{
-				{Group: "restarting", Behind: 5, IdleSeconds: 20},
+				{Group: "restarting", Lag: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
-				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
+				{Group: "indexer", Lag: 1200, IdleSeconds: 600},
 			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\n" +
 				"if the consumer is no longer needed, delete its consumer group, " +
 				"and run: kafkasync consumer forget indexer", 1, false,

@@ -68,11 +68,11 @@ func assertDocumentFieldsMatchRows(t *testing.T, documents source.Documents, enc
 	t.Helper()
 	table := rows[0].Table
 	found := make([]bool, len(keys))
-	err := documents.Load(t.Context(), keys, func(i int, fields []source.Field, refused error) error {
+	err := documents.Load(t.Context(), keys, func(i int, fields []source.Field, rejected error) error {
 		text, err := route.AppendDocument(nil, fields, enc, nil)
 		found[i] = true
-		if refused != nil || err != nil || !json.Valid(text) {
-			t.Errorf("%s, key %.100q: got %.300s, %v and %v, want a document", table.Name, keys[i], text, refused, err)
+		if rejected != nil || err != nil || !json.Valid(text) {
+			t.Errorf("%s, key %.100q: got %.300s, %v and %v, want a document", table.Name, keys[i], text, rejected, err)
 		}
 
 		for _, f := range fields {
