@@ -10,10 +10,10 @@ const awsRegionKey = "aws_iam_region"
 
 // readAWSRegion reads the key that enables AWS IAM authentication. ok is false if the key is
 // missing or invalid.
-func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
-	t, ok = o.readString(awsRegionKey)
+func (m *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
+	t, ok = m.readString(awsRegionKey)
 	if ok && !awsiam.IsRegion(t.value) {
-		o.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
+		m.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
 		return t, false
 	}
 	return t, ok
@@ -21,10 +21,10 @@ func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
 
 // readRDSRegion returns the region for RDS IAM tokens, or "". password is the source's `password`
 // setting.
-func (o *yamlMapping) readRDSRegion(db dburl.URL, password string) string {
-	t, ok := o.readAWSRegion()
+func (m *yamlMapping) readRDSRegion(db dburl.URL, password string) string {
+	t, ok := m.readAWSRegion()
 	if ok && (db.Password() != "" || password != "") {
-		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey,
+		m.r.reportProblem(t.at, m.path+" has both a password and "+awsRegionKey,
 			"remove the password: IAM authentication uses a generated token instead")
 	}
 	return t.value
@@ -32,14 +32,14 @@ func (o *yamlMapping) readRDSRegion(db dburl.URL, password string) string {
 
 // readKafkaIAM reads the IAM authentication settings for Amazon MSK. The caller must have set
 // c.Properties.
-func (o *yamlMapping) readKafkaIAM(c *kafka.Config) {
-	t, ok := o.readAWSRegion()
+func (m *yamlMapping) readKafkaIAM(c *kafka.Config) {
+	t, ok := m.readAWSRegion()
 	if !ok {
 		return
 	}
 
 	if err := c.UseIAM(t.value, awsiam.New(t.value).KafkaToken); err != nil {
-		o.r.reportProblem(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(),
+		m.r.reportProblem(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(),
 			"remove security.protocol and sasl.* from kafka.config")
 	}
 }

@@ -52,42 +52,42 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	}
 }
 
-func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
-	e.From = o.readText("from")
-	if t, ok := o.readString("to"); ok {
+func (m *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
+	e.From = m.readText("from")
+	if t, ok := m.readString("to"); ok {
 		e.To = t.value
 		if !vectorField.MatchString(e.To) || e.To == "kafkasync" || e.To == e.From {
-			o.reportInvalidValue("to", t, "name a new field with up to 63 letters, digits and _, such as to: embedding")
+			m.reportInvalidValue("to", t, "name a new field with up to 63 letters, digits and _, such as to: embedding")
 		}
 	}
-	if t, ok := o.readString("url"); ok {
+	if t, ok := m.readString("url"); ok {
 		e.URL = t.value
 		if !strings.HasPrefix(e.URL, "http://") && !strings.HasPrefix(e.URL, "https://") {
-			o.r.reportProblem(t.at, joinKeyPath(o.path, "url")+" must begin with http:// or https://",
+			m.r.reportProblem(t.at, joinKeyPath(m.path, "url")+" must begin with http:// or https://",
 				"write an address such as https://api.openai.com/v1")
 		}
 	}
 
-	e.Model = o.readText("model")
-	e.Revision = o.readText("revision")
-	e.APIKey = o.readText("api_key")
-	e.CA = o.readText("ca")
+	e.Model = m.readText("model")
+	e.Revision = m.readText("revision")
+	e.APIKey = m.readText("api_key")
+	e.CA = m.readText("ca")
 
-	e.Dimensions = o.readNumber("dimensions")
-	e.MaxBytes = o.readNumber("max_bytes")
-	e.BatchSize = o.readNumber("batch_size")
-	e.Concurrency = o.readNumber("concurrency")
-	e.TokensPerMinute = o.readNumber("tokens_per_minute")
-	e.TokensPerDay = o.readNumber("tokens_per_day")
+	e.Dimensions = m.readNumber("dimensions")
+	e.MaxBytes = m.readNumber("max_bytes")
+	e.BatchSize = m.readNumber("batch_size")
+	e.Concurrency = m.readNumber("concurrency")
+	e.TokensPerMinute = m.readNumber("tokens_per_minute")
+	e.TokensPerDay = m.readNumber("tokens_per_day")
 
-	e.Headers = o.readHeaders()
-	e.Request = o.readRequestFields()
-	o.readChunk(&e)
+	e.Headers = m.readHeaders()
+	e.Request = m.readRequestFields()
+	m.readChunk(&e)
 	return e
 }
 
-func (o *yamlMapping) readChunk(e *embedding.Config) {
-	c, ok := o.readSection("chunk")
+func (m *yamlMapping) readChunk(e *embedding.Config) {
+	c, ok := m.readSection("chunk")
 	if !ok {
 		return
 	}
@@ -97,41 +97,41 @@ func (o *yamlMapping) readChunk(e *embedding.Config) {
 	e.Chunk.Prefix = c.readText("prefix")
 
 	if e.MaxBytes > 0 {
-		o.r.reportProblem(c.at, o.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
+		m.r.reportProblem(c.at, m.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
 	}
 }
 
-func (o *yamlMapping) readHeaders() map[string]string {
-	f, ok := o.get("headers")
+func (m *yamlMapping) readHeaders() map[string]string {
+	f, ok := m.get("headers")
 	if !ok {
 		return nil
 	}
 
 	headers := map[string]string{}
-	entries, _ := o.r.readMappingEntries(f)
+	entries, _ := m.r.readMappingEntries(f)
 	for _, entry := range entries {
 		entry.path = f.path // after a stray comma, the key is part of a secret
 		entry.spec.kind = kindHeader
-		t, _ := o.r.readScalar(entry, true)
+		t, _ := m.r.readScalar(entry, true)
 		headers[entry.key.Value] = t.value
 		if !headerName.MatchString(entry.key.Value) || strings.ContainsFunc(t.value, unicode.IsControl) {
-			o.r.reportProblem(entry.key, f.path+" has an invalid HTTP header",
+			m.r.reportProblem(entry.key, f.path+" has an invalid HTTP header",
 				"write a name of letters, digits and -, and a value on one line")
 		}
 	}
 	return headers
 }
 
-func (o *yamlMapping) readRequestFields() map[string]any {
-	f, ok := o.get("request")
+func (m *yamlMapping) readRequestFields() map[string]any {
+	f, ok := m.get("request")
 	if !ok {
 		return nil
 	}
 
-	fields := o.r.readJSONObject(f, 0)
+	fields := m.r.readJSONObject(f, 0)
 	for _, name := range []string{"model", "input", "dimensions"} {
 		if _, set := fields[name]; set {
-			o.r.reportProblem(f.key, f.path+" cannot set the field "+name,
+			m.r.reportProblem(f.key, f.path+" cannot set the field "+name,
 				"remove the field; model, from and dimensions under embed set these fields")
 		}
 	}

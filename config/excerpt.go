@@ -40,74 +40,74 @@ func newRedactedFile(source string) *redactedFile {
 
 // unredact allows error messages to quote the given text. It does nothing unless the config file
 // has that text at this line and column, both counted from 1.
-func (v *redactedFile) unredact(line, column int, text string) {
+func (f *redactedFile) unredact(line, column int, text string) {
 	runes := []rune(text)
-	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {
+	if line < 1 || line > len(f.lines) || column < 1 || len(f.lines[line-1]) < column-1+len(runes) {
 		return
 	}
-	if !slices.Equal(v.lines[line-1][column-1:][:len(runes)], runes) {
+	if !slices.Equal(f.lines[line-1][column-1:][:len(runes)], runes) {
 		return
 	}
 
 	for i := range runes {
-		v.state[line-1][column-1+i] = shown
+		f.state[line-1][column-1+i] = shown
 	}
 }
 
 // line returns the text of a line without its indentation. Line numbers start at 1.
-func (v *redactedFile) line(number int) string {
-	if number < 1 || number > len(v.lines) {
+func (f *redactedFile) line(number int) string {
+	if number < 1 || number > len(f.lines) {
 		return ""
 	}
-	return strings.TrimLeft(string(v.lines[number-1]), " \t")
+	return strings.TrimLeft(string(f.lines[number-1]), " \t")
 }
 
-func (v *redactedFile) isPrecededByQuoteChar(tk *token.Token) bool {
-	if tk == nil || tk.Position.Line > len(v.lines) {
+func (f *redactedFile) isPrecededByQuoteChar(tk *token.Token) bool {
+	if tk == nil || tk.Position.Line > len(f.lines) {
 		return false
 	}
-	line, column := v.lines[tk.Position.Line-1], tk.Position.Column
+	line, column := f.lines[tk.Position.Line-1], tk.Position.Column
 	return column > 1 && column <= len(line) && (line[column-2] == '"' || line[column-2] == '\'')
 }
 
 // omitCommentFromExcerpts marks the YAML comment that begins at this line and column, so that error
 // messages do not quote it.
-func (v *redactedFile) omitCommentFromExcerpts(line, column int) {
-	if line < 1 || line > len(v.lines) || column < 1 || column > len(v.lines[line-1]) || v.lines[line-1][column-1] != '#' {
+func (f *redactedFile) omitCommentFromExcerpts(line, column int) {
+	if line < 1 || line > len(f.lines) || column < 1 || column > len(f.lines[line-1]) || f.lines[line-1][column-1] != '#' {
 		return
 	}
-	for i := column - 1; i < len(v.lines[line-1]); i++ {
-		v.state[line-1][i] = comment
+	for i := column - 1; i < len(f.lines[line-1]); i++ {
+		f.state[line-1][i] = comment
 	}
 }
 
 // excerptAt returns the part of the config file that an error message quotes: one preceding line
 // for context, the given line, and a caret under the given column. The context is the nearest
 // earlier line that is neither blank nor only a comment.
-func (v *redactedFile) excerptAt(line, column int) string {
-	if v == nil || line > len(v.lines) || len(v.lines[line-1]) > maxExcerpt {
+func (f *redactedFile) excerptAt(line, column int) string {
+	if f == nil || line > len(f.lines) || len(f.lines[line-1]) > maxExcerpt {
 		return ""
 	}
 
 	var out []string
-	for before := line - 1; before >= 1 && len(v.lines[before-1]) <= maxExcerpt; before-- {
-		if text, _ := v.renderLine(before, 1); text != "" {
+	for before := line - 1; before >= 1 && len(f.lines[before-1]) <= maxExcerpt; before-- {
+		if text, _ := f.renderLine(before, 1); text != "" {
 			out = append(out, fmt.Sprintf("  %4d | %s", before, text))
 			break
 		}
 	}
 
-	text, caret := v.renderLine(line, column)
+	text, caret := f.renderLine(line, column)
 	out = append(out, strings.TrimRight(fmt.Sprintf("  %4d | %s", line, text), " "), "       | "+caret+"^")
 	return strings.Join(out, "\n")
 }
 
 // renderLine returns a redacted line, and the whitespace that aligns a caret with the column. Each
 // hidden span becomes "***", so that its length is not revealed.
-func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
+func (f *redactedFile) renderLine(line, column int) (text, blanks string) {
 	var out []rune
 	caret := -1
-	runes, state := v.lines[line-1], v.state[line-1]
+	runes, state := f.lines[line-1], f.state[line-1]
 
 	for i := 0; i < len(runes); {
 		if caret < 0 && i >= column-1 {
@@ -121,7 +121,7 @@ func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 			i++
 		default:
 			out = append(out, '*', '*', '*')
-			i = v.endOfRedactedSpan(line, i)
+			i = f.endOfRedactedSpan(line, i)
 		}
 	}
 
@@ -141,8 +141,8 @@ func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 // endOfRedactedSpan returns the index just past the redacted text that begins at index i of the
 // line. Spaces between redacted words count as part of that text, so that an excerpt does not
 // reveal how many words a secret has.
-func (v *redactedFile) endOfRedactedSpan(line, i int) int {
-	runes, state := v.lines[line-1], v.state[line-1]
+func (f *redactedFile) endOfRedactedSpan(line, i int) int {
+	runes, state := f.lines[line-1], f.state[line-1]
 	end := i
 	for ; i < len(runes) && state[i] == hidden; i++ {
 		if !unicode.IsSpace(runes[i]) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-func (o *yamlMapping) readHostPort(key string) (string, bool) {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readHostPort(key string) (string, bool) {
+	t, ok := m.readString(key)
 	if !ok {
 		return "", false
 	}
@@ -18,7 +18,7 @@ func (o *yamlMapping) readHostPort(key string) (string, bool) {
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
 			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
 		}
-		o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.addressForErrorMessage()), fix)
+		m.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(m.path, key), t.addressForErrorMessage()), fix)
 		return "", false
 	}
 	return t.value, true
@@ -35,8 +35,8 @@ func hostOfAddress(s string) (host string, ok bool) {
 	return host, err == nil
 }
 
-func (o *yamlMapping) readHTTP(c *HTTP) {
-	h, ok := o.readSection("http")
+func (m *yamlMapping) readHTTP(c *HTTP) {
+	h, ok := m.readSection("http")
 	if !ok {
 		return
 	}

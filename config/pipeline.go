@@ -170,20 +170,20 @@ type Backfill struct {
 // minute, and low enough not to overload the primary, from which consumers load each row.
 const defaultBackfillRate = 20_000
 
-func (o *yamlMapping) readBackfill() Backfill {
+func (m *yamlMapping) readBackfill() Backfill {
 	b := Backfill{Mode: "all", Rate: defaultBackfillRate}
-	if t, ok := o.readString("backfill"); ok {
+	if t, ok := m.readString("backfill"); ok {
 		b.Mode = t.value
-		if modes := o.spec.child("backfill").words; !slices.Contains(modes, t.value) {
-			o.reportInvalidValue("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
+		if modes := m.spec.child("backfill").words; !slices.Contains(modes, t.value) {
+			m.reportInvalidValue("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
 		}
 	}
 
-	if t, ok := o.readString("backfill_rate"); ok {
+	if t, ok := m.readString("backfill_rate"); ok {
 		n, err := strconv.ParseInt(t.value, 10, 32)
 		b.Rate = int(n)
 		if t.value != "max" && (err != nil || n < 1) {
-			o.reportInvalidValue("backfill_rate", t, "write a number of rows per second, such as 20000, or max for no limit")
+			m.reportInvalidValue("backfill_rate", t, "write a number of rows per second, such as 20000, or max for no limit")
 		}
 	}
 	return b

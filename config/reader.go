@@ -200,29 +200,29 @@ func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 
 // get returns the field of a key, and whether the file has it. It reports a required key that is
 // missing.
-func (o *yamlMapping) get(key string) (field, bool) {
-	if fix := o.spec.child(key).missingFix; fix != "" {
-		o.requireKey(key, fix)
+func (m *yamlMapping) get(key string) (field, bool) {
+	if fix := m.spec.child(key).missingFix; fix != "" {
+		m.requireKey(key, fix)
 	}
 
-	f, ok := o.fields[key]
+	f, ok := m.fields[key]
 	return f, ok
 }
 
 // requireKey reports a key if it is missing. Readers call it for keys that only some files need.
-func (o *yamlMapping) requireKey(key, fix string) {
-	if _, ok := o.fields[key]; !ok && !o.notAMapping {
-		o.r.reportProblem(o.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(o.path), key), fix)
+func (m *yamlMapping) requireKey(key, fix string) {
+	if _, ok := m.fields[key]; !ok && !m.notAMapping {
+		m.r.reportProblem(m.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(m.path), key), fix)
 	}
 }
 
 // readSection reads the mapping under a key, and returns whether the file has the key.
-func (o *yamlMapping) readSection(key string) (*yamlMapping, bool) {
-	f, ok := o.get(key)
+func (m *yamlMapping) readSection(key string) (*yamlMapping, bool) {
+	f, ok := m.get(key)
 	if !ok {
 		return nil, false
 	}
-	return o.r.readMapping(f), true
+	return m.r.readMapping(f), true
 }
 
 // readList returns the entries of a list that must not be empty.

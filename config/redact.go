@@ -68,14 +68,14 @@ type keySubtree struct {
 	line, column, depth int
 }
 
-func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
+func (r *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 	var before *token.Token
 	for i, tk := range tokens {
 		if tk.Position == nil {
 			continue
 		}
 		if tk.Type == token.CommentType {
-			s.view.omitCommentFromExcerpts(tk.Position.Line, tk.Position.Column)
+			r.view.omitCommentFromExcerpts(tk.Position.Line, tk.Position.Column)
 			continue
 		}
 
@@ -87,109 +87,109 @@ func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 			}
 		}
 
-		s.visitToken(before, tk, after)
+		r.visitToken(before, tk, after)
 		before = tk
 	}
 }
 
-func (s *redactor) visitToken(before, tk, after *token.Token) {
-	s.trackNesting(tk)
+func (r *redactor) visitToken(before, tk, after *token.Token) {
+	r.trackNesting(tk)
 
 	switch {
 	case tk.Type == token.InvalidType:
 	case tk.Type == token.MappingKeyType: // "? key", which is not supported
-		s.hideValueAfter(tk)
+		r.hideValueAfter(tk)
 	case after != nil && after.Type == token.MappingValueType:
 		if isMappingKey(before, tk) {
-			s.visitKey(tk)
+			r.visitKey(tk)
 		} else {
-			s.hideValueAfter(tk)
+			r.hideValueAfter(tk)
 		}
-	case s.subtree != nil && s.subtree.class == classSecret && !isColonAfterSubtreeKey(s.subtree, before, tk):
+	case r.subtree != nil && r.subtree.class == classSecret && !isColonAfterSubtreeKey(r.subtree, before, tk):
 		if isEnvOrFileReference(tk.Value) {
-			s.unredactToken(tk)
+			r.unredactToken(tk)
 		}
 	case isPunctuation(tk):
-		s.unredactToken(tk)
-	case s.mayShowValue(tk) || isAnchorName(before, tk.Value):
-		s.unredactToken(tk)
+		r.unredactToken(tk)
+	case r.mayShowValue(tk) || isAnchorName(before, tk.Value):
+		r.unredactToken(tk)
 	}
 }
 
-// trackNesting updates the number of open brackets, and clears s.subtree if tk is the first token
+// trackNesting updates the number of open brackets, and clears r.subtree if tk is the first token
 // after that subtree.
-func (s *redactor) trackNesting(tk *token.Token) {
+func (r *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
-		s.depth--
+		r.depth--
 	}
-	if s.subtree != nil && s.isPastSubtree(tk) {
-		s.subtree = nil
-		s.lastKeyClass = classSecret
+	if r.subtree != nil && r.isPastSubtree(tk) {
+		r.subtree = nil
+		r.lastKeyClass = classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
-		s.depth++
+		r.depth++
 	}
 }
 
-func (s *redactor) isPastSubtree(tk *token.Token) bool {
-	if s.subtree.depth > 0 {
-		return s.depth < s.subtree.depth || tk.Type == token.CollectEntryType && s.depth == s.subtree.depth
+func (r *redactor) isPastSubtree(tk *token.Token) bool {
+	if r.subtree.depth > 0 {
+		return r.depth < r.subtree.depth || tk.Type == token.CollectEntryType && r.depth == r.subtree.depth
 	}
 
-	if s.depth > 0 || tk.Position.Line <= s.subtree.line {
+	if r.depth > 0 || tk.Position.Line <= r.subtree.line {
 		return false
 	}
 	if tk.Type == token.SequenceEntryType {
 		// a list may have the same indentation as its key
-		return tk.Position.Column < s.subtree.column
+		return tk.Position.Column < r.subtree.column
 	}
-	return tk.Position.Column <= s.subtree.column
+	return tk.Position.Column <= r.subtree.column
 }
 
-func (s *redactor) visitKey(tk *token.Token) {
-	if s.subtree != nil && s.subtree.class == classSecret {
+func (r *redactor) visitKey(tk *token.Token) {
+	if r.subtree != nil && r.subtree.class == classSecret {
 		return
 	}
 
-	s.unredactToken(tk)
-	if s.subtree != nil { // tk is a column name, even if it equals a config key
+	r.unredactToken(tk)
+	if r.subtree != nil { // tk is a column name, even if it equals a config key
 		return
 	}
 
-	s.lastKeyClass = s.view.classes.of(tk.Value)
-	if s.lastKeyClass == classSecret || s.lastKeyClass == classColumns {
-		s.subtree = &keySubtree{s.lastKeyClass, tk.Position.Line, tk.Position.Column, s.depth}
+	r.lastKeyClass = r.view.classes.of(tk.Value)
+	if r.lastKeyClass == classSecret || r.lastKeyClass == classColumns {
+		r.subtree = &keySubtree{r.lastKeyClass, tk.Position.Line, tk.Position.Column, r.depth}
 	}
 }
 
 // hideValueAfter marks the value after tk as secret, so that error messages do not quote it. It is
 // called when tk cannot be identified as a config key, so the value could be a password.
-func (s *redactor) hideValueAfter(tk *token.Token) {
-	if s.subtree == nil || s.subtree.class != classSecret {
-		s.subtree = &keySubtree{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
+func (r *redactor) hideValueAfter(tk *token.Token) {
+	if r.subtree == nil || r.subtree.class != classSecret {
+		r.subtree = &keySubtree{classSecret, tk.Position.Line, tk.Position.Column, r.depth}
 	}
 }
 
 // mayShowValue reports whether error messages may quote a scalar value.
-func (s *redactor) mayShowValue(tk *token.Token) bool {
+func (r *redactor) mayShowValue(tk *token.Token) bool {
 	switch {
 	case isEnvOrFileReference(tk.Value):
 		return true
 	case strings.Contains(tk.Value, "-----BEGIN"): // a private key pasted in place of its file name
 		return false
-	case s.subtree != nil:
-		return s.subtree.class == classColumns
-	case s.lastKeyClass == classURL:
+	case r.subtree != nil:
+		return r.subtree.class == classColumns
+	case r.lastKeyClass == classURL:
 		return urlHoldsNoSecret(tk.Value)
 	}
-	return s.lastKeyClass == classPlain && !mayHoldCredentials(tk.Value)
+	return r.lastKeyClass == classPlain && !mayHoldCredentials(tk.Value)
 }
 
 // mayHoldCredentials reports whether text may be an address that includes a password, such as
 // sasl_ssl://USER:PASSWORD@HOST:PORT in place of HOST:PORT.
 func mayHoldCredentials(text string) bool { return strings.Contains(text, "@") }
 
-func (s *redactor) unredactToken(tk *token.Token) {
+func (r *redactor) unredactToken(tk *token.Token) {
 	text := tk.Value
 	switch tk.Type {
 	case token.DoubleQuoteType:
@@ -198,7 +198,7 @@ func (s *redactor) unredactToken(tk *token.Token) {
 		text = "'" + text + "'"
 	default:
 	}
-	s.view.unredact(tk.Position.Line, tk.Position.Column, text)
+	r.view.unredact(tk.Position.Line, tk.Position.Column, text)
 }
 
 // isMappingKey reports whether tk, which is followed by a colon, is a YAML key rather than part of
@@ -253,8 +253,8 @@ var plainLine = regexp.MustCompile(`^((?:- )*)([a-z_]+):( [^{}"'#&*!|>%@\x60]*)?
 // YAML. It allows only simple "key: value" lines of non-secret settings, and the names of known
 // keys. It does not use the YAML tokens, because one misplaced quote can make a secret look like a
 // key, or a key look like part of a string.
-func (v *redactedFile) unredactPlainKeyValueLines() {
-	for i, line := range v.lines {
+func (f *redactedFile) unredactPlainKeyValueLines() {
+	for i, line := range f.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		indent := len(line) - len([]rune(text))
 		text, _, _ = strings.Cut(text, " #")
@@ -263,14 +263,14 @@ func (v *redactedFile) unredactPlainKeyValueLines() {
 		m := plainLine.FindStringSubmatch(text)
 		switch {
 		case strings.HasPrefix(text, "#"):
-			v.omitCommentFromExcerpts(i+1, indent+1)
-		case m != nil && v.classes.of(m[2]) == classPlain && !strings.Contains(m[3], ": "):
-			v.unredact(i+1, indent+1, text)
+			f.omitCommentFromExcerpts(i+1, indent+1)
+		case m != nil && f.classes.of(m[2]) == classPlain && !strings.Contains(m[3], ": "):
+			f.unredact(i+1, indent+1, text)
 		default:
 			key, _, _ := strings.Cut(strings.TrimLeft(text, "- "), ":")
-			if v.classes.isKnown(key) {
+			if f.classes.isKnown(key) {
 				at := strings.Index(text, key)
-				v.unredact(i+1, indent+1, text[:at]+key+":")
+				f.unredact(i+1, indent+1, text[:at]+key+":")
 			}
 		}
 	}
@@ -288,15 +288,15 @@ var (
 // tryUnredactAsPropertiesFile reports whether the file's text looks like a Java .properties
 // file. If so, it allows error messages to quote the names of Kafka's connection and authentication
 // settings, such as sasl.mechanism. The values stay hidden.
-func (v *redactedFile) tryUnredactAsPropertiesFile(text string) bool {
+func (f *redactedFile) tryUnredactAsPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}
 
-	for i, line := range v.lines {
+	for i, line := range f.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		if properties.MatchString(text) {
-			v.unredact(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
+			f.unredact(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
 		}
 	}
 	return true

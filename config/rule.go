@@ -102,8 +102,8 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	return one
 }
 
-func (o *yamlMapping) readNoticePolicy() source.NoticePolicy {
-	switch o.readEnum("notices") {
+func (m *yamlMapping) readNoticePolicy() source.NoticePolicy {
+	switch m.readEnum("notices") {
 	case "resend":
 		return source.ResendOnNotice
 	case "off":
@@ -115,10 +115,10 @@ func (o *yamlMapping) readNoticePolicy() source.NoticePolicy {
 
 // rejectKeys reports each of the keys that the mapping has. when says under which condition they
 // have no effect.
-func (o *yamlMapping) rejectKeys(keys []string, when, fix string) {
+func (m *yamlMapping) rejectKeys(keys []string, when, fix string) {
 	for _, key := range keys {
-		if f, ok := o.get(key); ok {
-			o.r.reportProblem(f.key, f.path+" has no effect "+when, fix)
+		if f, ok := m.get(key); ok {
+			m.r.reportProblem(f.key, f.path+" has no effect "+when, fix)
 		}
 	}
 }

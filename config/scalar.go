@@ -32,27 +32,27 @@ type scalarValue struct {
 
 // addressForErrorMessage returns the address as written in the config file, or a mask if the
 // address may contain credentials.
-func (t scalarValue) addressForErrorMessage() string {
-	if mayHoldCredentials(t.quoted) {
+func (v scalarValue) addressForErrorMessage() string {
+	if mayHoldCredentials(v.quoted) {
 		return `"***"`
 	}
-	return t.quoted
+	return v.quoted
 }
 
 // readString reads a key's value as text. It returns false if the key is missing or invalid.
-func (o *yamlMapping) readString(key string) (scalarValue, bool) {
-	f, ok := o.get(key)
+func (m *yamlMapping) readString(key string) (scalarValue, bool) {
+	f, ok := m.get(key)
 	if !ok {
 		return scalarValue{}, false
 	}
 
-	class := o.r.redacted.classes.of(key)
-	return o.r.readScalar(f, class == classSecret || class == classURL)
+	class := m.r.redacted.classes.of(key)
+	return m.r.readScalar(f, class == classSecret || class == classURL)
 }
 
 // readText returns a key's value, or "" if the key is missing or invalid.
-func (o *yamlMapping) readText(key string) string {
-	t, _ := o.readString(key)
+func (m *yamlMapping) readText(key string) string {
+	t, _ := m.readString(key)
 	return t.value
 }
 
@@ -141,32 +141,32 @@ func (r *reader) textOfNode(f field, node ast.Node) (string, bool) {
 
 // readNumber reads an integer, and checks it against the key's range. It returns 0 if the key is
 // missing, or its value is no such number.
-func (o *yamlMapping) readNumber(key string) int {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readNumber(key string) int {
+	t, ok := m.readString(key)
 	if !ok {
 		return 0
 	}
 
-	spec := o.spec.child(key)
+	spec := m.spec.child(key)
 	n, err := strconv.ParseInt(t.value, 10, 32)
 	if err != nil || n == 0 || int(n) < min(spec.least, 1) {
 		want := "write a whole number of at least 1"
 		if spec.least < 0 {
 			want += ", or -1 for the broker's default"
 		}
-		o.reportInvalidValue(key, t, want)
+		m.reportInvalidValue(key, t, want)
 		return 0
 	}
 
 	if spec.most > 0 && (int(n) < spec.least || int(n) > spec.most) {
-		o.reportInvalidValue(key, t, fmt.Sprintf("write a whole number from %d to %d", spec.least, spec.most))
+		m.reportInvalidValue(key, t, fmt.Sprintf("write a whole number from %d to %d", spec.least, spec.most))
 	}
 	return int(n)
 }
 
 // readBool reads true or false.
-func (o *yamlMapping) readBool(key string) (value, ok bool) {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readBool(key string) (value, ok bool) {
+	t, ok := m.readString(key)
 	if !ok {
 		return false, false
 	}
@@ -177,30 +177,30 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	case "false", "no", "off":
 		return false, true
 	}
-	o.reportInvalidValue(key, t, "write true or false")
+	m.reportInvalidValue(key, t, "write true or false")
 	return false, false
 }
 
 // readEnum reads a value that must be one of the key's words. It returns "" if the key is missing
 // or invalid.
-func (o *yamlMapping) readEnum(key string) string {
-	words := o.spec.child(key).words
-	t, ok := o.readString(key)
+func (m *yamlMapping) readEnum(key string) string {
+	words := m.spec.child(key).words
+	t, ok := m.readString(key)
 	word := strings.ToLower(t.value)
 	if !ok || slices.Contains(words, word) {
 		return word
 	}
 
 	last := len(words) - 1
-	o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
+	m.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
 	return ""
 }
 
 // readDuration reads a duration, which must be a whole number of milliseconds in the range
 // [shortest, longest]. It returns false if the key is missing or invalid. If shortest is at least a
 // second, 0 is accepted too, and turns the setting off.
-func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
+	t, ok := m.readString(key)
 	if !ok {
 		return 0, false
 	}
@@ -208,14 +208,14 @@ func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, 
 	d, ok := parseDuration(t.value)
 	off := d == 0 && shortest >= time.Second
 	if !ok || !off && (d < shortest || d > longest) || d%time.Millisecond != 0 {
-		o.reportInvalidValue(key, t, fix)
+		m.reportInvalidValue(key, t, fix)
 		return 0, false
 	}
 	return d, true
 }
 
-func (o *yamlMapping) reportInvalidValue(key string, t scalarValue, fix string) {
-	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
+func (m *yamlMapping) reportInvalidValue(key string, t scalarValue, fix string) {
+	m.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(m.path, key), t.quoted), fix)
 }
 
 // parseDuration is like time.ParseDuration, but also accepts a leading number of days, as in 1d12h,

@@ -37,15 +37,15 @@ func parseSourceURL(s, kind string) (dburl.URL, error) {
 }
 
 // readSourceURL reads and translates the URL under key. ok is false if it is missing or invalid.
-func (o *yamlMapping) readSourceURL(key, kind string) (db dburl.URL, ok bool) {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readSourceURL(key, kind string) (db dburl.URL, ok bool) {
+	t, ok := m.readString(key)
 	if !ok {
 		return db, false
 	}
 
 	db, err := parseSourceURL(t.value, kind)
 	if err != nil {
-		o.r.reportProblem(t.at, "the URL "+err.Error(), cmp.Or(map[string]string{dburl.Postgres: postgresURLHint}[kind], mysqlURLHint))
+		m.r.reportProblem(t.at, "the URL "+err.Error(), cmp.Or(map[string]string{dburl.Postgres: postgresURLHint}[kind], mysqlURLHint))
 	}
 	return db, err == nil
 }
@@ -102,10 +102,10 @@ func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 
 // readPassword reads a source's `password` setting. It reports an error if the URL has a password
 // too.
-func (o *yamlMapping) readPassword(db dburl.URL) string {
-	t, ok := o.readString("password")
+func (m *yamlMapping) readPassword(db dburl.URL) string {
+	t, ok := m.readString("password")
 	if ok && db.Password() != "" {
-		o.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
+		m.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
 	}
 	return t.secret
 }
@@ -137,8 +137,8 @@ func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedRepl
 }
 
 // readServerID reads the MySQL server id of the first node. The other nodes use the following ids.
-func (o *yamlMapping) readServerID(id *uint32, nodes int) {
-	t, ok := o.readString("server_id")
+func (m *yamlMapping) readServerID(id *uint32, nodes int) {
+	t, ok := m.readString("server_id")
 	if !ok {
 		return
 	}
@@ -146,7 +146,7 @@ func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 	maxID := uint64(math.MaxUint32 - nodes + 1)
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > maxID {
-		o.reportInvalidValue("server_id", t,
+		m.reportInvalidValue("server_id", t,
 			fmt.Sprintf("omit server_id, or write a whole number from 1 to %d that no other server or replica uses; "+
 				"the nodes use consecutive ids, starting at that number", maxID))
 		return

@@ -204,24 +204,24 @@ func (r *reader) readDocumentColumn(s *yamlMapping, one *Store) {
 	one.Document = t.value
 }
 
-func (o *yamlMapping) readShare(key string) float64 {
-	t, ok := o.readString(key)
+func (m *yamlMapping) readShare(key string) float64 {
+	t, ok := m.readString(key)
 	share := parsePercentage(t.value)
 	if ok && share == 0 {
-		o.reportInvalidValue(key, t, "write a percentage from 0.1% to 100%, such as 5%")
+		m.reportInvalidValue(key, t, "write a percentage from 0.1% to 100%, such as 5%")
 	}
 	return share
 }
 
-func (o *yamlMapping) readBackgroundShare() float64 {
-	t, ok := o.readString("background_share")
+func (m *yamlMapping) readBackgroundShare() float64 {
+	t, ok := m.readString("background_share")
 	if !ok {
 		return 0.01
 	}
 
 	share := parsePercentage(t.value)
 	if share == 0 && t.value != "off" {
-		o.reportInvalidValue("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
+		m.reportInvalidValue("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
 	}
 	return share
 }

@@ -12,11 +12,11 @@ import (
 
 // quotedTopic returns the topic name for an error message. ${NAME} references stay unexpanded,
 // because their values may be secrets.
-func (one parsedRule) quotedTopic() string {
-	if one.topic.at != nil {
-		return one.topic.quoted
+func (r parsedRule) quotedTopic() string {
+	if r.topic.at != nil {
+		return r.topic.quoted
 	}
-	if topic, known := one.exampleTopic(); known && one.match.plain && one.pipeline.plain {
+	if topic, known := r.exampleTopic(); known && r.match.plain && r.pipeline.plain {
 		return fmt.Sprintf("%q", topic)
 	}
 	return `"{table}"`
@@ -24,12 +24,12 @@ func (one parsedRule) quotedTopic() string {
 
 // exampleTopic returns a topic name that the rule may produce, and whether the config file alone
 // determines that name.
-func (one parsedRule) exampleTopic() (topic string, known bool) {
-	if one.badMatch {
-		one.rule.Match = "*.*"
+func (r parsedRule) exampleTopic() (topic string, known bool) {
+	if r.badMatch {
+		r.rule.Match = "*.*"
 	}
-	topic, known = one.rule.ExampleTopic(one.pipeline.value)
-	return topic, known && !one.badMatch
+	topic, known = r.rule.ExampleTopic(r.pipeline.value)
+	return topic, known && !r.badMatch
 }
 
 // checkTopicName reports a topic that cannot exist in Kafka.

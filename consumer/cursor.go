@@ -40,36 +40,36 @@ type backlog struct {
 	buffer []kafkasync.Message
 }
 
-func (l *backlog) Lag() int64 {
-	l.p.mu.Lock() // the client is closed only after its partitions
-	defer l.p.mu.Unlock()
+func (b *backlog) Lag() int64 {
+	b.p.mu.Lock() // the client is closed only after its partitions
+	defer b.p.mu.Unlock()
 
-	if !l.p.isReadableLocked() || len(l.b.undecodable) > 0 {
+	if !b.p.isReadableLocked() || len(b.b.undecodable) > 0 {
 		return 0
 	}
-	return max(0, l.client.FetchedEndOffset(l.p.Topic, l.p.Number)-l.b.next)
+	return max(0, b.client.FetchedEndOffset(b.p.Topic, b.p.Number)-b.b.next)
 }
 
-func (l *backlog) Next() []kafkasync.Message {
-	l.p.mu.Lock()
-	defer l.p.mu.Unlock()
+func (b *backlog) Next() []kafkasync.Message {
+	b.p.mu.Lock()
+	defer b.p.mu.Unlock()
 
-	if !l.p.isReadableLocked() || len(l.b.undecodable) > 0 {
+	if !b.p.isReadableLocked() || len(b.b.undecodable) > 0 {
 		return nil
 	}
 
-	more := batch{pending: l.buffer[:0]}
-	end := l.p.readLocked(&more)
-	l.b.next = max(l.b.next, more.next, end)
-	l.b.undecodable = more.undecodable
-	l.buffer = more.pending
+	more := batch{pending: b.buffer[:0]}
+	end := b.p.readLocked(&more)
+	b.b.next = max(b.b.next, more.next, end)
+	b.b.undecodable = more.undecodable
+	b.buffer = more.pending
 	return more.pending
 }
 
-func (l *backlog) MarkDone(offset int64) {
-	if len(l.b.undecodable) > 0 {
-		offset = min(offset, l.b.undecodable[0].message.Offset)
+func (b *backlog) MarkDone(offset int64) {
+	if len(b.b.undecodable) > 0 {
+		offset = min(offset, b.b.undecodable[0].message.Offset)
 	}
-	l.p.markDone(offset)
-	l.p.handlerStartedAt.Store(new(time.Now())) // a handler that advances is not stuck
+	b.p.markDone(offset)
+	b.p.handlerStartedAt.Store(new(time.Now())) // a handler that advances is not stuck
 }

@@ -50,9 +50,9 @@ func row(id string) func(*kafkasync.Message) bool {
 }
 
 // readDeadLetters returns the records of a dead-letter topic.
-func (s *kafkaFixture) readDeadLetters(t testing.TB, topic string, n int) []*kgo.Record {
+func (f *kafkaFixture) readDeadLetters(t testing.TB, topic string, n int) []*kgo.Record {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumeTopics(topic),
+	client, err := kgo.NewClient(kgo.SeedBrokers(f.brokers), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		t.Fatal(err)

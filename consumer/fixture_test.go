@@ -55,38 +55,38 @@ func newKfakeFixture(t testing.TB, partitions int) (*kafkaFixture, *kfake.Cluste
 }
 
 // connect opens a new producer, which fetches the topic's metadata again.
-func (s *kafkaFixture) connect(t testing.TB) {
+func (f *kafkaFixture) connect(t testing.TB) {
 	t.Helper()
 	var err error
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	f.client, err = kgo.NewClient(kgo.SeedBrokers(f.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.client.Close)
+	t.Cleanup(f.client.Close)
 }
 
-func (s *kafkaFixture) create(t testing.TB, topic string, partitions int) {
+func (f *kafkaFixture) create(t testing.TB, topic string, partitions int) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	one := kmsg.NewCreateTopicsRequestTopic()
 	one.Topic, one.NumPartitions, one.ReplicationFactor = topic, int32(partitions), 1
 	req.Topics = append(req.Topics, one)
 
-	resp := request[*kmsg.CreateTopicsResponse](t, s, req)
+	resp := request[*kmsg.CreateTopicsResponse](t, f, req)
 	if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		t.Fatalf("creating topic %s: %v", topic, err)
 	}
 
-	s.awaitPartitions(t, topic, partitions)
+	f.awaitPartitions(t, topic, partitions)
 }
 
 // awaitPartitions waits until the broker reports new partitions. Kafka acknowledges their creation
 // before the metadata has propagated.
-func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions int) {
+func (f *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions int) {
 	t.Helper()
 	eventually(t, "the partitions exist", func() bool {
-		found := s.lookUp(t, topic)
+		found := f.lookUp(t, topic)
 		return found.ErrorCode == 0 && len(found.Partitions) == partitions &&
 			!slices.ContainsFunc(found.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
 				return p.ErrorCode != 0
@@ -94,13 +94,13 @@ func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions in
 	})
 }
 
-func (s *kafkaFixture) lookUp(t testing.TB, topic string) kmsg.MetadataResponseTopic {
+func (f *kafkaFixture) lookUp(t testing.TB, topic string) kmsg.MetadataResponseTopic {
 	t.Helper()
 	meta := kmsg.NewPtrMetadataRequest()
 	asked := kmsg.NewMetadataRequestTopic()
 	asked.Topic = &topic
 	meta.Topics = append(meta.Topics, asked)
-	return request[*kmsg.MetadataResponse](t, s, meta).Topics[0]
+	return request[*kmsg.MetadataResponse](t, f, meta).Topics[0]
 }
 
 // request sends a request to Kafka and returns the response.
@@ -122,34 +122,34 @@ func request[R kmsg.Response](t testing.TB, s *kafkaFixture, req kmsg.Request) R
 }
 
 // change returns the message of a change of a row.
-func (s *kafkaFixture) change(id int) kafkasync.Message {
-	s.seq++
+func (f *kafkaFixture) change(id int) kafkasync.Message {
+	f.seq++
 	return kafkasync.Message{
-		Topic: s.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id), Op: kafkasync.Updated,
+		Topic: f.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id), Op: kafkasync.Updated,
 		Pipeline:  "shop",
 		Table:     "public.products",
-		Seq:       s.seq,
+		Seq:       f.seq,
 		Committed: time.Now().Truncate(time.Millisecond).UTC(),
 		Pos:       "0/16B3748",
 	}
 }
 
 // publish writes one change for each of n rows, starting at row first, to a partition.
-func (s *kafkaFixture) publish(t testing.TB, partition int32, first, n int) {
+func (f *kafkaFixture) publish(t testing.TB, partition int32, first, n int) {
 	t.Helper()
 	var all []kafkasync.Message
 	for id := first; id < first+n; id++ {
-		all = append(all, s.change(id))
+		all = append(all, f.change(id))
 	}
-	s.put(t, partition, all...)
+	f.put(t, partition, all...)
 }
 
 // put writes messages to a partition.
-func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Message) {
+func (f *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Message) {
 	t.Helper()
 	var records []*kgo.Record
 	for i := range all {
-		r := &kgo.Record{Topic: s.topic, Partition: partition, Key: all[i].Key, Value: all[i].Value}
+		r := &kgo.Record{Topic: f.topic, Partition: partition, Key: all[i].Key, Value: all[i].Value}
 		headers, _ := all[i].AppendHeaders(nil, nil)
 		for _, h := range headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
@@ -157,26 +157,26 @@ func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Messa
 		records = append(records, r)
 	}
 
-	s.produce(t, records...)
+	f.produce(t, records...)
 }
 
 // produce writes records as they are, without kafkasync's headers.
-func (s *kafkaFixture) produce(t testing.TB, records ...*kgo.Record) {
+func (f *kafkaFixture) produce(t testing.TB, records ...*kgo.Record) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := s.client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+	if err := f.client.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		t.Fatalf("publishing: %v", err)
 	}
 }
 
 // config returns the configuration that each test varies. Its session outlasts a stall of a busy
 // machine.
-func (s *kafkaFixture) config() consumer.Config {
+func (f *kafkaFixture) config() consumer.Config {
 	return consumer.Config{
-		Brokers:  []string{s.brokers},
-		Topics:   []string{s.topic},
-		Name:     s.topic,
+		Brokers:  []string{f.brokers},
+		Topics:   []string{f.topic},
+		Name:     f.topic,
 		RetryMin: 10 * time.Millisecond,
 		RetryMax: 100 * time.Millisecond,
 		Kafka:    map[string]string{"session.timeout.ms": "30000", "heartbeat.interval.ms": "200"},
@@ -184,8 +184,8 @@ func (s *kafkaFixture) config() consumer.Config {
 }
 
 // shortSessionConfig is config with the shortest session timeout that the brokers allow.
-func (s *kafkaFixture) shortSessionConfig() consumer.Config {
-	cfg := s.config()
+func (f *kafkaFixture) shortSessionConfig() consumer.Config {
+	cfg := f.config()
 	cfg.Kafka["session.timeout.ms"] = "6000"
 	return cfg
 }
@@ -248,20 +248,20 @@ func (r *running) wait(t testing.TB) error {
 }
 
 // committed returns the group's committed offset of each partition, or -1.
-func (s *kafkaFixture) committed(t testing.TB, partitions int) []int64 {
+func (f *kafkaFixture) committed(t testing.TB, partitions int) []int64 {
 	t.Helper()
-	return s.committedOf(t, s.topic, partitions)
+	return f.committedOf(t, f.topic, partitions)
 }
 
-func (s *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) []int64 {
+func (f *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) []int64 {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group = s.topic
+	req.Group = f.topic
 	one := kmsg.NewOffsetFetchRequestTopic()
 	one.Topic = topic
 
 	group := kmsg.NewOffsetFetchRequestGroup()
-	group.Group = s.topic
+	group.Group = f.topic
 	asked := kmsg.NewOffsetFetchRequestGroupTopic()
 	asked.Topic = topic
 
@@ -273,7 +273,7 @@ func (s *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) [
 	group.Topics = append(group.Topics, asked)
 	req.Groups = append(req.Groups, group)
 
-	resp := request[*kmsg.OffsetFetchResponse](t, s, req)
+	resp := request[*kmsg.OffsetFetchResponse](t, f, req)
 
 	found := slices.Repeat([]int64{-1}, partitions)
 	for _, g := range resp.Groups {
@@ -298,17 +298,17 @@ type syncBuffer struct {
 	b  []byte
 }
 
-func (w *syncBuffer) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.b = append(w.b, b...)
+func (s *syncBuffer) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.b = append(s.b, b...)
 	return len(b), nil
 }
 
-func (w *syncBuffer) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return string(w.b)
+func (s *syncBuffer) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return string(s.b)
 }
 
 // recorder is a handler that records its messages.

@@ -271,7 +271,7 @@ func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 }
 
 // startProcess starts a process that runs runProcess. It ends with the test.
-func (s *kafkaFixture) startProcess(t testing.TB, what spec) *exec.Cmd {
+func (f *kafkaFixture) startProcess(t testing.TB, what spec) *exec.Cmd {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {

@@ -156,4 +156,4 @@ func (m *groupMember) isGapAlreadyHandled(ctx context.Context, f *group.Partitio
 // deadline.
 type onGapError struct{ error }
 
-func (r *onGapError) Unwrap() error { return r.error }
+func (e *onGapError) Unwrap() error { return e.error }

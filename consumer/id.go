@@ -253,21 +253,21 @@ func jsonPayload(value []byte) []byte {
 	return nil
 }
 
-func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) error {
+func (d *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) error {
 	columns, err := parseColumns(payload)
 	if err != nil {
 		return fmt.Errorf("the payload %.200q is not a JSON object: %w", payload, err)
 	}
 
-	if len(p.fields) == 0 {
+	if len(d.fields) == 0 {
 		return decodeSingleColumn(into, columns, key, payload)
 	}
 
-	for _, f := range p.fields {
+	for _, f := range d.fields {
 		i := slices.IndexFunc(columns, func(c column) bool { return c.name == f.column })
 		if i < 0 {
 			return fmt.Errorf("the payload %.200q has no column %s, which the id type %s needs: "+
-				"name the column in the field's json tag, or add the column to the table rule's payload setting", payload, f.column, p.of)
+				"name the column in the field's json tag, or add the column to the table rule's payload setting", payload, f.column, d.of)
 		}
 
 		if err := decodeColumn(into.Field(f.at), columns[i]); err != nil {
@@ -302,20 +302,20 @@ func decodeSingleColumn(into reflect.Value, columns []column, key, payload []byt
 }
 
 // decodeFromKey reads the id of a message that has no JSON payload.
-func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
-	if len(p.fields) == 0 {
+func (d *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
+	if len(d.fields) == 0 {
 		return decodeSingleColumnKey(into, "of the key", key)
 	}
-	if len(p.fields) == 1 {
-		return decodeSingleColumnKey(into.Field(p.fields[0].at), p.fields[0].column, key)
+	if len(d.fields) == 1 {
+		return decodeSingleColumnKey(into.Field(d.fields[0].at), d.fields[0].column, key)
 	}
 
 	var parts []json.RawMessage
-	if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(p.fields) {
-		return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", p.of, len(p.fields), key)
+	if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(d.fields) {
+		return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", d.of, len(d.fields), key)
 	}
 
-	for i, f := range p.fields {
+	for i, f := range d.fields {
 		if err := decodeColumn(into.Field(f.at), column{f.column, parts[i]}); err != nil {
 			return err
 		}

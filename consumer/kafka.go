@@ -122,7 +122,7 @@ func (c Config) badPropertiesFault(err error) error {
 // configError wraps librdkafka's error for properties that it rejects.
 type configError struct{ error }
 
-func (u *configError) Unwrap() error { return u.error }
+func (e *configError) Unwrap() error { return e.error }
 
 // consumerSettings returns the librdkafka properties for a consumer of this many partitions.
 func (c Config) consumerSettings(partitions int) group.Settings {

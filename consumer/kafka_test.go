@@ -192,26 +192,26 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	}
 }
 
-func (s *kafkaFixture) describe(t testing.TB) kmsg.DescribeGroupsResponseGroup {
+func (f *kafkaFixture) describe(t testing.TB) kmsg.DescribeGroupsResponseGroup {
 	t.Helper()
 	req := kmsg.NewPtrDescribeGroupsRequest()
-	req.Groups = []string{s.topic}
-	return request[*kmsg.DescribeGroupsResponse](t, s, req).Groups[0]
+	req.Groups = []string{f.topic}
+	return request[*kmsg.DescribeGroupsResponse](t, f, req).Groups[0]
 }
 
-func (s *kafkaFixture) groupState(t testing.TB) string { return s.describe(t).State }
+func (f *kafkaFixture) groupState(t testing.TB) string { return f.describe(t).State }
 
 // expelMembers removes all members from the group, as if their sessions had ended.
-func (s *kafkaFixture) expelMembers(t testing.TB) {
+func (f *kafkaFixture) expelMembers(t testing.TB) {
 	t.Helper()
 	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Group = s.topic
-	for _, m := range s.describe(t).Members {
+	req.Group = f.topic
+	for _, m := range f.describe(t).Members {
 		one := kmsg.NewLeaveGroupRequestMember()
 		one.MemberID, one.InstanceID = m.MemberID, m.InstanceID
 		req.Members = append(req.Members, one)
 	}
-	request[*kmsg.LeaveGroupResponse](t, s, req)
+	request[*kmsg.LeaveGroupResponse](t, f, req)
 }
 
 // The partition is lost to another member while its batch is being handled.
@@ -280,13 +280,13 @@ func TestStaticMember_RestartsWithoutRebalance(t *testing.T) {
 
 // generation returns the group's generation. Kafka does not report it, so generation sends
 // heartbeats in a member's name until one is accepted.
-func (s *kafkaFixture) generation(t testing.TB) int32 {
+func (f *kafkaFixture) generation(t testing.TB) int32 {
 	t.Helper()
-	for _, m := range s.describe(t).Members {
+	for _, m := range f.describe(t).Members {
 		for generation := int32(1); generation < 100; generation++ {
 			req := kmsg.NewPtrHeartbeatRequest()
-			req.Group, req.Generation, req.MemberID, req.InstanceID = s.topic, generation, m.MemberID, m.InstanceID
-			if request[*kmsg.HeartbeatResponse](t, s, req).ErrorCode == 0 {
+			req.Group, req.Generation, req.MemberID, req.InstanceID = f.topic, generation, m.MemberID, m.InstanceID
+			if request[*kmsg.HeartbeatResponse](t, f, req).ErrorCode == 0 {
 				return generation
 			}
 		}

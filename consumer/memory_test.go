@@ -70,16 +70,16 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 // publishCopies writes the changes of the same rows to each partition, several times. It encodes
 // and compresses them once, and then repeats the record batches, because encoding is slow under the
 // race detector.
-func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, partitions int32, rows, copies int) {
+func (f *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, partitions int32, rows, copies int) {
 	t.Helper()
 	var err error
 	// An idempotent producer numbers its batches, and the broker would drop the copies.
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	f.client, err = kgo.NewClient(kgo.SeedBrokers(f.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DisableIdempotentWrite())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.client.Close)
+	t.Cleanup(f.client.Close)
 
 	produced := make(chan []byte, rows)
 	cluster.ControlKey(kmsg.Produce.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
@@ -89,22 +89,22 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 		}
 		return nil, nil, false
 	})
-	s.publish(t, 0, 0, rows)
+	f.publish(t, 0, 0, rows)
 	batches := make([][]byte, len(produced))
 	for i := range batches {
 		batches[i] = <-produced
 	}
 
-	id := s.lookUp(t, s.topic).TopicID
+	id := f.lookUp(t, f.topic).TopicID
 	for round := int32(1); round < partitions*int32(copies); round++ {
 		for _, batch := range batches {
 			req := kmsg.NewPtrProduceRequest()
 			req.Topics = []kmsg.ProduceRequestTopic{{
-				Topic:      s.topic,
+				Topic:      f.topic,
 				TopicID:    id,
 				Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: round % partitions, Records: batch}},
 			}}
-			produced := request[*kmsg.ProduceResponse](t, s, req)
+			produced := request[*kmsg.ProduceResponse](t, f, req)
 			if err := kerr.ErrorForCode(produced.Topics[0].Partitions[0].ErrorCode); err != nil {
 				t.Fatalf("repeating a record batch: %v", err)
 			}

@@ -18,9 +18,9 @@ import (
 )
 
 // anotherTopic returns a fixture for a new topic of the same cluster.
-func (s *kafkaFixture) anotherTopic(t *testing.T, suffix any) *kafkaFixture {
+func (f *kafkaFixture) anotherTopic(t *testing.T, suffix any) *kafkaFixture {
 	t.Helper()
-	other := &kafkaFixture{brokers: s.brokers, client: s.client, topic: fmt.Sprint(s.topic, "-", suffix)}
+	other := &kafkaFixture{brokers: f.brokers, client: f.client, topic: fmt.Sprint(f.topic, "-", suffix)}
 	other.create(t, other.topic, 1)
 	return other
 }

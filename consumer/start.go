@@ -25,7 +25,7 @@ type offsetCommitMetadata struct {
 	from  int64  // the group's start time in Unix milliseconds; 0 means earliest
 }
 
-func (n offsetCommitMetadata) String() string { return group.FormatMetadata(n.id, n.count, n.from) }
+func (m offsetCommitMetadata) String() string { return group.FormatMetadata(m.id, m.count, m.from) }
 
 // parseCommitMeta parses the output of offsetCommitMetadata.String. It returns false for any other
 // text.

@@ -116,16 +116,16 @@ func TestStart_ReadsAddedPartitionFromBeginning(t *testing.T) {
 }
 
 // deleteBefore deletes the records before an offset.
-func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64) {
+func (f *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64) {
 	t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 10_000
 	one := kmsg.NewDeleteRecordsRequestTopic()
 	p := kmsg.NewDeleteRecordsRequestTopicPartition()
-	one.Topic, p.Partition, p.Offset = s.topic, partition, offset
+	one.Topic, p.Partition, p.Offset = f.topic, partition, offset
 	one.Partitions = append(one.Partitions, p)
 	req.Topics = append(req.Topics, one)
-	resp := request[*kmsg.DeleteRecordsResponse](t, s, req)
+	resp := request[*kmsg.DeleteRecordsResponse](t, f, req)
 	if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err != nil {
 		t.Fatal(err)
 	}
@@ -278,43 +278,43 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 }
 
 // deleteTopic deletes the topic, which has one partition.
-func (s *kafkaFixture) deleteTopic(t testing.TB) {
+func (f *kafkaFixture) deleteTopic(t testing.TB) {
 	t.Helper()
 	del := kmsg.NewPtrDeleteTopicsRequest()
 	del.TimeoutMillis = 10_000
-	del.TopicNames = []string{s.topic}
+	del.TopicNames = []string{f.topic}
 	one := kmsg.NewDeleteTopicsRequestTopic()
-	one.Topic = &s.topic
+	one.Topic = &f.topic
 	del.Topics = append(del.Topics, one)
-	request[*kmsg.DeleteTopicsResponse](t, s, del)
+	request[*kmsg.DeleteTopicsResponse](t, f, del)
 	eventually(t, "the topic is gone", func() bool {
-		return s.lookUp(t, s.topic).ErrorCode == kerr.UnknownTopicOrPartition.Code && s.committed(t, 1)[0] < 0
+		return f.lookUp(t, f.topic).ErrorCode == kerr.UnknownTopicOrPartition.Code && f.committed(t, 1)[0] < 0
 	})
 }
 
 // committedMetadata returns the metadata committed with the offset of partition 0.
-func (s *kafkaFixture) committedMetadata(t testing.TB) string {
+func (f *kafkaFixture) committedMetadata(t testing.TB) string {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group = s.topic
+	req.Group = f.topic
 	group := kmsg.NewOffsetFetchRequestGroup()
-	group.Group = s.topic
+	group.Group = f.topic
 	req.Groups = append(req.Groups, group)
-	resp := request[*kmsg.OffsetFetchResponse](t, s, req)
+	resp := request[*kmsg.OffsetFetchResponse](t, f, req)
 	return *resp.Groups[0].Topics[0].Partitions[0].Metadata
 }
 
 // commit stores an offset of partition 0 as another tool does.
-func (s *kafkaFixture) commit(t testing.TB, offset int64, note string) {
+func (f *kafkaFixture) commit(t testing.TB, offset int64, note string) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.Generation = s.topic, -1
+	req.Group, req.Generation = f.topic, -1
 	one := kmsg.NewOffsetCommitRequestTopic()
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
-	one.Topic, one.TopicID, p.Partition, p.Offset, p.Metadata = s.topic, s.lookUp(t, s.topic).TopicID, 0, offset, &note
+	one.Topic, one.TopicID, p.Partition, p.Offset, p.Metadata = f.topic, f.lookUp(t, f.topic).TopicID, 0, offset, &note
 	one.Partitions = append(one.Partitions, p)
 	req.Topics = append(req.Topics, one)
-	resp := request[*kmsg.OffsetCommitResponse](t, s, req)
+	resp := request[*kmsg.OffsetCommitResponse](t, f, req)
 	if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err != nil {
 		t.Fatal(err)
 	}

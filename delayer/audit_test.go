@@ -35,10 +35,10 @@ type audit struct {
 }
 
 // audit compares the delay messages in the topics with those that must be there now.
-func (w *simulation) audit() *audit {
-	w.t.Helper()
+func (s *simulation) audit() *audit {
+	s.t.Helper()
 	a := &audit{}
-	w.InspectTopics(func(topics map[string]*grouptest.Topic) {
+	s.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		for _, name := range slices.Sorted(maps.Keys(topics)) {
 			for number, p := range topics[name].Partitions {
 				a.partition(name, int32(number), p.Records)
@@ -143,11 +143,11 @@ func (a *audit) checkAllResent(where string, ours []*expectation) {
 	}
 }
 
-func (p *expectation) row() string {
-	return fmt.Sprint(p.Pipeline, " ", p.Table, " ", p.Delay, " ", len(p.Key), " ", string(p.Key), string(p.Value))
+func (e *expectation) row() string {
+	return fmt.Sprint(e.Pipeline, " ", e.Table, " ", e.Delay, " ", len(e.Key), " ", string(e.Key), string(e.Value))
 }
 
-func (p *expectation) due() time.Time { return p.r.Real.Add(p.Delay) }
+func (e *expectation) due() time.Time { return e.r.Real.Add(e.Delay) }
 
 // expected returns the text of a correct delay message.
 func (a *audit) expected(p *expectation) string {

@@ -28,14 +28,14 @@ type commitMeta struct {
 	delayRemoved bool
 }
 
-func (n commitMeta) String() string {
-	if n.truncated {
-		n.end = ^n.end
+func (m commitMeta) String() string {
+	if m.truncated {
+		m.end = ^m.end
 	}
-	if n.delayRemoved {
-		return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next, 1)
+	if m.delayRemoved {
+		return group.FormatMetadata(m.id, m.end, m.resumeTimestamp, m.next, 1)
 	}
-	return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next)
+	return group.FormatMetadata(m.id, m.end, m.resumeTimestamp, m.next)
 }
 
 // parseCommitMeta parses the output of commitMeta.String. It returns false for any other text.

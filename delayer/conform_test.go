@@ -259,13 +259,13 @@ func joinGroup(t *testing.T, h harness, topic string) *testMember {
 }
 
 // until polls and handles events until the condition holds.
-func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
-	x.t.Helper()
+func (m *testMember) until(what string, ok func() bool, others ...*testMember) {
+	m.t.Helper()
 	for deadline := time.Now().Add(40 * time.Second); !ok(); {
 		if time.Now().After(deadline) {
-			x.t.Fatalf("timed out waiting for %s", what)
+			m.t.Fatalf("timed out waiting for %s", what)
 		}
-		for _, one := range append(others, x) {
+		for _, one := range append(others, m) {
 			one.pollOnce(20 * time.Millisecond)
 		}
 	}
@@ -273,61 +273,61 @@ func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
 
 // pollOnce polls once. It reads assigned partitions from their committed offsets, or from their
 // beginning.
-func (x *testMember) pollOnce(limit time.Duration) any {
-	x.t.Helper()
-	event, err := x.Poll(limit)
+func (m *testMember) pollOnce(limit time.Duration) any {
+	m.t.Helper()
+	event, err := m.Poll(limit)
 	if err != nil {
-		x.t.Fatal(err)
+		m.t.Fatal(err)
 	}
 
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		for i := range e.Places {
-			if found := x.fetchPartitionOffsets(e.Places[i].Partition); found.Committed >= 0 {
+			if found := m.fetchPartitionOffsets(e.Places[i].Partition); found.Committed >= 0 {
 				e.Places[i].Offset = found.Committed
 			} else {
 				e.Places[i].Offset = found.Begin
 			}
 		}
-		x.assign(e.Places)
+		m.assign(e.Places)
 	case rdkafka.Revoked:
 		if e.Lost {
-			x.lost += len(e.Places)
+			m.lost += len(e.Places)
 		}
-		x.unassign(e.Places)
+		m.unassign(e.Places)
 	}
 	return event
 }
 
-func (x *testMember) assign(places []rdkafka.Position) {
-	x.t.Helper()
-	feeds, err := x.Assign(places)
+func (m *testMember) assign(places []rdkafka.Position) {
+	m.t.Helper()
+	feeds, err := m.Assign(places)
 	if err != nil || len(feeds) != len(places) {
-		x.t.Fatalf("got %d feeds, error %v, want %d", len(feeds), err, len(places))
+		m.t.Fatalf("got %d feeds, error %v, want %d", len(feeds), err, len(places))
 	}
 	for i, p := range places {
-		x.feeds[p.Partition] = feeds[i]
+		m.feeds[p.Partition] = feeds[i]
 	}
 }
 
-func (x *testMember) unassign(places []rdkafka.Position) {
-	x.t.Helper()
+func (m *testMember) unassign(places []rdkafka.Position) {
+	m.t.Helper()
 	for _, p := range places {
-		if f := x.feeds[p.Partition]; f != nil {
+		if f := m.feeds[p.Partition]; f != nil {
 			f.Close()
-			delete(x.feeds, p.Partition)
+			delete(m.feeds, p.Partition)
 		}
 	}
-	if err := x.Unassign(places); err != nil {
-		x.t.Fatal(err)
+	if err := m.Unassign(places); err != nil {
+		m.t.Fatal(err)
 	}
 }
 
-func (x *testMember) fetchPartitionOffsets(partition int32) group.Partition {
-	x.t.Helper()
-	found, err := x.FetchOffsets(x.t.Context(), []string{x.topic})
+func (m *testMember) fetchPartitionOffsets(partition int32) group.Partition {
+	m.t.Helper()
+	found, err := m.FetchOffsets(m.t.Context(), []string{m.topic})
 	if err != nil {
-		x.t.Fatal(err)
+		m.t.Fatal(err)
 	}
 
 	for _, p := range found {
@@ -335,31 +335,31 @@ func (x *testMember) fetchPartitionOffsets(partition int32) group.Partition {
 			return p
 		}
 	}
-	x.t.Fatalf("got %v, want partition %d among them", found, partition)
+	m.t.Fatalf("got %v, want partition %d among them", found, partition)
 	panic("unreachable")
 }
 
 // all waits until the member has both partitions.
-func (x *testMember) all() {
-	x.t.Helper()
-	x.until("both partitions", func() bool { return len(x.feeds) == 2 })
+func (m *testMember) all() {
+	m.t.Helper()
+	m.until("both partitions", func() bool { return len(m.feeds) == 2 })
 }
 
 // read takes from a partition until it has n messages, and returns their offsets.
-func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []int64) {
-	x.t.Helper()
-	x.until("records", func() bool {
+func (m *testMember) read(partition int32, n, maxRecords, size int) (offsets []int64) {
+	m.t.Helper()
+	m.until("records", func() bool {
 		taken := 0
-		err := x.feeds[partition].TakeFetchedRecords(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
+		err := m.feeds[partition].TakeFetchedRecords(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
 			want := fmt.Sprintf(`{"id":%d}`, r.Offset)
-			if string(r.Value) != want || !r.Appended && x.topic != "products" {
-				x.t.Fatalf("got the value %s, want %s with LogAppendTime", r.Value, want)
+			if string(r.Value) != want || !r.Appended && m.topic != "products" {
+				m.t.Fatalf("got the value %s, want %s with LogAppendTime", r.Value, want)
 			}
 			offsets = append(offsets, r.Offset)
 			taken++
 		})
 		if err != nil || taken > maxRecords {
-			x.t.Fatalf("got %d records taken, error %v, want no more than %d", taken, err, maxRecords)
+			m.t.Fatalf("got %d records taken, error %v, want no more than %d", taken, err, maxRecords)
 		}
 		return len(offsets) >= n
 	})

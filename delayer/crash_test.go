@@ -66,17 +66,17 @@ func (c *crash) point(name string) error {
 const crashDelay = 400 * time.Millisecond
 
 // scenario sends the application's messages, starting with the first run.
-func (w *simulation) scenario() {
+func (s *simulation) scenario() {
 	for i := range 6 {
-		w.send("products", 1, 4, crashDelay)
-		truncate := w.message("products", 0, 0)
+		s.send("products", 1, 4, crashDelay)
+		truncate := s.message("products", 0, 0)
 		truncate.Op, truncate.Key, truncate.Value = kafkasync.Truncated, nil, []byte(`{"id":null}`)
 		if i == 3 {
-			w.publish(truncate)
+			s.publish(truncate)
 		}
-		w.publish(w.message("products", 1, 0), w.message("products", 2, time.Hour))
-		w.send("products", 3, 4, crashDelay) // about rows that are in the same batch already
-		w.sleep(130 * time.Millisecond)
+		s.publish(s.message("products", 1, 0), s.message("products", 2, time.Hour))
+		s.send("products", 3, 4, crashDelay) // about rows that are in the same batch already
+		s.sleep(130 * time.Millisecond)
 	}
 }
 
@@ -90,12 +90,12 @@ type crashRuns struct {
 }
 
 // runOnce starts a new process and runs it until the crash, or until everything is done.
-func (w *crashRuns) runOnce(t *testing.T) error {
-	n := w.node(nil)
+func (r *crashRuns) runOnce(t *testing.T) error {
+	n := r.node(nil)
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
-	if !w.crash.hit {
-		n.point, w.crash.node, w.crash.end = w.crash.point, n, end
+	if !r.crash.hit {
+		n.point, r.crash.node, r.crash.end = r.crash.point, n, end
 	}
 
 	d := n.make(crashDelay)
@@ -108,10 +108,10 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 	for range 200 {
 		select {
 		case err = <-ended:
-			w.allowed += w.uncommitted()
+			r.allowed += r.uncommitted()
 			return err
 		case <-tick.C:
-			if w.finished() {
+			if r.finished() {
 				end()
 			}
 		}
@@ -123,9 +123,9 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 
 // uncommitted returns how many delay messages the next run may repeat: those of messages at or
 // after the committed offsets.
-func (w *crashRuns) uncommitted() (n int) {
-	for _, p := range w.audit().promises {
-		at := w.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", p.partition)
+func (r *crashRuns) uncommitted() (n int) {
+	for _, p := range r.audit().promises {
+		at := r.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", p.partition)
 		if p.Delay == crashDelay && len(p.delayMessages) > 0 && p.r.Offset >= at {
 			n++
 		}
@@ -134,15 +134,15 @@ func (w *crashRuns) uncommitted() (n int) {
 }
 
 // finished reports whether all messages are written, re-sent and committed.
-func (w *crashRuns) finished() bool {
+func (r *crashRuns) finished() bool {
 	select {
-	case <-w.written:
+	case <-r.written:
 	default:
 		return false
 	}
 
-	for p, end := range w.pair("products", crashDelay).Ends {
-		if at := w.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", int32(p)); at != end {
+	for p, end := range r.pair("products", crashDelay).Ends {
+		if at := r.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", int32(p)); at != end {
 			return false
 		}
 	}

@@ -27,10 +27,10 @@ type statsMember struct {
 	tell func(string)
 }
 
-func (t *statsMember) Poll(limit time.Duration) (any, error) {
-	event := t.Consumer.Poll(limit)
+func (m *statsMember) Poll(limit time.Duration) (any, error) {
+	event := m.Consumer.Poll(limit)
 	if text, ok := event.(rdkafka.Statistics); ok {
-		t.tell(string(text))
+		m.tell(string(text))
 	}
 	return event, nil
 }

@@ -58,22 +58,22 @@ type stopwatch struct {
 	behind  time.Duration
 }
 
-func (w *stopwatch) now() time.Time {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return cmp.Or(w.stopped, time.Now()).Add(-w.behind)
+func (s *stopwatch) now() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.stopped, time.Now()).Add(-s.behind)
 }
 
 // stop stops the clock. resume lets it go on from the same time.
-func (w *stopwatch) stop() (resume func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.stopped = time.Now()
+func (s *stopwatch) stop() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped = time.Now()
 	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.behind += time.Since(w.stopped)
-		w.stopped = time.Time{}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.behind += time.Since(s.stopped)
+		s.stopped = time.Time{}
 	}
 }
 
@@ -113,17 +113,17 @@ func closed(t testing.TB, err error) {
 
 // reopen opens a new sink, which fetches the topic's metadata again, as is needed after the topic
 // was recreated.
-func (s *kafkaFixture) reopen(t testing.TB) {
+func (f *kafkaFixture) reopen(t testing.TB) {
 	t.Helper()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.sink != nil {
-		closed(t, s.sink.Close())
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.sink != nil {
+		closed(t, f.sink.Close())
 	}
 
 	var err error
-	s.sink, err = kafka.Open(t.Context(), kafka.Config{
-		Brokers: []string{s.brokers}, Topics: kafka.Topics{Create: true, Partitions: s.partitions},
+	f.sink, err = kafka.Open(t.Context(), kafka.Config{
+		Brokers: []string{f.brokers}, Topics: kafka.Topics{Create: true, Partitions: f.partitions},
 	}, kafka.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -131,11 +131,11 @@ func (s *kafkaFixture) reopen(t testing.TB) {
 }
 
 // locate returns the pair that the cluster would record now.
-func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
+func (f *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 	t.Helper()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	pair, err := sinktest.PrepareDelayedTopic(t.Context(), s.sink, s.topic, s.delay)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pair, err := sinktest.PrepareDelayedTopic(t.Context(), f.sink, f.topic, f.delay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,23 +143,23 @@ func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 }
 
 // change returns the message of an update of a row.
-func (s *kafkaFixture) change(id int) kafkasync.Message {
-	s.seq++
+func (f *kafkaFixture) change(id int) kafkasync.Message {
+	f.seq++
 	return kafkasync.Message{
-		Topic: s.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id),
-		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: s.seq,
-		Committed: time.Now(), Pos: "0/16B3748", Delay: s.delay,
-		Extra: []kafkasync.Header{{Key: "trace", Value: fmt.Appendf(nil, "t-%d", s.seq)}},
+		Topic: f.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id),
+		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: f.seq,
+		Committed: time.Now(), Pos: "0/16B3748", Delay: f.delay,
+		Extra: []kafkasync.Header{{Key: "trace", Value: fmt.Appendf(nil, "t-%d", f.seq)}},
 	}
 }
 
 // publish writes one change for each of n rows, starting at row first, and waits for the
 // acknowledgements.
-func (s *kafkaFixture) publish(t testing.TB, first, n int) {
+func (f *kafkaFixture) publish(t testing.TB, first, n int) {
 	t.Helper()
-	if err := s.write(t.Context(), func() (all []kafkasync.Message) {
+	if err := f.write(t.Context(), func() (all []kafkasync.Message) {
 		for id := first; id < first+n; id++ {
-			all = append(all, s.change(id))
+			all = append(all, f.change(id))
 		}
 		return all
 	}); err != nil {
@@ -168,13 +168,13 @@ func (s *kafkaFixture) publish(t testing.TB, first, n int) {
 }
 
 // write publishes the messages that made returns.
-func (s *kafkaFixture) write(ctx context.Context, made func() []kafkasync.Message) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.sink.Publish(ctx, made())
+func (f *kafkaFixture) write(ctx context.Context, made func() []kafkasync.Message) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sink.Publish(ctx, made())
 }
 
-func (s *kafkaFixture) group() string { return delayer.ConsumerGroupName(s.topic, s.delay) }
+func (f *kafkaFixture) group() string { return delayer.ConsumerGroupName(f.topic, f.delay) }
 
 // ask sends a request to the brokers, with a time limit.
 func ask[T any](t testing.TB, question func(context.Context) (T, error)) T {
@@ -191,30 +191,30 @@ func ask[T any](t testing.TB, question func(context.Context) (T, error)) T {
 // offsetMap holds offsets by partition.
 type offsetMap map[int32]int64
 
-func (p offsetMap) sum() (sum int64) {
-	for _, offset := range p {
+func (m offsetMap) sum() (sum int64) {
+	for _, offset := range m {
 		sum += offset
 	}
 	return sum
 }
 
 // ends returns the end offsets of the partitions.
-func (s *kafkaFixture) ends(t testing.TB) offsetMap {
+func (f *kafkaFixture) ends(t testing.TB) offsetMap {
 	t.Helper()
-	return ask(t, s.endsNow)
+	return ask(t, f.endsNow)
 }
 
-func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
-	described, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{s.topic}))
+func (f *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
+	described, err := f.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{f.topic}))
 	if err != nil {
 		return nil, err
 	}
 
 	asked := map[ck.TopicPartition]ck.OffsetSpec{}
 	for _, p := range described.TopicDescriptions[0].Partitions {
-		asked[ck.TopicPartition{Topic: &s.topic, Partition: int32(p.Partition)}] = ck.LatestOffsetSpec
+		asked[ck.TopicPartition{Topic: &f.topic, Partition: int32(p.Partition)}] = ck.LatestOffsetSpec
 	}
-	answer, err := s.admin.ListOffsets(ctx, asked)
+	answer, err := f.admin.ListOffsets(ctx, asked)
 	if err != nil {
 		return nil, err
 	}
@@ -230,16 +230,16 @@ func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
 }
 
 // committed returns the group's committed offsets.
-func (s *kafkaFixture) committed(t testing.TB) offsetMap {
+func (f *kafkaFixture) committed(t testing.TB) offsetMap {
 	t.Helper()
-	return ask(t, func(ctx context.Context) (offsetMap, error) { return s.committedNow(ctx, map[int32]string{}) })
+	return ask(t, func(ctx context.Context) (offsetMap, error) { return f.committedNow(ctx, map[int32]string{}) })
 }
 
-func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string) (offsetMap, error) {
+func (f *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string) (offsetMap, error) {
 	// Not by librdkafka, which crashes if the group's coordinator is not ready.
 	request := kmsg.NewPtrOffsetFetchRequest()
-	request.Group = s.group()
-	response, err := request.RequestWith(ctx, s.client)
+	request.Group = f.group()
+	response, err := request.RequestWith(ctx, f.client)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +253,7 @@ func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string)
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return nil, err
 			}
-			if topic.Topic != s.topic || p.Offset < 0 {
+			if topic.Topic != f.topic || p.Offset < 0 {
 				continue
 			}
 			found[p.Partition] = p.Offset
@@ -266,13 +266,13 @@ func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string)
 }
 
 // assignments returns which partitions each member of the group has, by its client.id.
-func (s *kafkaFixture) assignments(t testing.TB) map[string][]int32 {
+func (f *kafkaFixture) assignments(t testing.TB) map[string][]int32 {
 	t.Helper()
-	return ask(t, s.assignmentsNow)
+	return ask(t, f.assignmentsNow)
 }
 
-func (s *kafkaFixture) assignmentsNow(ctx context.Context) (map[string][]int32, error) {
-	answer, err := s.admin.DescribeConsumerGroups(ctx, []string{s.group()})
+func (f *kafkaFixture) assignmentsNow(ctx context.Context) (map[string][]int32, error) {
+	answer, err := f.admin.DescribeConsumerGroups(ctx, []string{f.group()})
 	if err != nil {
 		return nil, err
 	}
@@ -287,14 +287,14 @@ func (s *kafkaFixture) assignmentsNow(ctx context.Context) (map[string][]int32, 
 
 // awaitAssignment waits until all partitions are assigned to exactly these members, at least one to
 // each.
-func (s *kafkaFixture) awaitAssignment(t testing.TB, names ...string) map[string][]int32 {
+func (f *kafkaFixture) awaitAssignment(t testing.TB, names ...string) map[string][]int32 {
 	t.Helper()
 	var found map[string][]int32
 	eventually(t, time.Minute, func() string {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		var err error
-		if found, err = s.assignmentsNow(ctx); err != nil {
+		if found, err = f.assignmentsNow(ctx); err != nil {
 			return "describing the group: " + err.Error() // a new coordinator may not be ready
 		}
 
@@ -307,8 +307,8 @@ func (s *kafkaFixture) awaitAssignment(t testing.TB, names ...string) map[string
 				return fmt.Sprintf("%s has no partitions: %v", name, found)
 			}
 		}
-		if sum != s.partitions || len(found) != len(names) {
-			return fmt.Sprintf("got the partitions %v, want all %d with %v", found, s.partitions, names)
+		if sum != f.partitions || len(found) != len(names) {
+			return fmt.Sprintf("got the partitions %v, want all %d with %v", found, f.partitions, names)
 		}
 		return ""
 	})
@@ -317,10 +317,10 @@ func (s *kafkaFixture) awaitAssignment(t testing.TB, names ...string) map[string
 
 // awaitDrained waits until the group has committed the end offsets of all partitions, so that no
 // message is pending.
-func (s *kafkaFixture) awaitDrained(t testing.TB) {
+func (f *kafkaFixture) awaitDrained(t testing.TB) {
 	t.Helper()
 	eventually(t, 2*time.Minute, func() string {
-		ends, committed, notes, err := s.inspect(t)
+		ends, committed, notes, err := f.inspect(t)
 		if err != nil {
 			return err.Error() // a broker that has just restarted, or a new partition
 		}
@@ -335,10 +335,10 @@ func (s *kafkaFixture) awaitDrained(t testing.TB) {
 
 // awaitPending waits until the commit metadata of every non-empty partition shows a pending
 // message.
-func (s *kafkaFixture) awaitPending(t testing.TB) {
+func (f *kafkaFixture) awaitPending(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
-		ends, _, notes, err := s.inspect(t)
+		ends, _, notes, err := f.inspect(t)
 		if err != nil {
 			return err.Error()
 		}
@@ -356,30 +356,30 @@ func (s *kafkaFixture) awaitPending(t testing.TB) {
 }
 
 // inspect returns the partitions' ends, and the offsets and notes that the group has committed.
-func (s *kafkaFixture) inspect(t testing.TB) (ends, committed offsetMap, notes map[int32]string, err error) {
+func (f *kafkaFixture) inspect(t testing.TB) (ends, committed offsetMap, notes map[int32]string, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	notes = map[int32]string{}
-	if committed, err = s.committedNow(ctx, notes); err != nil { // asked for first, so that no offset is above the ends
+	if committed, err = f.committedNow(ctx, notes); err != nil { // asked for first, so that no offset is above the ends
 		return nil, nil, nil, err
 	}
-	ends, err = s.endsNow(ctx)
+	ends, err = f.endsNow(ctx)
 	return ends, committed, notes, err
 }
 
 // read returns all records of the topic, those of each partition in order.
-func (s *kafkaFixture) read(t testing.TB) []entry {
+func (f *kafkaFixture) read(t testing.TB) []entry {
 	t.Helper()
 	from, left := map[int32]kgo.Offset{}, int64(0)
-	ends := s.ends(t)
+	ends := f.ends(t)
 	for p, end := range ends {
 		from[p] = kgo.NewOffset().AtStart()
 		left += end
 	}
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.topic: from}))
+	client, err := kgo.NewClient(kgo.SeedBrokers(f.brokers),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{f.topic: from}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +391,7 @@ func (s *kafkaFixture) read(t testing.TB) []entry {
 	for at := (offsetMap{}); at.sum() < left; {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
-			t.Fatalf("reading topic %s, which ends at %v, at %v: %v", s.topic, ends, at, err)
+			t.Fatalf("reading topic %s, which ends at %v, at %v: %v", f.topic, ends, at, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if r.Offset < ends[r.Partition] {
@@ -404,9 +404,9 @@ func (s *kafkaFixture) read(t testing.TB) []entry {
 }
 
 // readFrom is read without the records before the offsets.
-func (s *kafkaFixture) readFrom(t testing.TB, from offsetMap) []entry {
+func (f *kafkaFixture) readFrom(t testing.TB, from offsetMap) []entry {
 	t.Helper()
-	return slices.DeleteFunc(s.read(t), func(e entry) bool { return e.Offset < from[e.Partition] })
+	return slices.DeleteFunc(f.read(t), func(e entry) bool { return e.Offset < from[e.Partition] })
 }
 
 // entry is a record of a topic and when the broker wrote it.
@@ -436,14 +436,14 @@ func parse(t testing.TB, r *kgo.Record) entry {
 }
 
 // settings returns the Config of a delayer for the fixture.
-func (s *kafkaFixture) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
-	clock := delayer.NewClock(s.watch.now)
+func (f *kafkaFixture) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
+	clock := delayer.NewClock(f.watch.now)
 	return delayer.Config{
-		Name: s.topic, Delay: s.delay, Brokers: []string{s.brokers}, Clock: clock,
+		Name: f.topic, Delay: f.delay, Brokers: []string{f.brokers}, Clock: clock,
 		Properties: map[string]string{"client.id": name},
 		Pairs:      func() ([]kafkasync.Pair, <-chan struct{}) { return pairs, nil },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
-			return kafka.Open(ctx, kafka.Config{Brokers: []string{s.brokers}}, kafka.Options{
+			return kafka.Open(ctx, kafka.Config{Brokers: []string{f.brokers}}, kafka.Options{
 				Appended: clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2,
 			})
 		},
@@ -460,10 +460,10 @@ type running struct {
 
 // run runs a delayer, and starts it again after errors as a node does, until end is called or the
 // test ends.
-func (s *kafkaFixture) run(t testing.TB, pairs ...kafkasync.Pair) *running {
+func (f *kafkaFixture) run(t testing.TB, pairs ...kafkasync.Pair) *running {
 	t.Helper()
 	r := &running{log: &syncBuffer{}}
-	cfg := s.settings("here", pairs...)
+	cfg := f.settings("here", pairs...)
 	cfg.Logger = slog.New(slog.NewTextHandler(r.log, nil))
 	var err error
 	if r.Delayer, err = delayer.New(cfg); err != nil {
@@ -543,16 +543,16 @@ type syncBuffer struct {
 	all strings.Builder
 }
 
-func (x *syncBuffer) Write(p []byte) (int, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.all.Write(p)
+func (b *syncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.all.Write(p)
 }
 
-func (x *syncBuffer) String() string {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.all.String()
+func (b *syncBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.all.String()
 }
 
 func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {

@@ -40,17 +40,17 @@ type outage struct {
 
 // repeats reports whether the outage explains a repeated delay message of i, which was due at due
 // and first sent at first.
-func (h outage) repeats(i *entry, due, first time.Time) bool {
-	if h.committed == nil {
-		return h.covers(i.Partition, first, uncommitted, uncommitted) ||
-			h.covers(i.Partition, due, uncommitted, uncommitted)
+func (o outage) repeats(i *entry, due, first time.Time) bool {
+	if o.committed == nil {
+		return o.covers(i.Partition, first, uncommitted, uncommitted) ||
+			o.covers(i.Partition, due, uncommitted, uncommitted)
 	}
-	return slices.Contains(h.partitions, i.Partition) && i.Offset >= h.committed[i.Partition] && !due.After(h.at)
+	return slices.Contains(o.partitions, i.Partition) && i.Offset >= o.committed[i.Partition] && !due.After(o.at)
 }
 
 // covers reports whether due falls within the partition's outage, with margins before and after.
-func (h outage) covers(partition int32, due time.Time, before, after time.Duration) bool {
-	return slices.Contains(h.partitions, partition) && due.After(h.at.Add(-before)) && due.Before(h.at.Add(after))
+func (o outage) covers(partition int32, due time.Time, before, after time.Duration) bool {
+	return slices.Contains(o.partitions, partition) && due.After(o.at.Add(-before)) && due.Before(o.at.Add(after))
 }
 
 // verdict is the result of judge: what the records of a topic show about the delay messages of one
@@ -522,7 +522,7 @@ func (l *load) write(ctx context.Context, tick int) error {
 
 // watchOffsets watches the group's offsets until verdict is called, which fails the test if any of
 // them has decreased.
-func (s *kafkaFixture) watchOffsets(t testing.TB) (verdict func()) {
+func (f *kafkaFixture) watchOffsets(t testing.TB) (verdict func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var beside sync.WaitGroup
@@ -535,7 +535,7 @@ func (s *kafkaFixture) watchOffsets(t testing.TB) (verdict func()) {
 		before := offsetMap{}
 		for ctx.Err() == nil {
 			notes := map[int32]string{}
-			now, err := s.committedNow(ctx, notes)
+			now, err := f.committedNow(ctx, notes)
 			if err == nil {
 				inspections++
 				for p, offset := range now {

@@ -179,14 +179,14 @@ type processMember struct {
 }
 
 // SetFetchMode records the mode. The simulated fetches take no time in any mode.
-func (s *processMember) SetFetchMode(mode group.FetchMode) { s.process.fetchMode.Store(int64(mode)) }
+func (m *processMember) SetFetchMode(mode group.FetchMode) { m.process.fetchMode.Store(int64(mode)) }
 
-func (s *processMember) Close() {
-	s.process.mu.Lock()
-	dead := s.process.dead
-	s.process.mu.Unlock()
+func (m *processMember) Close() {
+	m.process.mu.Lock()
+	dead := m.process.dead
+	m.process.mu.Unlock()
 	if !dead {
-		s.Member.Close()
+		m.Member.Close()
 	}
 }
 

@@ -107,11 +107,11 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 }
 
 // deleteBefore deletes the records of a partition before an offset, as retention does.
-func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, before int64) {
+func (f *kafkaFixture) deleteBefore(t testing.TB, partition int32, before int64) {
 	t.Helper()
-	place := ck.TopicPartition{Topic: &s.topic, Partition: partition, Offset: ck.Offset(before)}
+	place := ck.TopicPartition{Topic: &f.topic, Partition: partition, Offset: ck.Offset(before)}
 	answer := ask(t, func(ctx context.Context) (ck.DeleteRecordsResults, error) {
-		return s.admin.DeleteRecords(ctx, []ck.TopicPartition{place})
+		return f.admin.DeleteRecords(ctx, []ck.TopicPartition{place})
 	})
 	if err := answer.DeleteRecordsResults[0].TopicPartition.Error; err != nil {
 		t.Fatal(err)
@@ -217,11 +217,11 @@ func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 }
 
 // drop deletes the topic.
-func (s *kafkaFixture) drop(t testing.TB) {
+func (f *kafkaFixture) drop(t testing.TB) {
 	t.Helper()
-	s.dropped = s.ends(t)
+	f.dropped = f.ends(t)
 	answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
-		return s.admin.DeleteTopics(ctx, []string{s.topic})
+		return f.admin.DeleteTopics(ctx, []string{f.topic})
 	})
 	if answer[0].Error.Code() != ck.ErrNoError {
 		t.Fatal(answer[0].Error)
@@ -230,13 +230,13 @@ func (s *kafkaFixture) drop(t testing.TB) {
 
 // create recreates the topic as soon as possible. The broker lists the new topic shortly before it
 // closes the old one, and loses the records that it accepts in between.
-func (s *kafkaFixture) create(t testing.TB) {
+func (f *kafkaFixture) create(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
-			return s.admin.CreateTopics(ctx, []ck.TopicSpecification{{
-				Topic:             s.topic,
-				NumPartitions:     s.partitions,
+			return f.admin.CreateTopics(ctx, []ck.TopicSpecification{{
+				Topic:             f.topic,
+				NumPartitions:     f.partitions,
 				ReplicationFactor: 1,
 				Config:            map[string]string{"message.timestamp.type": "LogAppendTime"},
 			}})
@@ -248,11 +248,11 @@ func (s *kafkaFixture) create(t testing.TB) {
 	})
 
 	eventually(t, time.Minute, func() string {
-		ends, err := s.endsNow(t.Context())
-		if err != nil || len(ends) != len(s.dropped) {
+		ends, err := f.endsNow(t.Context())
+		if err != nil || len(ends) != len(f.dropped) {
 			return fmt.Sprintf("the topic has the ends %v (%v)", ends, err)
 		}
-		for p, end := range s.dropped {
+		for p, end := range f.dropped {
 			if end > 0 && ends[p] >= end {
 				return fmt.Sprintf("partition %d ends at %d, as it did before", p, end)
 			}
@@ -260,8 +260,8 @@ func (s *kafkaFixture) create(t testing.TB) {
 		return ""
 	})
 
-	s.reopen(t)
-	s.locate(t)
+	f.reopen(t)
+	f.locate(t)
 }
 
 func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {

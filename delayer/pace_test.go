@@ -11,11 +11,11 @@ import (
 func (n *node) mode() group.FetchMode { return group.FetchMode(n.fetchMode.Load()) }
 
 // trickle sends a message every 10 ms, and calls each after every one.
-func (w *simulation) trickle(topic string, delay, lasts time.Duration, each func()) {
+func (s *simulation) trickle(topic string, delay, lasts time.Duration, each func()) {
 	for range lasts / (10 * time.Millisecond) {
-		row := int(w.seq)
-		w.send(topic, row, row, delay)
-		w.sleep(10 * time.Millisecond)
+		row := int(s.seq)
+		s.send(topic, row, row, delay)
+		s.sleep(10 * time.Millisecond)
 		each()
 	}
 }

@@ -246,20 +246,20 @@ const farFutureTimestamp = 1 << 60
 // dueTime returns when a message is due. Normally that is the record's timestamp plus the delay. A
 // skewed clock may have put the timestamp in the future, though. The record was certainly written
 // before this node read it, so the message is also due once the delay has passed since readAt.
-func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) dueTimestamp {
-	clock := now.nowOnRecordClock(h.isLogAppendTime)
-	at := h.written + delay
+func (m *waitingMessage) dueTime(readAt, delay int64, now clockReading) dueTimestamp {
+	clock := now.nowOnRecordClock(m.isLogAppendTime)
+	at := m.written + delay
 
 	// A broker timestamp is used as is, even while the broker clock is unknown.
-	if at > clock && !h.isLogAppendTime {
+	if at > clock && !m.isLogAppendTime {
 		at = min(at, readAt+delay+clock-now.node)
 	}
-	return dueTimestamp{at, h.isLogAppendTime}
+	return dueTimestamp{at, m.isLogAppendTime}
 }
 
 // untilDue returns the milliseconds until a message is due, or 0 if it is due now.
-func (h *waitingMessage) untilDue(readAt, delay int64, now clockReading) int64 {
-	byTimestamp := h.written + delay - now.nowOnRecordClock(h.isLogAppendTime)
+func (m *waitingMessage) untilDue(readAt, delay int64, now clockReading) int64 {
+	byTimestamp := m.written + delay - now.nowOnRecordClock(m.isLogAppendTime)
 	byReadTime := readAt + delay - now.node
 	return max(0, min(byTimestamp, byReadTime))
 }

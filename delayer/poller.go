@@ -30,28 +30,28 @@ type offsetPoller struct {
 
 // run polls the offsets until ctx ends. A failed poll is only shown in the status; it does not make
 // the member leave the group.
-func (s *offsetPoller) run(ctx context.Context) {
+func (o *offsetPoller) run(ctx context.Context) {
 	for more := true; more; more = wait.For(ctx, wait.ClockAlignedPause(pollInterval)) {
-		s.pollOffsets(ctx)
+		o.pollOffsets(ctx)
 	}
 }
 
 // pollOffsets fetches the committed and end offsets of all partitions once. It updates the backlog
 // in Status, and sends the offsets to the groupMember's goroutine.
-func (s *offsetPoller) pollOffsets(ctx context.Context) {
-	known, _ := s.cfg.Pairs()
-	pairs := topicsWithDelay(known, s.cfg.Delay)
+func (o *offsetPoller) pollOffsets(ctx context.Context) {
+	known, _ := o.cfg.Pairs()
+	pairs := topicsWithDelay(known, o.cfg.Delay)
 	topics := slices.Sorted(maps.Keys(pairs))
 
-	partitions, err := s.offsets.FetchOffsets(ctx, topics)
+	partitions, err := o.offsets.FetchOffsets(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.status.setPollError(s.cfg.explainKafkaError(err))
-			s.stopMemberIfClientUnusable(ctx, err)
+			o.status.setPollError(o.cfg.explainKafkaError(err))
+			o.stopMemberIfClientUnusable(ctx, err)
 		}
 		return
 	}
-	s.lostBrokers = group.LostBrokerDetector{}
+	o.lostBrokers = group.LostBrokerDetector{}
 
 	backlogs := make(map[string]Counts, len(topics))
 	for _, topic := range topics {
@@ -62,7 +62,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	for _, p := range partitions {
 		b := backlogs[p.Topic]
 		key := p.Key()
-		before, inspected := s.ends[key]
+		before, inspected := o.ends[key]
 		b.Settled = b.Settled && inspected && p.Committed >= before && !hasMessageToResend(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
@@ -79,7 +79,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		backlogs[p.Topic] = b
 	}
 
-	now := time.UnixMilli(s.cfg.Clock.readNodeAndBrokerTime().broker)
+	now := time.UnixMilli(o.cfg.Clock.readNodeAndBrokerTime().broker)
 	for topic, b := range backlogs {
 		if !b.NextDue.IsZero() {
 			b.Overdue = now.Sub(b.NextDue) // negative if the next message is not due yet
@@ -87,10 +87,10 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		}
 	}
 
-	unclaimed := s.findStalledPartitions(ctx, partitions)
-	s.ends = ends
-	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
-	s.send(offsetPoll{partitions: partitions, unclaimed: unclaimed})
+	unclaimed := o.findStalledPartitions(ctx, partitions)
+	o.ends = ends
+	o.status.setPollResult(backlogs, o.cfg.leaderlessFault(partitions))
+	o.send(offsetPoll{partitions: partitions, unclaimed: unclaimed})
 }
 
 // hasMessageToResend reports whether the commit metadata shows that the partition's owner has a
@@ -104,20 +104,20 @@ func hasMessageToResend(p group.Partition) bool {
 // fix err. There are two such cases. The TLS certificate files may have been renewed, and
 // librdkafka does not reload them. Or the Kafka consumer may have permanently lost its brokers,
 // although a separate admin client still reaches them.
-func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
-	if renewed := s.files.CheckUnchanged(s.cfg.explainKafkaError(err)); renewed != nil {
-		s.send(offsetPoll{stopErr: renewed})
+func (o *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
+	if renewed := o.files.CheckUnchanged(o.cfg.explainKafkaError(err)); renewed != nil {
+		o.send(offsetPoll{stopErr: renewed})
 		return
 	}
-	if lost := s.lostBrokers.Check(ctx, s.offsets, err); lost != nil {
-		s.send(offsetPoll{stopErr: lost})
+	if lost := o.lostBrokers.Check(ctx, o.offsets, err); lost != nil {
+		o.send(offsetPoll{stopErr: lost})
 	}
 }
 
-func (s *offsetPoller) send(result offsetPoll) {
+func (o *offsetPoller) send(result offsetPoll) {
 	select {
-	case s.results <- result:
-		s.wake()
+	case o.results <- result:
+		o.wake()
 	default: // the member has not received the last result; it gets the next one, and an error recurs
 	}
 }
@@ -131,18 +131,18 @@ type progress struct {
 
 // findStalledPartitions returns the partitions whose commits have made no progress for
 // stallPolls polls, except those that are assigned to another member.
-func (s *offsetPoller) findStalledPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
-	now := s.cfg.Clock.readNodeAndBrokerTime().broker
+func (o *offsetPoller) findStalledPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
+	now := o.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
 
 	var stalled []rdkafka.Position
 	for i := range partitions {
 		p := &partitions[i]
 		key := p.Key()
-		last := s.progress[key]
+		last := o.progress[key]
 		one := progress{committed: p.Committed, metadata: p.Note}
 		n, _ := parseCommitMeta(p.Note)
-		if !p.Leaderless && p.Committed < s.ends[key] && n.next <= now && last.committed == one.committed && last.metadata == one.metadata {
+		if !p.Leaderless && p.Committed < o.ends[key] && n.next <= now && last.committed == one.committed && last.metadata == one.metadata {
 			one.polls = last.polls + 1
 		}
 
@@ -152,14 +152,14 @@ func (s *offsetPoller) findStalledPartitions(ctx context.Context, partitions []g
 		}
 	}
 
-	s.progress = found
+	o.progress = found
 	if len(stalled) == 0 {
 		return nil
 	}
 
-	left, err := s.offsets.ExcludePartitionsOfOthers(ctx, stalled)
+	left, err := o.offsets.ExcludePartitionsOfOthers(ctx, stalled)
 	if err != nil {
-		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
+		o.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
 	}
 	return left
 }

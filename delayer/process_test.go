@@ -109,18 +109,18 @@ type process struct {
 }
 
 // process starts a process, which ends with the test.
-func (s *kafkaFixture) process(t testing.TB, what spec, pair kafkasync.Pair) *process {
+func (f *kafkaFixture) process(t testing.TB, what spec, pair kafkasync.Pair) *process {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s.processOf(t, executable, what, pair)
+	return f.processOf(t, executable, what, pair)
 }
 
-func (s *kafkaFixture) processOf(t testing.TB, executable string, what spec, pair kafkasync.Pair) *process {
+func (f *kafkaFixture) processOf(t testing.TB, executable string, what spec, pair kafkasync.Pair) *process {
 	t.Helper()
-	what.Topic, what.Brokers, what.Delay, what.Pairs = s.topic, s.brokers, s.delay, []kafkasync.Pair{pair}
+	what.Topic, what.Brokers, what.Delay, what.Pairs = f.topic, f.brokers, f.delay, []kafkasync.Pair{pair}
 	encoded, err := json.Marshal(what)
 	if err != nil {
 		t.Fatal(err)
@@ -443,9 +443,9 @@ func plainBinary(t *testing.T) string {
 }
 
 // logSize returns the size of the topic's log.
-func (s *kafkaFixture) logSize(t *testing.T, dir string) (sum int64) {
+func (f *kafkaFixture) logSize(t *testing.T, dir string) (sum int64) {
 	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(dir, "data", s.topic+"-*", "*.log"))
+	logs, err := filepath.Glob(filepath.Join(dir, "data", f.topic+"-*", "*.log"))
 	if err != nil {
 		t.Fatal(err)
 	}

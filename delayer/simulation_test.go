@@ -48,67 +48,67 @@ func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 }
 
 // topic creates a topic whose messages have these delays.
-func (w *simulation) topic(name string, partitions int, delays ...time.Duration) {
-	w.CreateTopic(name, partitions, false)
-	w.use(name, delays...)
+func (s *simulation) topic(name string, partitions int, delays ...time.Duration) {
+	s.CreateTopic(name, partitions, false)
+	s.use(name, delays...)
 }
 
 // use adds the pairs of a topic and these delays to those that the cluster knows.
-func (w *simulation) use(topic string, delays ...time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *simulation) use(topic string, delays ...time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, delay := range delays {
-		w.pairs = append(w.pairs, w.pair(topic, delay))
+		s.pairs = append(s.pairs, s.pair(topic, delay))
 	}
 
-	close(w.changes)
-	w.changes = make(chan struct{})
+	close(s.changes)
+	s.changes = make(chan struct{})
 }
 
 // release removes a pair.
-func (w *simulation) release(topic string, delay time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.pairs = slices.DeleteFunc(w.pairs, func(p kafkasync.Pair) bool { return p.Topic == topic && p.Delay == delay })
-	close(w.changes)
-	w.changes = make(chan struct{})
+func (s *simulation) release(topic string, delay time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pairs = slices.DeleteFunc(s.pairs, func(p kafkasync.Pair) bool { return p.Topic == topic && p.Delay == delay })
+	close(s.changes)
+	s.changes = make(chan struct{})
 }
 
-func (w *simulation) known() ([]kafkasync.Pair, <-chan struct{}) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Clone(w.pairs), w.changes
+func (s *simulation) known() ([]kafkasync.Pair, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.pairs), s.changes
 }
 
 // message returns the pipeline's next message, about a row.
-func (w *simulation) message(topic string, row int, delay time.Duration) kafkasync.Message {
-	w.seq++
+func (s *simulation) message(topic string, row int, delay time.Duration) kafkasync.Message {
+	s.seq++
 	return kafkasync.Message{
 		Topic:    topic,
 		Key:      fmt.Appendf(nil, "%d", row),
 		Value:    fmt.Appendf(nil, `{"id":%d}`, row),
 		Op:       kafkasync.Updated,
-		Pipeline: "shop", Table: "public.products", Seq: w.seq, Committed: time.Now(), Pos: "0/16B3748", Delay: delay,
+		Pipeline: "shop", Table: "public.products", Seq: s.seq, Committed: time.Now(), Pos: "0/16B3748", Delay: delay,
 	}
 }
 
 // send publishes the messages of rows from first to last.
-func (w *simulation) send(topic string, first, last int, delay time.Duration) {
-	w.t.Helper()
+func (s *simulation) send(topic string, first, last int, delay time.Duration) {
+	s.t.Helper()
 	for row := first; row <= last; row++ {
-		w.publish(w.message(topic, row, delay))
+		s.publish(s.message(topic, row, delay))
 	}
 }
 
-func (w *simulation) publish(msgs ...kafkasync.Message) {
-	w.t.Helper()
-	if _, err := w.write(nil, msgs...); err != nil {
-		w.t.Fatal(err)
+func (s *simulation) publish(msgs ...kafkasync.Message) {
+	s.t.Helper()
+	if _, err := s.write(nil, msgs...); err != nil {
+		s.t.Fatal(err)
 	}
 }
 
 // sleep lets virtual time pass.
-func (w *simulation) sleep(d time.Duration) {
+func (s *simulation) sleep(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -125,8 +125,8 @@ type node struct {
 }
 
 // node starts a process that reads its time from now; nil means an accurate clock.
-func (w *simulation) node(now func() time.Time) *node {
-	n := &node{w: w}
+func (s *simulation) node(now func() time.Time) *node {
+	n := &node{w: s}
 	n.now = now
 	n.clock = NewClock(n.wall)
 	return n

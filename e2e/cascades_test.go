@@ -182,8 +182,8 @@ func newCascadeFixture(t *testing.T, server *devstack.MySQL) *cascadeFixture {
 
 // addLastingRows adds rows that the workload leaves alone. Without them a table could lose half its
 // rows during an outage, and its repair would wait for an operator.
-func (w *cascadeFixture) addLastingRows() {
-	w.run("INSERT brands VALUES ('z', 0); " +
+func (f *cascadeFixture) addLastingRows() {
+	f.run("INSERT brands VALUES ('z', 0); " +
 		"INSERT categories WITH RECURSIVE c (id) AS (SELECT 1001 UNION SELECT id + 1 FROM c " +
 		"WHERE id < 1150) SELECT id, NULL, 0 FROM c; " +
 		"INSERT tags SELECT 'z', id, 0 FROM categories; " +
@@ -210,24 +210,24 @@ func copyQuery(table cascadetest.Table) string {
 	return fmt.Sprintf("SELECT %s, concat_ws('|', %s) FROM %s", key, values, table.Name)
 }
 
-func (w *cascadeFixture) run(sql string) [][]string {
-	w.t.Helper()
-	rows, err := w.session(sql)
-	must(w.t, err)
+func (f *cascadeFixture) run(sql string) [][]string {
+	f.t.Helper()
+	rows, err := f.session(sql)
+	must(f.t, err)
 	return rows
 }
 
 // write runs transactions on each writer.
-func (w *cascadeFixture) write(transactions int) {
-	w.seed += 1_000_000
+func (f *cascadeFixture) write(transactions int) {
+	f.seed += 1_000_000
 
 	var writing sync.WaitGroup
-	for i, session := range w.writers {
-		writer := cascadetest.NewWriter(w.seed, i)
+	for i, session := range f.writers {
+		writer := cascadetest.NewWriter(f.seed, i)
 		writing.Go(func() {
 			for range transactions {
-				if err := w.transact(session, writer.Transaction()); err != nil {
-					w.t.Errorf("got %v, want no statement to fail", err)
+				if err := f.transact(session, writer.Transaction()); err != nil {
+					f.t.Errorf("got %v, want no statement to fail", err)
 					return
 				}
 			}
@@ -236,9 +236,9 @@ func (w *cascadeFixture) write(transactions int) {
 	writing.Wait()
 }
 
-func (w *cascadeFixture) transact(session sqlSession, statements []string) error {
-	w.transacting.RLock()
-	defer w.transacting.RUnlock()
+func (f *cascadeFixture) transact(session sqlSession, statements []string) error {
+	f.transacting.RLock()
+	defer f.transacting.RUnlock()
 
 	for _, sql := range statements {
 		_, err := session(sql)
@@ -253,17 +253,17 @@ func (w *cascadeFixture) transact(session sqlSession, statements []string) error
 // alter runs DDL between the writers' transactions, with which it could deadlock. So it can wait
 // only for kafkasync. An unused view lasts for 25 s, which the timeout tells from a second or two
 // even on a busy machine.
-func (w *cascadeFixture) alter(ddl string) {
-	w.transacting.Lock()
-	defer w.transacting.Unlock()
+func (f *cascadeFixture) alter(ddl string) {
+	f.transacting.Lock()
+	defer f.transacting.Unlock()
 
-	w.run("SET lock_wait_timeout = 10; " + ddl)
+	f.run("SET lock_wait_timeout = 10; " + ddl)
 }
 
 // during runs a fault beside the workload.
-func (w *cascadeFixture) during(fault func()) {
+func (f *cascadeFixture) during(fault func()) {
 	var writing sync.WaitGroup
-	writing.Go(func() { w.write(150) })
+	writing.Go(func() { f.write(150) })
 	defer writing.Wait()
 
 	fault()
@@ -271,28 +271,28 @@ func (w *cascadeFixture) during(fault func()) {
 
 // freezeWithUsedView stops the process just after a lookup. The server must then free the view's
 // locks, and end all views, by itself.
-func (w *cascadeFixture) freezeWithUsedView() {
-	w.run("INSERT IGNORE shops VALUES (100); INSERT carts VALUES (100, 100, 0)")
-	before := w.cascades()
+func (f *cascadeFixture) freezeWithUsedView() {
+	f.run("INSERT IGNORE shops VALUES (100); INSERT carts VALUES (100, 100, 0)")
+	before := f.cascades()
 
-	w.run("DELETE FROM shops WHERE id = 100")
-	eventually(w.t, time.Minute, func() string {
-		if now := w.cascades(); now.Followed+now.Missed == before.Followed+before.Missed {
+	f.run("DELETE FROM shops WHERE id = 100")
+	eventually(f.t, time.Minute, func() string {
+		if now := f.cascades(); now.Followed+now.Missed == before.Followed+before.Missed {
 			return fmt.Sprintf("got %+v, want another cascade", now)
 		}
 		return ""
 	})
 
-	w.node.signal(w.t, syscall.SIGSTOP)
-	defer w.node.signal(w.t, syscall.SIGCONT)
+	f.node.signal(f.t, syscall.SIGSTOP)
+	defer f.node.signal(f.t, syscall.SIGCONT)
 
-	w.alter("ALTER TABLE carts COMMENT 'altered'")
-	w.write(30)
+	f.alter("ALTER TABLE carts COMMENT 'altered'")
+	f.write(30)
 
-	eventually(w.t, 45*time.Second, func() string {
-		sleep(w.t, 500*time.Millisecond) // the server refreshes the list only after a pause
-		open := w.run("SELECT trx_started FROM information_schema.innodb_trx JOIN information_schema.processlist " +
-			"ON id = trx_mysql_thread_id WHERE user = '" + w.db.name + "'")
+	eventually(f.t, 45*time.Second, func() string {
+		sleep(f.t, 500*time.Millisecond) // the server refreshes the list only after a pause
+		open := f.run("SELECT trx_started FROM information_schema.innodb_trx JOIN information_schema.processlist " +
+			"ON id = trx_mysql_thread_id WHERE user = '" + f.db.name + "'")
 		if len(open) > 0 {
 			return fmt.Sprintf("got the open transactions %q of a frozen process, want none", open)
 		}
@@ -300,42 +300,42 @@ func (w *cascadeFixture) freezeWithUsedView() {
 	})
 }
 
-func (w *cascadeFixture) cascades() api.Cascades {
-	p, err := w.sandbox.pipeline(w.t.Context())
-	must(w.t, err)
+func (f *cascadeFixture) cascades() api.Cascades {
+	p, err := f.sandbox.pipeline(f.t.Context())
+	must(f.t, err)
 	return *p.Cascades
 }
 
 // awaitEqual waits until no repair is under way, and the consumer and the store equal the database.
-func (w *cascadeFixture) awaitEqual(after string) {
-	w.t.Helper()
+func (f *cascadeFixture) awaitEqual(after string) {
+	f.t.Helper()
 	want := map[string]map[string]any{}
-	for _, row := range w.run(strings.Replace(cascadeQuery, "p.id", "concat(p.id)", 1)) {
+	for _, row := range f.run(strings.Replace(cascadeQuery, "p.id", "concat(p.id)", 1)) {
 		id, _ := strconv.ParseFloat(row[0], 64)
 		want[row[0]] = map[string]any{"id": id, "text": row[1]}
 	}
 
-	eventually(w.t, settleLimit, func() string {
-		sleep(w.t, 200*time.Millisecond)
+	eventually(f.t, settleLimit, func() string {
+		sleep(f.t, 200*time.Millisecond)
 
-		status, err := w.sandbox.status(w.t.Context())
+		status, err := f.sandbox.status(f.t.Context())
 		if err != nil || len(status.Gaps) > 0 {
 			return fmt.Sprintf("after %s: got the gaps %+v (%v), want them repaired", after, status.Gaps, err)
 		}
 
-		for _, table := range slices.Sorted(maps.Keys(w.copies)) {
-			rows, err := w.copies[table].read(w.session)
-			must(w.t, err)
+		for _, table := range slices.Sorted(maps.Keys(f.copies)) {
+			rows, err := f.copies[table].read(f.session)
+			must(f.t, err)
 
-			if diff := w.copies[table].diff(rows); diff != "" || w.copies[table].resends() == 0 {
+			if diff := f.copies[table].diff(rows); diff != "" || f.copies[table].resends() == 0 {
 				return fmt.Sprintf("after %s: got a stale consumer of %s: %s", after, table, diff)
 			}
 		}
 
-		w.app.mu.Lock()
-		defer w.app.mu.Unlock()
+		f.app.mu.Lock()
+		defer f.app.mu.Unlock()
 
-		if diff := diffDocuments(w.app.docs, want); diff != "" {
+		if diff := diffDocuments(f.app.docs, want); diff != "" {
 			return fmt.Sprintf("after %s: got a stale store: %s", after, diff)
 		}
 		return ""

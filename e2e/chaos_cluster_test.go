@@ -61,20 +61,20 @@ func newChaosCluster(t testing.TB, f buildVariant, db chaosDB) *chaosCluster {
 
 // writeConfigVersion gives a node a version of the config file. Settings that differ between nodes
 // come from the environment.
-func (a *chaosCluster) writeConfigVersion(id string, version int) {
-	a.t.Helper()
-	a.rewrite(a.t, id, strings.Replace(a.db.pipeline("${DATABASE}", version), "backfill: off", "backfill: gaps", 1))
+func (cc *chaosCluster) writeConfigVersion(id string, version int) {
+	cc.t.Helper()
+	cc.rewrite(cc.t, id, strings.Replace(cc.db.pipeline("${DATABASE}", version), "backfill: off", "backfill: gaps", 1))
 }
 
 // startKafka starts a broker that advertises one proxy address per node, and returns the addresses.
-func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
+func (cc *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
 	for range nodeIDs {
 		fronts = append(fronts, devtest.FreeAddress(t))
 	}
 
 	var err error
-	a.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
+	cc.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		Fronts: fronts,
 		// A killed broker can rejoin only after the controller has expired its previous session.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},
@@ -83,33 +83,33 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 		t.Fatal(err)
 	}
 
-	t.Cleanup(func() { noError(t, a.kafka.Close()) })
-	a.brokers = a.kafka.Brokers()
+	t.Cleanup(func() { noError(t, cc.kafka.Close()) })
+	cc.brokers = cc.kafka.Brokers()
 	return fronts
 }
 
 // connect puts a proxy in front of the node, and in front of each server that the node uses.
-func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
+func (cc *chaosCluster) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
 	server := devtest.FreeAddress(t)
-	a.network.proxy(t, tcpProxy{address: server, server: a.db.addr(), to: toDatabase, from: this})
-	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.BrokerAddrForProxy(kafka), to: toKafka, from: this})
-	a.sandboxes[id].env = append(a.sandboxes[id].env, "DATABASE="+server, "KAFKA="+kafka)
+	cc.network.proxy(t, tcpProxy{address: server, server: cc.db.addr(), to: toDatabase, from: this})
+	cc.network.proxy(t, tcpProxy{address: kafka, server: cc.kafka.BrokerAddrForProxy(kafka), to: toKafka, from: this})
+	cc.sandboxes[id].env = append(cc.sandboxes[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
-	listens := a.raft[id]
+	listens := cc.raft[id]
 	reached := devtest.FreeAddress(t)
-	a.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string {
-		return a.dialingNode(t, c)
+	cc.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string {
+		return cc.dialingNode(t, c)
 	}})
-	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens),
+	cc.text = strings.Replace(cc.text, fmt.Sprintf("raft: %q", listens),
 		fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
-	a.raft[id] = reached
+	cc.raft[id] = reached
 }
 
 // dialingNode returns the node that opened a connection, or "" for another program. All nodes
 // connect from the same IP address, so it asks the kernel which process owns the peer socket.
-func (a *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
+func (cc *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
 	inode, err := peerInode(conn)
 	switch {
 	case errors.Is(err, syscall.ENOENT): // already closed
@@ -118,7 +118,7 @@ func (a *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
 		t.Errorf("looking for the node that has opened a connection: %v", err)
 		return ""
 	}
-	return a.owner(fmt.Sprintf("socket:[%d]", inode))
+	return cc.owner(fmt.Sprintf("socket:[%d]", inode))
 }
 
 // peerInode returns the inode of a local connection's peer socket, using sock_diag(7). Reading
@@ -173,8 +173,8 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 }
 
 // owner returns the node that has a socket open.
-func (a *chaosCluster) owner(socket string) string {
-	for id, s := range a.sandboxes {
+func (cc *chaosCluster) owner(socket string) string {
+	for id, s := range cc.sandboxes {
 		dir := fmt.Sprintf("/proc/%d/fd", s.pid.Load())
 		files, _ := os.ReadDir(dir) // the process may have exited
 		for _, f := range files {

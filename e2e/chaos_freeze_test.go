@@ -53,25 +53,25 @@ func (c *chaos) wake(id string, heal func()) {
 	heal()
 }
 
-func (a *chaosCluster) freeze(id string) { a.signal(id, syscall.SIGSTOP) }
+func (cc *chaosCluster) freeze(id string) { cc.signal(id, syscall.SIGSTOP) }
 
 // thaw resumes a frozen node and counts it as running again.
-func (a *chaosCluster) thaw(id string) {
-	a.t.Helper()
-	a.signal(id, syscall.SIGCONT)
-	a.nodes[id] = a.frozen[id]
-	delete(a.frozen, id)
+func (cc *chaosCluster) thaw(id string) {
+	cc.t.Helper()
+	cc.signal(id, syscall.SIGCONT)
+	cc.nodes[id] = cc.frozen[id]
+	delete(cc.frozen, id)
 }
 
-func (a *chaosCluster) signal(id string, sig syscall.Signal) {
-	a.t.Helper()
-	n := a.nodes[id]
+func (cc *chaosCluster) signal(id string, sig syscall.Signal) {
+	cc.t.Helper()
+	n := cc.nodes[id]
 	if n == nil {
-		n = a.frozen[id]
+		n = cc.frozen[id]
 	}
 
-	n.signal(a.t, sig)
+	n.signal(cc.t, sig)
 	if sig == syscall.SIGSTOP {
-		a.frozen[id] = n
+		cc.frozen[id] = n
 	}
 }

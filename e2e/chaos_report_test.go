@@ -38,24 +38,24 @@ type incident struct {
 	silence time.Duration
 }
 
-func (y *chaosStats) count(transactions, changes, repeats int) {
-	y.transactions += transactions
-	y.changes += changes
-	y.repeats += repeats
+func (s *chaosStats) count(transactions, changes, repeats int) {
+	s.transactions += transactions
+	s.changes += changes
+	s.repeats += repeats
 }
 
 // silences records how long each fault of the round interrupted publishing.
-func (y *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
-	for i := y.reported; i < len(y.incidents); i++ {
-		e := y.incidents[i]
+func (s *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
+	for i := s.reported; i < len(s.incidents); i++ {
+		e := s.incidents[i]
 		e.inside = b.activeAt(e.at) != nil
 		until := e.at.Add(20 * time.Second)
-		if i+1 < len(y.incidents) && y.incidents[i+1].at.Before(until) {
-			until = y.incidents[i+1].at
+		if i+1 < len(s.incidents) && s.incidents[i+1].at.Before(until) {
+			until = s.incidents[i+1].at
 		}
 		e.silence = longestSilence(fresh, e.at, until)
 	}
-	y.reported = len(y.incidents)
+	s.reported = len(s.incidents)
 }
 
 // longestSilence returns the longest interval between from and until that contains none of the
@@ -75,24 +75,24 @@ func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
 	return longest
 }
 
-func (y *chaosStats) logRound(t testing.TB, problems []string) {
+func (s *chaosStats) logRound(t testing.TB, problems []string) {
 	t.Helper()
-	y.problems += len(problems)
+	s.problems += len(problems)
 	t.Logf("round %d is verified: %d transactions (%.0f/s) and %d changes until now, %d repeats, %d problems",
-		y.rounds, y.transactions, y.rate(), y.changes, y.repeats, len(problems))
+		s.rounds, s.transactions, s.rate(), s.changes, s.repeats, len(problems))
 }
 
 // rate returns the committed transactions per second of load.
-func (y *chaosStats) rate() float64 { return float64(y.transactions) / y.loaded.Seconds() }
+func (s *chaosStats) rate() float64 { return float64(s.transactions) / s.loaded.Seconds() }
 
 // report returns the human-readable summary of a run.
-func (y *chaosStats) report(w *delayChecker, backfills int) string {
+func (s *chaosStats) report(w *delayChecker, backfills int) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "chaos: %d rounds, %d lost or wrong\n", y.rounds, y.problems)
+	fmt.Fprintf(&text, "chaos: %d rounds, %d lost or wrong\n", s.rounds, s.problems)
 	fmt.Fprintf(&text, "  %d transactions (%.0f/s) with %d changes; %d of them updated %d rows each; "+
 		"%d repeats (%.1f%%); %d backfills\n",
-		y.transactions, y.rate(), y.changes, y.bulkUpdates, y.rows, y.repeats,
-		100*float64(y.repeats)/float64(max(1, y.changes)), backfills)
+		s.transactions, s.rate(), s.changes, s.bulkUpdates, s.rows, s.repeats,
+		100*float64(s.repeats)/float64(max(1, s.changes)), backfills)
 
 	late := w.lateness()
 	fmt.Fprintf(&text, "  %d delay messages, none early; one of a later message stood in for %d; "+
@@ -101,7 +101,7 @@ func (y *chaosStats) report(w *delayChecker, backfills int) string {
 	fmt.Fprintf(&text, "  %-46s %5s %7s   %s\n", "fault", "times", "in bulk",
 		"longest time without a new transaction in Kafka, where it came alone")
 	for _, f := range faults() {
-		times, inside, all := y.summaryOf(f.kind)
+		times, inside, all := s.summaryOf(f.kind)
 		if times == 0 {
 			fmt.Fprintf(&text, "  %-46s %5d\n", f.kind, 0)
 			continue
@@ -119,8 +119,8 @@ func (y *chaosStats) report(w *delayChecker, backfills int) string {
 }
 
 // summaryOf returns how often a kind of fault was injected, and the sorted silences that followed.
-func (y *chaosStats) summaryOf(kind string) (times, inside int, silences []time.Duration) {
-	for _, e := range y.incidents {
+func (s *chaosStats) summaryOf(kind string) (times, inside int, silences []time.Duration) {
+	for _, e := range s.incidents {
 		if e.kind != kind {
 			continue
 		}
@@ -143,9 +143,9 @@ const (
 )
 
 // rare returns the kinds of fault that were injected fewer than minFaultsPerKind times.
-func (y *chaosStats) rare() (kinds []string) {
+func (s *chaosStats) rare() (kinds []string) {
 	for _, f := range faults() {
-		if times, _, _ := y.summaryOf(f.kind); times < minFaultsPerKind {
+		if times, _, _ := s.summaryOf(f.kind); times < minFaultsPerKind {
 			kinds = append(kinds, fmt.Sprintf("%d of %q, want %d", times, f.kind, minFaultsPerKind))
 		}
 	}
@@ -153,22 +153,22 @@ func (y *chaosStats) rare() (kinds []string) {
 }
 
 // checkValid fails a long run that had too few faults or too little load to prove anything.
-func (y *chaosStats) checkValid(t testing.TB, minutes int) {
+func (s *chaosStats) checkValid(t testing.TB, minutes int) {
 	t.Helper()
 	const rate = 300
 
-	lacks := y.rare()
+	lacks := s.rare()
 	inside := map[string]int{}
 	for _, f := range faults() {
-		if _, in, _ := y.summaryOf(f.kind); in > 0 {
+		if _, in, _ := s.summaryOf(f.kind); in > 0 {
 			inside[f.kind] = in
 		}
 	}
 	if len(inside) == 0 {
 		lacks = append(lacks, "no fault inside a large transaction")
 	}
-	if y.rate() < rate {
-		lacks = append(lacks, fmt.Sprintf("%.0f transactions a second, want %d", y.rate(), rate))
+	if s.rate() < rate {
+		lacks = append(lacks, fmt.Sprintf("%.0f transactions a second, want %d", s.rate(), rate))
 	}
 
 	switch {

@@ -27,32 +27,32 @@ type sentRow struct {
 	seq int64
 }
 
-func (f *backfillChecker) take(m *message) {
+func (c *backfillChecker) take(m *message) {
 	id, err := strconv.Atoi(string(m.Key))
-	if err != nil || id < 1 || id > f.rows {
-		f.violations = append(f.violations, fmt.Sprintf("%s: a backfill published %q, which is no row",
+	if err != nil || id < 1 || id > c.rows {
+		c.violations = append(c.violations, fmt.Sprintf("%s: a backfill published %q, which is no row",
 			locationOf(m), m.Key))
 		return
 	}
 
-	f.sent = append(f.sent, sentRow{id, m.Seq})
+	c.sent = append(c.sent, sentRow{id, m.Seq})
 	if m.Sweep != 0 {
-		f.sweeps = append(f.sweeps, m.Message)
+		c.sweeps = append(c.sweeps, m.Message)
 	}
 }
 
 // problems returns the violations since the last call. No backfill may be running.
-func (f *backfillChecker) problems() []string {
-	wrong := f.violations
-	if len(f.sweeps) == 0 {
+func (c *backfillChecker) problems() []string {
+	wrong := c.violations
+	if len(c.sweeps) == 0 {
 		wrong = append(wrong,
-			fmt.Sprintf("a backfill has ended, and %d of its messages are in Kafka, but no sweep: LOST", len(f.sent)))
+			fmt.Sprintf("a backfill has ended, and %d of its messages are in Kafka, but no sweep: LOST", len(c.sent)))
 	}
 
-	for _, sweep := range f.sweeps {
-		seen := make([]bool, f.rows+1)
-		left := f.rows
-		for _, s := range f.sent {
+	for _, sweep := range c.sweeps {
+		seen := make([]bool, c.rows+1)
+		left := c.rows
+		for _, s := range c.sent {
 			if sweep.Sweep < s.seq && s.seq < sweep.Seq && !seen[s.id] {
 				seen[s.id] = true
 				left--
@@ -60,7 +60,7 @@ func (f *backfillChecker) problems() []string {
 		}
 
 		first := 1
-		for first <= f.rows && seen[first] {
+		for first <= c.rows && seen[first] {
 			first++
 		}
 		if left > 0 {
@@ -69,8 +69,8 @@ func (f *backfillChecker) problems() []string {
 		}
 	}
 
-	f.verified += len(f.sweeps)
-	f.sent, f.sweeps, f.violations = nil, nil, nil
+	c.verified += len(c.sweeps)
+	c.sent, c.sweeps, c.violations = nil, nil, nil
 	return wrong
 }
 

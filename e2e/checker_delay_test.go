@@ -39,61 +39,61 @@ func newDelayChecker() *delayChecker { return &delayChecker{pending: map[row][]p
 func rowOf(m *message) row { return row{m.Topic, string(m.Key), m.Partition} }
 
 // instant records an instant message.
-func (w *delayChecker) instant(m *message, lsn uint64) {
+func (c *delayChecker) instant(m *message, lsn uint64) {
 	if m.Delay > 0 {
 		r := rowOf(m)
-		w.pending[r] = append(w.pending[r], pendingDelay{m.Seq, lsn, m.Op, m.appended, m.Delay})
+		c.pending[r] = append(c.pending[r], pendingDelay{m.Seq, lsn, m.Op, m.appended, m.Delay})
 	}
 }
 
 // delayed records a delay message, which covers all pending messages of its row up to its seq.
-func (w *delayChecker) delayed(m *message, lsn uint64) {
-	w.count++
+func (c *delayChecker) delayed(m *message, lsn uint64) {
+	c.count++
 	r := rowOf(m)
 
-	left := w.pending[r][:0]
-	for _, d := range w.pending[r] {
+	left := c.pending[r][:0]
+	for _, d := range c.pending[r] {
 		switch {
 		case d.seq > m.Seq:
 			left = append(left, d)
 		case d.seq < m.Seq:
-			w.superseded++
+			c.superseded++
 		default:
-			w.compare(m, lsn, d)
+			c.compare(m, lsn, d)
 		}
 	}
 
 	if len(left) == 0 {
-		delete(w.pending, r)
+		delete(c.pending, r)
 		return
 	}
-	w.pending[r] = left
+	c.pending[r] = left
 }
 
-func (w *delayChecker) compare(m *message, lsn uint64, d pendingDelay) {
+func (c *delayChecker) compare(m *message, lsn uint64, d pendingDelay) {
 	late := m.appended.Sub(d.appended) - d.delay
 	switch {
 	case m.Op != d.op || lsn != d.lsn || m.Delayed != d.delay:
-		w.violations = append(w.violations,
+		c.violations = append(c.violations,
 			fmt.Sprintf("%s: got the delay message of %s at %s after %s, want one of %s at %s after %s",
 				locationOf(m), m.Op, m.Pos, m.Delayed, d.op, formatLSN(d.lsn), d.delay))
 	case late < 0:
-		w.violations = append(w.violations, fmt.Sprintf("%s: the delay message came %s before its time",
+		c.violations = append(c.violations, fmt.Sprintf("%s: the delay message came %s before its time",
 			locationOf(m), -late))
 	}
-	w.late = append(w.late, late)
+	c.late = append(c.late, late)
 }
 
 // problems returns the violations since the last call.
-func (w *delayChecker) problems() []string {
-	wrong := w.violations
-	w.violations = nil
+func (c *delayChecker) problems() []string {
+	wrong := c.violations
+	c.violations = nil
 	return wrong
 }
 
 // missing reports the delay messages that were due before by and have not arrived.
-func (w *delayChecker) missing(by time.Time) (problems []string) {
-	for r, all := range w.pending {
+func (c *delayChecker) missing(by time.Time) (problems []string) {
+	for r, all := range c.pending {
 		for _, d := range all {
 			if d.appended.Add(d.delay).Before(by) {
 				problems = append(problems,
@@ -107,9 +107,9 @@ func (w *delayChecker) missing(by time.Time) (problems []string) {
 }
 
 // pendingTopics returns, by delay, the topics that still lack delay messages.
-func (w *delayChecker) pendingTopics() map[time.Duration]map[string]bool {
+func (c *delayChecker) pendingTopics() map[time.Duration]map[string]bool {
 	found := map[time.Duration]map[string]bool{}
-	for r, all := range w.pending {
+	for r, all := range c.pending {
 		for _, d := range all {
 			if found[d.delay] == nil {
 				found[d.delay] = map[string]bool{}
@@ -121,13 +121,13 @@ func (w *delayChecker) pendingTopics() map[time.Duration]map[string]bool {
 }
 
 // lateness returns the 50th, 99th and 99.9th percentiles of lateness.
-func (w *delayChecker) lateness() [3]time.Duration {
-	if len(w.late) == 0 {
+func (c *delayChecker) lateness() [3]time.Duration {
+	if len(c.late) == 0 {
 		return [3]time.Duration{}
 	}
-	slices.SortFunc(w.late, cmp.Compare[time.Duration])
+	slices.SortFunc(c.late, cmp.Compare[time.Duration])
 	at := func(part float64) time.Duration {
-		return w.late[int(part*float64(len(w.late)-1))].Round(time.Millisecond)
+		return c.late[int(part*float64(len(c.late)-1))].Round(time.Millisecond)
 	}
 	return [3]time.Duration{at(0.5), at(0.99), at(0.999)}
 }

@@ -122,24 +122,24 @@ func isGapOfAlteredTable(g api.Gap) bool {
 
 // excuses assigns the recorded gaps to the existing tables, and returns the resulting exemptions. A
 // gap of a table that the test has not altered is a violation.
-func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (p *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
 	gaps = slices.DeleteFunc(slices.Clone(gaps), isGapOfAlteredTable)
 
 	var problems []string
 	for _, g := range gaps {
 		name := strings.TrimPrefix(g.Table, "public.")
-		if c.lives[name] == nil {
+		if p.lives[name] == nil {
 			problems = append(problems, fmt.Sprintf("%s has a gap from %q to %q (%s), and nobody has touched it",
 				g.Table, g.From, g.To, g.Cause))
 		}
 	}
 
 	out := gapExemptions{}
-	for _, name := range c.names {
-		lives := slices.Clone(c.lives[name])
+	for _, name := range p.names {
+		lives := slices.Clone(p.lives[name])
 		if len(lives) == 0 {
 			lives = []tableLifetime{{}}
 		}
@@ -149,7 +149,7 @@ func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
 				problems = append(problems, err.Error())
 			}
 		}
-		out[c.topic(name)] = lives
+		out[p.topic(name)] = lives
 	}
 	return out, problems
 }

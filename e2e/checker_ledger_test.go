@@ -259,11 +259,11 @@ func (e *evidence) compare(txs map[string]*publishedTx) ([]completedTx, []string
 	return whole, problems
 }
 
-func (p verifiedCounts) add(c change, n int) {
-	if p[c.topic] == nil {
-		p[c.topic] = map[kafkasync.Op]int{}
+func (v verifiedCounts) add(c change, n int) {
+	if v[c.topic] == nil {
+		v[c.topic] = map[kafkasync.Op]int{}
 	}
-	p[c.topic][c.op] += n
+	v[c.topic][c.op] += n
 }
 
 // earlyConfirmations finds positions that were confirmed before all earlier transactions were in

@@ -4,13 +4,13 @@ import "time"
 
 // checkStaysDropped drops the pipeline and transfers leadership. The new leader must not restart
 // the pipeline, although its config file still has it.
-func (s *loadedCluster) checkStaysDropped() {
-	s.t.Helper()
-	before := s.leader(s.t)
-	s.anyNode().mustRun(s.t, "pipeline", "drop", "parked", "--yes")
-	s.anyNode().mustRun(s.t, "member", "transfer", "--yes")
-	eventually(s.t, time.Minute, func() string {
-		status, err := s.anyNode().status(s.t.Context())
+func (c *loadedCluster) checkStaysDropped() {
+	c.t.Helper()
+	before := c.leader(c.t)
+	c.anyNode().mustRun(c.t, "pipeline", "drop", "parked", "--yes")
+	c.anyNode().mustRun(c.t, "member", "transfer", "--yes")
+	eventually(c.t, time.Minute, func() string {
+		status, err := c.anyNode().status(c.t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -20,8 +20,8 @@ func (s *loadedCluster) checkStaysDropped() {
 		return missingText("the pipeline's error", status.Pipelines[0].Error, "pipeline parked was dropped")
 	})
 
-	left := query[int](s.t, s.load.url, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name = '"+s.slot+"'")
+	left := query[int](c.t, c.load.url, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name = '"+c.slot+"'")
 	if left != 0 {
-		s.t.Errorf("got the slot %s again under the next leader, want it to stay dropped", s.slot)
+		c.t.Errorf("got the slot %s again under the next leader, want it to stay dropped", c.slot)
 	}
 }

@@ -47,14 +47,14 @@ type securedStore struct {
 }
 
 // run takes the store through its life, and leaves its node running.
-func (c securedStore) run(t *testing.T) {
+func (ss securedStore) run(t *testing.T) {
 	database := devtest.Database(t)
 	execute(t, database, shopSchema)
 	s := newSandbox(t, plainBuild, "embedded", "")
 	s.name = "kafkasync" // as in the manual's ACLs
 
 	logIn := func(user, password string) {
-		kafka, target := c.config(user, password)
+		kafka, target := ss.config(user, password)
 		const pipeline = "- {name: shop%d, source: {postgres: {url: %q}}, " +
 			"tables: [{match: public.products, delay: 1s}]}"
 		s.rewrite(t, kafka, fmt.Sprintf(pipeline, lastID.Add(1), database))
@@ -64,8 +64,8 @@ func (c securedStore) run(t *testing.T) {
 	}
 
 	for _, refused := range []struct{ user, password, words string }{
-		{entitledUser, "wrong-password", c.badLogin},
-		{strangerUser, devstack.Password, c.forbidden},
+		{entitledUser, "wrong-password", ss.badLogin},
+		{strangerUser, devstack.Password, ss.forbidden},
 	} {
 		logIn(refused.user, refused.password)
 		if out, stderr, code := s.command(t, "check"); code != 1 || !strings.Contains(oneLine(out), refused.words) {
@@ -83,7 +83,7 @@ func (c securedStore) run(t *testing.T) {
 		s.mustRun(t, "store", "wait", "shop", "--strict", "--timeout", "100s")
 		want, err := queryDocuments(t.Context(), database, shopQuery)
 		must(t, err)
-		got, err := c.documents(t.Context())
+		got, err := ss.documents(t.Context())
 		must(t, err)
 		if problem := diffDocuments(got, want); problem != "" {
 			t.Fatalf("after %q: %s", statements, problem)

@@ -41,43 +41,43 @@ const (
 )
 
 // open starts the writers. It may be called again after close.
-func (s *itemLoad) open(t testing.TB) {
+func (l *itemLoad) open(t testing.TB) {
 	t.Helper()
-	s.closing = make(chan struct{})
-	s.opened++
+	l.closing = make(chan struct{})
+	l.opened++
 	for w := range itemWriters {
-		rng := rand.New(rand.NewPCG(s.seed, s.opened<<8|uint64(w)))
-		s.wait.Go(func() {
-			if err := s.write(t.Context(), w, rng); err != nil {
-				s.mu.Lock()
-				s.failed = err
-				s.mu.Unlock()
+		rng := rand.New(rand.NewPCG(l.seed, l.opened<<8|uint64(w)))
+		l.wait.Go(func() {
+			if err := l.write(t.Context(), w, rng); err != nil {
+				l.mu.Lock()
+				l.failed = err
+				l.mu.Unlock()
 			}
 		})
 	}
 }
 
 // close stops the writers and waits for their transactions.
-func (s *itemLoad) close(t testing.TB) {
+func (l *itemLoad) close(t testing.TB) {
 	t.Helper()
-	close(s.closing)
-	s.wait.Wait()
-	if s.failed != nil {
-		t.Fatal(s.failed)
+	close(l.closing)
+	l.wait.Wait()
+	if l.failed != nil {
+		t.Fatal(l.failed)
 	}
 }
 
 // note counts statements by kind.
-func (s *itemLoad) note(kinds ...string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (l *itemLoad) note(kinds ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, kind := range kinds {
-		s.done[kind]++
+		l.done[kind]++
 	}
 }
 
-func (s *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
-	conn, err := pgx.Connect(ctx, s.url)
+func (l *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
+	conn, err := pgx.Connect(ctx, l.url)
 	if err != nil {
 		return err
 	}
@@ -87,11 +87,11 @@ func (s *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
 	defer tick.Stop()
 	for {
 		select {
-		case <-s.closing:
+		case <-l.closing:
 			return nil
 		case <-tick.C:
 		}
-		if err := s.transact(ctx, conn, owner, rng); err != nil {
+		if err := l.transact(ctx, conn, owner, rng); err != nil {
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ var itemSteps = []struct{ kind, sql string }{
 
 const oneItem = "(SELECT id FROM items WHERE owner = $1 ORDER BY id LIMIT 1 OFFSET $2)"
 
-func (s *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng *rand.Rand) error {
+func (l *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng *rand.Rand) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return err
@@ -140,6 +140,6 @@ func (s *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng 
 		return ignoreExpected(err)
 	}
 
-	s.note(append(did, "transaction")...)
+	l.note(append(did, "transaction")...)
 	return nil
 }

@@ -116,8 +116,8 @@ func (c *consumerPool) requireAlive() {
 }
 
 // outputLines returns the rest of each output line that starts with the given word.
-func (h *consumerProcess) outputLines(beginning string) (all []string) {
-	for line := range strings.Lines(h.Log()) {
+func (p *consumerProcess) outputLines(beginning string) (all []string) {
+	for line := range strings.Lines(p.Log()) {
 		if rest, ok := strings.CutPrefix(strings.TrimSuffix(line, "\n"), beginning+" "); ok {
 			all = append(all, rest)
 		}
@@ -126,8 +126,8 @@ func (h *consumerProcess) outputLines(beginning string) (all []string) {
 }
 
 // refused returns how many writes of the process the store has rejected.
-func (h *consumerProcess) refused() (total int) {
-	for _, text := range append(h.outputLines("refused"), h.outputLines("written")...) {
+func (p *consumerProcess) refused() (total int) {
+	for _, text := range append(p.outputLines("refused"), p.outputLines("written")...) {
 		n, _ := strconv.Atoi(text)
 		total += n
 	}
@@ -135,9 +135,9 @@ func (h *consumerProcess) refused() (total int) {
 }
 
 // holding returns the IDs of the rows that the process held at its last freeze.
-func (h *consumerProcess) holding(t testing.TB) (ids []int64) {
+func (p *consumerProcess) holding(t testing.TB) (ids []int64) {
 	t.Helper()
-	all := h.outputLines("holding")
+	all := p.outputLines("holding")
 	if len(all) == 0 {
 		return nil
 	}
@@ -148,8 +148,8 @@ func (h *consumerProcess) holding(t testing.TB) (ids []int64) {
 }
 
 // stopped reports whether it was stopped by a signal.
-func (h *consumerProcess) stopped() bool {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.PID()))
+func (p *consumerProcess) stopped() bool {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 	if err != nil {
 		return false
 	}

@@ -120,7 +120,7 @@ func runChildConsumer(text string) error {
 }
 
 // reportPartitions prints the assigned partitions whenever they change.
-func (f *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consumer) {
+func (cc *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consumer) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for before := ""; ctx.Err() == nil; <-tick.C {
@@ -136,11 +136,11 @@ func (f *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consum
 	}
 }
 
-func (e *consumerSpec) config() consumer.Config {
+func (s *consumerSpec) config() consumer.Config {
 	return consumer.Config{
-		Brokers:  []string{e.Brokers},
-		Topics:   []string{e.Topic},
-		Name:     e.Name,
+		Brokers:  []string{s.Brokers},
+		Topics:   []string{s.Topic},
+		Name:     s.Name,
 		RetryMin: 10 * time.Millisecond,
 		RetryMax: 500 * time.Millisecond,
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -149,14 +149,14 @@ func (e *consumerSpec) config() consumer.Config {
 }
 
 // handle runs a consumer.Sync that tracks when the rows were loaded.
-func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) error {
-	if f.IgnoresDelayed {
+func (cc *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) error {
+	if cc.IgnoresDelayed {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
 	// Slow inserts make a bulk change a backlog for edits to overtake. Other messages must be
 	// quick: the load sends thousands a second, and one process has to keep up while the other is
 	// frozen.
-	if f.Options {
+	if cc.Options {
 		inserts := slices.DeleteFunc(slices.Clone(batch), func(m kafkasync.Message) bool {
 			return m.Op != kafkasync.Created || m.Delayed > 0
 		})
@@ -168,36 +168,36 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 		Table: "public.items",
 		Load: func(ctx context.Context, ids []int64) (map[int64]string, error) {
 			loaded = time.Now()
-			return f.load(ctx, ids)
+			return cc.load(ctx, ids)
 		},
 		Upsert: func(ctx context.Context, found []consumer.Item[int64, string]) error {
 			var all []rowWrite
 			for _, one := range found {
 				all = append(all, rowWrite{one.ID, one.Row, one.Version, one.Message.Delayed > 0})
 			}
-			return f.write(ctx, loaded, all)
+			return cc.write(ctx, loaded, all)
 		},
 		Delete: func(ctx context.Context, missing []consumer.Ref[int64]) error {
 			var all []rowWrite
 			for _, one := range missing {
 				all = append(all, rowWrite{id: one.ID, version: one.Version, delayed: one.Message.Delayed > 0})
 			}
-			return f.write(ctx, loaded, all)
+			return cc.write(ctx, loaded, all)
 		},
-		Truncate: f.store.truncate,
-		Isolate:  f.Options,
+		Truncate: cc.store.truncate,
+		Isolate:  cc.Options,
 	}.Handle(ctx, batch)
 }
 
-func (f *childConsumer) queryPrimary(ctx context.Context, query string) (yes bool, err error) {
-	err = f.primary.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&yes) })
+func (cc *childConsumer) queryPrimary(ctx context.Context, query string) (yes bool, err error) {
+	err = cc.primary.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&yes) })
 	return yes, err
 }
 
 // load reads rows from the primary.
-func (f *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string, error) {
+func (cc *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string, error) {
 	found := map[int64]string{}
-	err := f.primary.use(ctx, func(conn *pgx.Conn) error {
+	err := cc.primary.use(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, itemRows+" WHERE id = ANY($1)", ids)
 		if err != nil {
 			return err
@@ -213,22 +213,22 @@ func (f *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string
 	return found, err
 }
 
-func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWrite) error {
-	until := loaded.Add(f.Fresh)
+func (cc *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWrite) error {
+	until := loaded.Add(cc.Fresh)
 	holdable := len(all) >= minHeldRows && !slices.ContainsFunc(all, func(e rowWrite) bool {
 		return e.delayed || e.row == ""
 	})
 
-	if holdable && f.keeps.CompareAndSwap(true, false) {
+	if holdable && cc.keeps.CompareAndSwap(true, false) {
 		tellParent("keeping %d", len(all))
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
 
-	held := holdable && f.freezes.CompareAndSwap(true, false)
+	held := holdable && cc.freezes.CompareAndSwap(true, false)
 	if held {
 		var err error
-		if until, err = f.freeze(all); err != nil {
+		if until, err = cc.freeze(all); err != nil {
 			return err
 		}
 	}
@@ -237,7 +237,7 @@ func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWr
 	err := errOld
 	if time.Now().Before(until) {
 		// A write that was sent reaches the store, even if the partition is revoked meanwhile.
-		refused, err = f.store.write(context.WithoutCancel(ctx), all)
+		refused, err = cc.store.write(context.WithoutCancel(ctx), all)
 	}
 
 	switch {
@@ -256,9 +256,9 @@ const minHeldRows = 8
 
 // freeze stops the process, with rows loaded but not written, until SIGCONT. It returns the
 // deadline for writing them.
-func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
+func (cc *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	select {
-	case <-f.woken: // discard an earlier SIGCONT
+	case <-cc.woken: // discard an earlier SIGCONT
 	default:
 	}
 
@@ -275,9 +275,9 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	if err := syscall.Kill(os.Getpid(), syscall.SIGSTOP); err != nil {
 		return until, err
 	}
-	<-f.woken // SIGSTOP is asynchronous, so do not run on before it takes effect
+	<-cc.woken // SIGSTOP is asynchronous, so do not run on before it takes effect
 
-	content, err := os.ReadFile(f.Until)
+	content, err := os.ReadFile(cc.Until)
 	if err != nil {
 		return until, err
 	}

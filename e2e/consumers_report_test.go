@@ -19,23 +19,23 @@ type consumerStats struct {
 	staleRows int            // left in the cache that ignores delay messages
 }
 
-func (y *consumerStats) note(kind string) { y.times[kind]++ }
+func (s *consumerStats) note(kind string) { s.times[kind]++ }
 
 // report returns the human-readable summary of a run.
-func (f *consumerChaos) report() string {
-	y := f.stats
+func (cc *consumerChaos) report() string {
+	y := cc.stats
 	var text strings.Builder
 
 	fmt.Fprintf(&text, "consumers: %d rounds in %s, "+
 		"and at the end of each an index and a cache that equal the table (%d rows in the last one)\n",
 		y.rounds, time.Since(y.began).Round(time.Second), y.rows)
-	fmt.Fprintf(&text, "  %d transactions with %s\n", f.load.done["transaction"], countsOf(f.load.done, "transaction"))
+	fmt.Fprintf(&text, "  %d transactions with %s\n", cc.load.done["transaction"], countsOf(cc.load.done, "transaction"))
 	fmt.Fprintf(&text, "  %d consumers ran, %s\n",
-		len(f.pools[indexPool].all)+len(f.pools[cachePool].all)+len(f.pools[noDelayPool].all), countsOf(y.times, ""))
+		len(cc.pools[indexPool].all)+len(cc.pools[cachePool].all)+len(cc.pools[noDelayPool].all), countsOf(y.times, ""))
 	fmt.Fprintf(&text, "  processes that woke up with old rows wrote %d of them to the cache and %d to the index, "+
 		"which guards versions and refused them all (of %d refused writes, "+
 		"most of them of delay messages behind newer ones)\n",
-		y.held[cachePool], y.held[indexPool], f.pools[indexPool].refused())
+		y.held[cachePool], y.held[indexPool], cc.pools[indexPool].refused())
 	fmt.Fprintf(&text, "  only a delay message has repaired %d rows of the index and %d rows of the cache, "+
 		"which guards nothing\n", y.healed[indexPool], y.healed[cachePool])
 	fmt.Fprintf(&text, "  a cache beside it, whose consumers ignore delay messages, "+

@@ -27,7 +27,7 @@ const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text,
 	words tsvector GENERATED ALWAYS AS (to_tsvector('simple', coalesce(content, ''))) STORED);
 	CREATE INDEX ON docs USING gin (words); CREATE INDEX ON docs (version)`
 
-func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int, err error) {
+func (v versionedIndex) write(ctx context.Context, all []rowWrite) (refused int, err error) {
 	ids := make([]int64, len(all))
 	rows := make([]*string, len(all))
 	versions := make([]int64, len(all))
@@ -39,7 +39,7 @@ func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int,
 		}
 	}
 
-	written, err := x.exec(ctx, `INSERT INTO docs AS old (id, content, version, delayed, healed)
+	written, err := v.exec(ctx, `INSERT INTO docs AS old (id, content, version, delayed, healed)
 		SELECT id, content, version, delayed, delayed AND content IS NOT NULL 
 		FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) 
 			AS n (id, content, version, delayed) ORDER BY id
@@ -50,8 +50,8 @@ func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int,
 	return len(all) - int(written), err
 }
 
-func (x versionedIndex) truncate(ctx context.Context, version int64) error {
-	_, err := x.exec(ctx,
+func (v versionedIndex) truncate(ctx context.Context, version int64) error {
+	_, err := v.exec(ctx,
 		"UPDATE docs SET content = NULL, version = $1, delayed = false, healed = false WHERE version < $1", version)
 	return err
 }

@@ -139,56 +139,56 @@ func startRedis(t testing.TB) string {
 	return started.All[0].Addr()
 }
 
-func (f *consumerChaos) insert() {
-	f.t.Helper()
-	execute(f.t, f.url, fmt.Sprintf(someItems, itemWriters, itemWriters*itemsPerWriter))
+func (cc *consumerChaos) insert() {
+	cc.t.Helper()
+	execute(cc.t, cc.url, fmt.Sprintf(someItems, itemWriters, itemWriters*itemsPerWriter))
 }
 
 // awaitConsumed waits until all pools have handled the instant messages of everything committed so
 // far.
-func (f *consumerChaos) awaitConsumed() {
-	f.t.Helper()
-	pos := query[string](f.t, f.url, "SELECT (pg_current_wal_insert_lsn() - 1)::text")
-	f.barriers(func(ctx context.Context, cfg consumer.Config) error {
-		return consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{f.sandbox.http}}, pos)
+func (cc *consumerChaos) awaitConsumed() {
+	cc.t.Helper()
+	pos := query[string](cc.t, cc.url, "SELECT (pg_current_wal_insert_lsn() - 1)::text")
+	cc.barriers(func(ctx context.Context, cfg consumer.Config) error {
+		return consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{cc.sandbox.http}}, pos)
 	})
 }
 
-func (f *consumerChaos) barriers(barrier func(context.Context, consumer.Config) error) {
-	f.t.Helper()
-	for _, c := range f.pools {
-		ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
+func (cc *consumerChaos) barriers(barrier func(context.Context, consumer.Config) error) {
+	cc.t.Helper()
+	for _, c := range cc.pools {
+		ctx, cancel := context.WithTimeout(cc.t.Context(), 2*time.Minute)
 		err := barrier(ctx, c.config())
 		cancel()
 		c.requireAlive()
 		if err != nil {
-			f.t.Fatal(err)
+			cc.t.Fatal(err)
 		}
 	}
 }
 
 // awaitDelayMessages waits until every delay message has been published and handled.
-func (f *consumerChaos) awaitDelayMessages() {
-	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
+func (cc *consumerChaos) awaitDelayMessages() {
+	cc.t.Helper()
+	ctx, cancel := context.WithTimeout(cc.t.Context(), 2*time.Minute)
 	defer cancel()
 
 	delayer := consumer.Config{
-		Brokers: []string{f.kafka.Brokers()},
-		Topics:  []string{f.topic},
-		Name:    fmt.Sprintf("%s-delayer-%d", f.sandbox.name, f.delay.Milliseconds()),
+		Brokers: []string{cc.kafka.Brokers()},
+		Topics:  []string{cc.topic},
+		Name:    fmt.Sprintf("%s-delayer-%d", cc.sandbox.name, cc.delay.Milliseconds()),
 	}
 	if err := consumer.Barrier(ctx, delayer); err != nil {
-		f.t.Fatal(err)
+		cc.t.Fatal(err)
 	}
-	f.barriers(consumer.Barrier)
+	cc.barriers(consumer.Barrier)
 }
 
 // diff returns the rows in which a store differs from the primary.
-func (f *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
-	f.t.Helper()
+func (cc *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
+	cc.t.Helper()
 	problems = map[int64]string{}
-	want := queryPairs(f.t, f.url, itemRows)
+	want := queryPairs(cc.t, cc.url, itemRows)
 	got := c.rows()
 
 	for id, row := range want {
@@ -207,23 +207,23 @@ func (f *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
 // checkIndexVersions calls awaitConsumed, and fails the test unless each row of the index has at
 // least the version of its last instant message. A delay message hides a skipped message, so an
 // early call finds more.
-func (f *consumerChaos) checkIndexVersions() {
-	f.t.Helper()
-	to := endOffsets(f.t, f.kafka.Brokers(), f.topic)
-	f.awaitConsumed()
-	readBetween(f.t, f.kafka.Brokers(), f.read, to, func(r *kgo.Record) {
-		if m := parseRecord(f.t, r); m.Delayed == 0 && m.Op != kafkasync.Truncated {
-			f.last[string(m.Key)] = max(f.last[string(m.Key)], m.Seq)
+func (cc *consumerChaos) checkIndexVersions() {
+	cc.t.Helper()
+	to := endOffsets(cc.t, cc.kafka.Brokers(), cc.topic)
+	cc.awaitConsumed()
+	readBetween(cc.t, cc.kafka.Brokers(), cc.read, to, func(r *kgo.Record) {
+		if m := parseRecord(cc.t, r); m.Delayed == 0 && m.Op != kafkasync.Truncated {
+			cc.last[string(m.Key)] = max(cc.last[string(m.Key)], m.Seq)
 		}
 	})
-	f.read = to
+	cc.read = to
 
 	var problems []string
-	versions := queryPairs(f.t, f.pools[indexPool].Address, "SELECT id, version::text FROM docs")
-	for key, seq := range f.last {
+	versions := queryPairs(cc.t, cc.pools[indexPool].Address, "SELECT id, version::text FROM docs")
+	for key, seq := range cc.last {
 		id, err := strconv.ParseInt(key, 10, 64)
 		if err != nil {
-			f.t.Fatal(err)
+			cc.t.Fatal(err)
 		}
 		if version, err := strconv.ParseInt(versions[id], 10, 64); err != nil || version < 2*seq {
 			problems = append(problems,
@@ -231,139 +231,139 @@ func (f *consumerChaos) checkIndexVersions() {
 					id, versions[id], 2*seq))
 		}
 	}
-	reportProblems(f.t, problems)
+	reportProblems(cc.t, problems)
 }
 
 // checkEqual fails the test unless a store equals the table.
-func (f *consumerChaos) checkEqual(c *consumerPool) {
-	f.t.Helper()
-	wrong := f.diff(c)
-	reportProblems(f.t, slices.Sorted(maps.Values(wrong)))
-	if n := query[int](f.t, f.url, "SELECT count(*) FROM items"); n < itemsPerWriter {
-		f.t.Errorf("got %d rows, want at least %d to compare", n, itemsPerWriter)
+func (cc *consumerChaos) checkEqual(c *consumerPool) {
+	cc.t.Helper()
+	wrong := cc.diff(c)
+	reportProblems(cc.t, slices.Sorted(maps.Values(wrong)))
+	if n := query[int](cc.t, cc.url, "SELECT count(*) FROM items"); n < itemsPerWriter {
+		cc.t.Errorf("got %d rows, want at least %d to compare", n, itemsPerWriter)
 	}
 }
 
 // checkSearch compares a full-text search of the index with the table.
-func (f *consumerChaos) checkSearch(word string) {
-	f.t.Helper()
+func (cc *consumerChaos) checkSearch(word string) {
+	cc.t.Helper()
 	const search = "SELECT count(*) FROM docs WHERE words @@ to_tsquery('simple', '%s')"
-	got := query[int](f.t, f.pools[indexPool].Address, fmt.Sprintf(search, word))
-	if want := query[int](f.t, f.url, "SELECT count(*) FROM items WHERE name = '"+word+"'"); got != want {
-		f.t.Errorf("searching for %s: got %d rows, want %d", word, got, want)
+	got := query[int](cc.t, cc.pools[indexPool].Address, fmt.Sprintf(search, word))
+	if want := query[int](cc.t, cc.url, "SELECT count(*) FROM items WHERE name = '"+word+"'"); got != want {
+		cc.t.Errorf("searching for %s: got %d rows, want %d", word, got, want)
 	}
 }
 
 // runFixedFaults briefly injects each kind of fault that needs no dedicated server.
-func (f *consumerChaos) runFixedFaults() {
-	f.t.Helper()
-	f.awaitConsumed()
-	f.load.open(f.t)
+func (cc *consumerChaos) runFixedFaults() {
+	cc.t.Helper()
+	cc.awaitConsumed()
+	cc.load.open(cc.t)
 
-	for _, c := range f.pools {
-		f.grow(c)
+	for _, c := range cc.pools {
+		cc.grow(c)
 	}
-	f.awaitConsumed()
+	cc.awaitConsumed()
 
-	f.truncate()
-	f.bulk()
-	for _, c := range f.pools {
-		f.shrink(c)
+	cc.truncate()
+	cc.bulk()
+	for _, c := range cc.pools {
+		cc.shrink(c)
 	}
 
-	f.load.close(f.t)
-	f.awaitConsumed()
-	f.killHolding() // last, so that no later message hides a loss
-	f.checkIndexVersions()
-	f.end()
+	cc.load.close(cc.t)
+	cc.awaitConsumed()
+	cc.killHolding() // last, so that no later message hides a loss
+	cc.checkIndexVersions()
+	cc.end()
 }
 
 // runRandom injects random faults until the time is up.
-func (f *consumerChaos) runRandom(minutes int) {
-	f.t.Helper()
+func (cc *consumerChaos) runRandom(minutes int) {
+	cc.t.Helper()
 	var cards []func(*consumerPool)
 	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until); {
-		f.load.open(f.t)
-		f.awaitConsumed()
+		cc.load.open(cc.t)
+		cc.awaitConsumed()
 		for range 8 {
 			if len(cards) == 0 {
-				cards = f.faults()
-				f.rng.Shuffle(len(cards), func(i, j int) { cards[i], cards[j] = cards[j], cards[i] })
+				cards = cc.faults()
+				cc.rng.Shuffle(len(cards), func(i, j int) { cards[i], cards[j] = cards[j], cards[i] })
 			}
-			cards[0](f.pools[f.rng.IntN(len(f.pools))])
+			cards[0](cc.pools[cc.rng.IntN(len(cc.pools))])
 			cards = cards[1:]
-			if f.rng.IntN(2) == 0 {
-				sleep(f.t, randomDuration(f.rng, 2*time.Second))
+			if cc.rng.IntN(2) == 0 {
+				sleep(cc.t, randomDuration(cc.rng, 2*time.Second))
 			}
-			f.checkIndexVersions() // so that no process is frozen with an old batch
+			cc.checkIndexVersions() // so that no process is frozen with an old batch
 		}
 
-		f.load.close(f.t)
-		f.verify()
+		cc.load.close(cc.t)
+		cc.verify()
 	}
-	f.end()
+	cc.end()
 }
 
 // end runs a last round with a known outcome: stale writes that only delay messages repair.
-func (f *consumerChaos) end() {
-	f.t.Helper()
-	f.freezeHolding(false)
-	healed := f.verify()
+func (cc *consumerChaos) end() {
+	cc.t.Helper()
+	cc.freezeHolding(false)
+	healed := cc.verify()
 
 	if healed[cachePool] == 0 {
-		f.t.Error("got no row of the cache that a delay message repaired, want some after the stale writes")
+		cc.t.Error("got no row of the cache that a delay message repaired, want some after the stale writes")
 	}
 
-	f.stats.staleRows = len(f.diff(f.pools[noDelayPool]))
-	if f.stats.staleRows == 0 {
-		f.t.Error("got no stale row in the cache that ignores delay messages, want some: " +
+	cc.stats.staleRows = len(cc.diff(cc.pools[noDelayPool]))
+	if cc.stats.staleRows == 0 {
+		cc.t.Error("got no stale row in the cache that ignores delay messages, want some: " +
 			"otherwise the other cache proves nothing")
 	}
 
-	f.t.Log(f.report())
-	for _, c := range f.pools {
+	cc.t.Log(cc.report())
+	for _, c := range cc.pools {
 		for len(c.running) > 0 {
 			c.terminate(c.running[0])
 		}
 	}
-	if code := f.node.terminate(f.t); code != 0 {
-		f.t.Errorf("got exit status %d after SIGTERM, want 0", code)
+	if code := cc.node.terminate(cc.t); code != 0 {
+		cc.t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
 }
 
 // verify waits for all messages and compares the stores with the table. It returns, by pool, how
 // many rows only a delay message repaired.
-func (f *consumerChaos) verify() (healed []int) {
-	f.t.Helper()
-	f.checkIndexVersions()
-	f.stats.rounds++
-	f.stats.rows = query[int](f.t, f.url, "SELECT count(*) FROM items")
+func (cc *consumerChaos) verify() (healed []int) {
+	cc.t.Helper()
+	cc.checkIndexVersions()
+	cc.stats.rounds++
+	cc.stats.rows = query[int](cc.t, cc.url, "SELECT count(*) FROM items")
 
-	stale := make([]int, len(f.pools))
-	for i, c := range f.pools {
-		stale[i] = len(f.diff(c))
+	stale := make([]int, len(cc.pools))
+	for i, c := range cc.pools {
+		stale[i] = len(cc.diff(c))
 	}
 
-	f.awaitDelayMessages()
-	f.checkEqual(f.pools[indexPool])
-	f.checkEqual(f.pools[cachePool])
-	f.checkSearch("teapot")
-	f.checkSearch("kettle")
+	cc.awaitDelayMessages()
+	cc.checkEqual(cc.pools[indexPool])
+	cc.checkEqual(cc.pools[cachePool])
+	cc.checkSearch("teapot")
+	cc.checkSearch("kettle")
 
-	for i, c := range f.pools {
+	for i, c := range cc.pools {
 		healed = append(healed, c.healed())
-		f.stats.healed[i] += healed[i]
+		cc.stats.healed[i] += healed[i]
 		if i != noDelayPool && healed[i] < stale[i] {
-			f.t.Errorf("%s: got %d rows repaired by a delay message, "+
+			cc.t.Errorf("%s: got %d rows repaired by a delay message, "+
 				"want at least the %d that were stale after all instant messages", c.Name, healed[i], stale[i])
 		}
 		c.resetHealed()
 	}
 
-	f.t.Logf("round %d is verified: %d rows; "+
+	cc.t.Logf("round %d is verified: %d rows; "+
 		"stale when all instant messages were handled: %d of the index, %d of the cache, "+
 		"%d of the one without delay messages; repaired by a delay message alone: %d, %d",
-		f.stats.rounds, f.stats.rows, stale[indexPool], stale[cachePool], stale[noDelayPool],
+		cc.stats.rounds, cc.stats.rows, stale[indexPool], stale[cachePool], stale[noDelayPool],
 		healed[indexPool], healed[cachePool])
 	return healed
 }

@@ -19,40 +19,40 @@ import (
 const uncleanStop = "the next start reconciles"
 
 // stop sends SIGTERM to the node and its store process at once, as systemd does.
-func (w *embeddedFixture) stop() {
-	w.t.Helper()
-	noError(w.t, syscall.Kill(-w.node.PID(), syscall.SIGTERM))
-	if code := w.node.exit(w.t); code != 0 || strings.Contains(w.node.Log(), uncleanStop) {
-		w.t.Fatalf("got exit status %d, want 0 and stores that have drained:\n%s", code, w.node.Tail(20))
+func (f *embeddedFixture) stop() {
+	f.t.Helper()
+	noError(f.t, syscall.Kill(-f.node.PID(), syscall.SIGTERM))
+	if code := f.node.exit(f.t); code != 0 || strings.Contains(f.node.Log(), uncleanStop) {
+		f.t.Fatalf("got exit status %d, want 0 and stores that have drained:\n%s", code, f.node.Tail(20))
 	}
 }
 
 // resume starts the node, and returns once its HTTP API responds.
-func (w *embeddedFixture) resume() {
-	w.node = w.sandbox.start(w.t)
-	w.sandbox.awaitStores(w.t, "a status", func([]api.Store) bool { return true })
+func (f *embeddedFixture) resume() {
+	f.node = f.sandbox.start(f.t)
+	f.sandbox.awaitStores(f.t, "a status", func([]api.Store) bool { return true })
 }
 
 // checkEqualAfterStoreWait compares the targets once, right after 'store wait'.
-func (w *embeddedFixture) checkEqualAfterStoreWait(after string) {
-	w.t.Helper()
+func (f *embeddedFixture) checkEqualAfterStoreWait(after string) {
+	f.t.Helper()
 	for _, name := range []string{"search", "cache", "app"} {
-		w.sandbox.mustRun(w.t, "store", "wait", name)
+		f.sandbox.mustRun(f.t, "store", "wait", name)
 	}
-	if problem := w.difference(); problem != "" {
-		w.t.Fatalf("after %s, %s", after, problem)
+	if problem := f.difference(); problem != "" {
+		f.t.Fatalf("after %s, %s", after, problem)
 	}
 }
 
 // writesDuring returns how many documents the index and the HTTP receiver get during do.
-func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
-	w.t.Helper()
+func (f *embeddedFixture) writesDuring(do func()) (index, app int) {
+	f.t.Helper()
 	count := func() (int, map[string]int64) {
-		n, err := w.search.writes(w.t.Context())
-		noError(w.t, err)
-		w.app.mu.Lock()
-		defer w.app.mu.Unlock()
-		return n, maps.Clone(w.app.versions)
+		n, err := f.search.writes(f.t.Context())
+		noError(f.t, err)
+		f.app.mu.Lock()
+		defer f.app.mu.Unlock()
+		return n, maps.Clone(f.app.versions)
 	}
 
 	indexBefore, before := count()

@@ -202,8 +202,8 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 }
 
 // writes returns how many documents were written to the index, overwritten ones included.
-func (x searchIndex) writes(ctx context.Context) (int, error) {
-	body, err := x.request(ctx, http.MethodGet, "/_stats/indexing", "")
+func (s searchIndex) writes(ctx context.Context) (int, error) {
+	body, err := s.request(ctx, http.MethodGet, "/_stats/indexing", "")
 	if err != nil {
 		return 0, err
 	}

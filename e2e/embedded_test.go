@@ -79,60 +79,60 @@ func newEmbeddedFixture(t *testing.T, f buildVariant) *embeddedFixture {
 }
 
 // load starts the node, and waits for the initial load.
-func (w *embeddedFixture) load() {
-	w.node = w.sandbox.start(w.t)
-	w.sandbox.awaitFollowing(w.t)
-	w.awaitEqual("the initial load")
+func (f *embeddedFixture) load() {
+	f.node = f.sandbox.start(f.t)
+	f.sandbox.awaitFollowing(f.t)
+	f.awaitEqual("the initial load")
 }
 
-func (w *embeddedFixture) restart() {
-	w.node.kill(w.t)
-	w.node = w.sandbox.start(w.t)
+func (f *embeddedFixture) restart() {
+	f.node.kill(f.t)
+	f.node = f.sandbox.start(f.t)
 }
 
 // lose kills the node while its broker holds deletes that the index and the application have not
 // received.
-func (w *embeddedFixture) lose(where string) {
-	w.withhold("DELETE FROM products WHERE " + where)
-	w.node.kill(w.t)
-	w.refusing.Store(0)
+func (f *embeddedFixture) lose(where string) {
+	f.withhold("DELETE FROM products WHERE " + where)
+	f.node.kill(f.t)
+	f.refusing.Store(0)
 }
 
 // withhold takes the index and the application down, and runs SQL that deletes products. Redis
 // shows when the deletes are published.
-func (w *embeddedFixture) withhold(sql string) {
-	w.refusing.Store(http.StatusServiceUnavailable)
-	w.db.exec(sql)
-	eventually(w.t, 3*time.Minute, func() string {
-		rows, err := w.db.rows(w.t.Context(), storeQuery)
-		if cached, _ := w.cached(w.t.Context()); err != nil || len(cached) != len(rows) {
+func (f *embeddedFixture) withhold(sql string) {
+	f.refusing.Store(http.StatusServiceUnavailable)
+	f.db.exec(sql)
+	eventually(f.t, 3*time.Minute, func() string {
+		rows, err := f.db.rows(f.t.Context(), storeQuery)
+		if cached, _ := f.cached(f.t.Context()); err != nil || len(cached) != len(rows) {
 			return fmt.Sprintf("Redis has %d documents, want %d (%v)", len(cached), len(rows), err)
 		}
 		return ""
 	})
-	w.awaitCheckpoint()
+	f.awaitCheckpoint()
 }
 
 // awaitCheckpoint waits until the checkpoint has passed all changes so far, so that the database
 // does not send them again.
-func (w *embeddedFixture) awaitCheckpoint() {
+func (f *embeddedFixture) awaitCheckpoint() {
 	for i := range 2 {
 		position := func() string {
-			if status, err := w.sandbox.fullStatus(w.t.Context()); err == nil {
+			if status, err := f.sandbox.fullStatus(f.t.Context()); err == nil {
 				return status.Pipelines[0].Position
 			}
 			return ""
 		}
 		before := position()
-		w.db.exec(fmt.Sprintf("INSERT INTO variants VALUES (%d, NULL, 0)", 1_000_000+2*lastID.Add(1)+int64(i)))
-		devtest.Until(w.t, time.Minute, "the next checkpoint", func() bool {
+		f.db.exec(fmt.Sprintf("INSERT INTO variants VALUES (%d, NULL, 0)", 1_000_000+2*lastID.Add(1)+int64(i)))
+		devtest.Until(f.t, time.Minute, "the next checkpoint", func() bool {
 			return !slices.Contains([]string{"", before}, position())
 		})
 	}
 }
 
-func (w *embeddedFixture) indexName() string {
-	return searchIndex{w.search.url, "_cat/indices/"}.mustRequest(w.t, http.MethodGet, w.search.alias+"?h=index", "")
+func (f *embeddedFixture) indexName() string {
+	return searchIndex{f.search.url, "_cat/indices/"}.mustRequest(f.t, http.MethodGet, f.search.alias+"?h=index", "")
 }
 
 func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *testing.T) {
@@ -193,11 +193,11 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 
 // moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that
 // does not change.
-func (w *embeddedFixture) moveToKafka() {
-	t := w.t
-	brokers := devtest.Kafka(w.t).Brokers()
-	w.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
-	w.awaitEqual("a new row")
+func (f *embeddedFixture) moveToKafka() {
+	t := f.t
+	brokers := devtest.Kafka(f.t).Brokers()
+	f.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
+	f.awaitEqual("a new row")
 
 	ctx, stop := context.WithCancel(t.Context())
 	var searching sync.WaitGroup
@@ -205,7 +205,7 @@ func (w *embeddedFixture) moveToKafka() {
 	defer stop()
 	searching.Go(func() {
 		for ; ctx.Err() == nil; sleep(t, 100*time.Millisecond) {
-			found, err := w.search.request(ctx, http.MethodGet, "/_search?q=_id:5000", "")
+			found, err := f.search.request(ctx, http.MethodGet, "/_search?q=_id:5000", "")
 			if ctx.Err() == nil && !strings.Contains(found, "constant") {
 				t.Errorf("a search during the move: got %s, %v, want the document 5000", found, err)
 				return
@@ -213,11 +213,11 @@ func (w *embeddedFixture) moveToKafka() {
 		}
 	})
 
-	w.lose("id < 40")
-	w.sandbox.write(t, strings.Replace(w.sandbox.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
-	w.restart()
-	w.change(100)
-	w.awaitEqual("the move to Kafka")
+	f.lose("id < 40")
+	f.sandbox.write(t, strings.Replace(f.sandbox.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
+	f.restart()
+	f.change(100)
+	f.awaitEqual("the move to Kafka")
 }
 
 // The test restarts the node as systemd does, and gives no other command.

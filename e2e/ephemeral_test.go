@@ -42,11 +42,11 @@ func newEphemeralFixture(t *testing.T, db *sourceDB) *ephemeralFixture {
 }
 
 // recreate replaces the tables, with default replica identities.
-func (s *ephemeralFixture) recreate(products int) {
-	if s.db.schema == "public" {
-		s.db.exec("DROP TABLE IF EXISTS products, variants")
+func (f *ephemeralFixture) recreate(products int) {
+	if f.db.schema == "public" {
+		f.db.exec("DROP TABLE IF EXISTS products, variants")
 	} else {
-		s.db.exec("DROP DATABASE shop; CREATE DATABASE shop")
+		f.db.exec("DROP DATABASE shop; CREATE DATABASE shop")
 	}
 
 	sql := `CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20));
@@ -59,23 +59,23 @@ func (s *ephemeralFixture) recreate(products int) {
 	if products > 0 {
 		sql += "; INSERT INTO variants VALUES (1, 1); INSERT INTO products VALUES " + strings.Join(rows, ",")
 	}
-	s.db.exec(sql)
+	f.db.exec(sql)
 }
 
 // awaitEqual waits for less than the minute that a normal run grants a recreated table.
-func (s *ephemeralFixture) awaitEqual(after string) {
-	s.t.Helper()
+func (f *ephemeralFixture) awaitEqual(after string) {
+	f.t.Helper()
 	began := time.Now()
 
-	rows, err := s.db.rows(s.t.Context(), ephemeralQuery)
-	must(s.t, err)
+	rows, err := f.db.rows(f.t.Context(), ephemeralQuery)
+	must(f.t, err)
 	want := map[string]map[string]any{}
 	for id, text := range rows {
 		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
 	}
 
-	eventually(s.t, 50*time.Second, func() string {
-		got, err := s.search.all(s.t.Context())
+	eventually(f.t, 50*time.Second, func() string {
+		got, err := f.search.all(f.t.Context())
 		if err != nil {
 			return fmt.Sprintf("after %s: %v", after, err)
 		}
@@ -85,19 +85,19 @@ func (s *ephemeralFixture) awaitEqual(after string) {
 		return ""
 	})
 
-	s.mustRun(s.t, "store", "wait", "search")
-	s.t.Logf("%s: equal after %s", after, time.Since(began))
+	f.mustRun(f.t, "store", "wait", "search")
+	f.t.Logf("%s: equal after %s", after, time.Since(began))
 }
 
 // leftovers returns the number of ephemeral slots and publications on Postgres.
-func (s *ephemeralFixture) leftovers() int {
-	if s.db.schema != "public" {
+func (f *ephemeralFixture) leftovers() int {
+	if f.db.schema != "public" {
 		return 0
 	}
-	names, err := s.db.rows(s.t.Context(), `SELECT row_number() OVER (), name FROM (
+	names, err := f.db.rows(f.t.Context(), `SELECT row_number() OVER (), name FROM (
 		SELECT slot_name::text AS name FROM pg_replication_slots WHERE database = current_database()
-		UNION ALL SELECT pubname::text FROM pg_publication) x WHERE name <> 'kafkasync_`+s.db.name+`'`)
-	must(s.t, err)
+		UNION ALL SELECT pubname::text FROM pg_publication) x WHERE name <> 'kafkasync_`+f.db.name+`'`)
+	must(f.t, err)
 	return len(names)
 }
 

@@ -162,7 +162,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 
 // sandbox returns a sandbox whose node repairs gaps automatically. Tables go to the topics
 // "<topic>-<table>".
-func (l *failoverDB) sandbox(t *testing.T, f buildVariant, topic, more string) *sandbox {
-	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)
-	return newSandbox(t, f, kafkaSection(devtest.Kafka(t).Brokers(), 1), withBackfill(l.pipeline(rule)))
+func (d *failoverDB) sandbox(t *testing.T, f buildVariant, topic, more string) *sandbox {
+	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", d.schema, topic, more)
+	return newSandbox(t, f, kafkaSection(devtest.Kafka(t).Brokers(), 1), withBackfill(d.pipeline(rule)))
 }

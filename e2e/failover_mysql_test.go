@@ -67,34 +67,34 @@ func startDedicatedMySQL(t testing.TB, flavour string, settings map[string]strin
 	return server
 }
 
-func (w *mysqlPair) url() string {
-	return strings.Replace(w.primary.URL(""), w.primary.Addr(), w.primary.Addr()+","+w.replica.Addr(), 1)
+func (p *mysqlPair) url() string {
+	return strings.Replace(p.primary.URL(""), p.primary.Addr(), p.primary.Addr()+","+p.replica.Addr(), 1)
 }
 
 // fail kills the primary, promotes the replica, and redirects the writers.
-func (w *mysqlPair) fail(t *testing.T) {
+func (p *mysqlPair) fail(t *testing.T) {
 	t.Helper()
-	if err := w.primary.Kill(); err != nil {
+	if err := p.primary.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.replica.Promote(t.Context()); err != nil {
+	if err := p.replica.Promote(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.promoted.Store(true)
+	p.promoted.Store(true)
 }
 
 // stallReplica stops the replica's I/O thread. It returns once every writer is waiting for an
 // acknowledgment and Kafka has one of the waiting transactions: the server sends its binlog to the
 // node before the replica has acknowledged it.
-func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
+func (p *mysqlPair) stallReplica(t *testing.T, brokers string) {
 	t.Helper()
-	replica := map[string]string{"mysql": "REPLICA", "mariadb": "SLAVE"}[w.primary.Flavour()]
-	executeMySQL(t, w.replica, "", "STOP "+replica+" IO_THREAD")
+	replica := map[string]string{"mysql": "REPLICA", "mariadb": "SLAVE"}[p.primary.Flavour()]
+	executeMySQL(t, p.replica, "", "STOP "+replica+" IO_THREAD")
 
 	size, still := -1, 0
 	eventually(t, time.Minute, func() string {
 		const enough = 25 // polls without progress
-		if now := w.load.ledger.size(); now != size {
+		if now := p.load.ledger.size(); now != size {
 			size, still = now, 0
 		}
 		still++
@@ -103,8 +103,8 @@ func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
 		}
 
 		problem := "Kafka has nothing that waits for the replica"
-		readTo(t, brokers, endOffsets(t, brokers, w.load.topic("ledger")), func(r *kgo.Record) {
-			if w.load.ledger.outcomeOf(string(r.Key)) == unknown {
+		readTo(t, brokers, endOffsets(t, brokers, p.load.topic("ledger")), func(r *kgo.Record) {
+			if p.load.ledger.outcomeOf(string(r.Key)) == unknown {
 				problem = ""
 			}
 		})
@@ -178,24 +178,24 @@ func TestMySQLFailover_SemiSyncLosesNothing(t *testing.T) {
 
 // verify returns the number of published transactions that the new primary lacks, and the
 // violations.
-func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int, problems []string) {
+func (p *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int, problems []string) {
 	t.Helper()
-	e := &evidence{ledgerTopic: w.load.topic("ledger"), runs: runs, lsn: w.order(t)}
-	e.committed, problems = w.load.ledger.resolve(ledgerIDsAfter(t, w.replica, "shop", 0))
+	e := &evidence{ledgerTopic: p.load.topic("ledger"), runs: runs, lsn: p.order(t)}
+	e.committed, problems = p.load.ledger.resolve(ledgerIDsAfter(t, p.replica, "shop", 0))
 
-	readTo(t, brokers, endOffsets(t, brokers, w.load.topicNames()...), func(r *kgo.Record) {
+	readTo(t, brokers, endOffsets(t, brokers, p.load.topicNames()...), func(r *kgo.Record) {
 		e.messages = append(e.messages, parseRecord(t, r))
 	})
 
 	all := len(e.messages)
-	lacks := w.lacks(t)
+	lacks := p.lacks(t)
 	gone := map[string]bool{}
 	e.messages = slices.DeleteFunc(e.messages, func(m message) bool {
 		if !lacks(m.Pos) {
 			return false
 		}
 		gone[m.Pos] = true
-		if m.Topic == e.ledgerTopic && w.load.ledger.outcomeOf(string(m.Key)) != unknown {
+		if m.Topic == e.ledgerTopic && p.load.ledger.outcomeOf(string(m.Key)) != unknown {
 			problems = append(problems,
 				fmt.Sprintf("%s: transaction %s was acknowledged, but the new primary lacks its GTID",
 					locationOf(&m), m.Key))
@@ -205,18 +205,18 @@ func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int
 
 	t.Logf("%d transactions committed and %d not, %d messages in Kafka, "+
 		"%d of them of %d transactions that the new primary lacks",
-		len(e.committed), w.load.ledger.size()-len(e.committed), all, all-len(e.messages), len(gone))
+		len(e.committed), p.load.ledger.size()-len(e.committed), all, all-len(e.messages), len(gone))
 	return len(gone), append(problems, e.verdict()...)
 }
 
 // order returns a function that orders GTIDs across both servers.
-func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
+func (p *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 	t.Helper()
 	who := map[string]string{
 		"mysql":   "SELECT CONCAT(@@server_uuid, ':')",
 		"mariadb": "SELECT CONCAT('0-', @@server_id, '-')",
-	}[w.replica.Flavour()]
-	prefix := queryMySQL(t, w.replica, who)[0][0]
+	}[p.replica.Flavour()]
+	prefix := queryMySQL(t, p.replica, who)[0][0]
 	return func(pos string) (uint64, error) {
 		number, err := gtidNumber(pos)
 		if strings.HasPrefix(pos, prefix) {
@@ -227,10 +227,10 @@ func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 }
 
 // lacks returns a function that reports whether a GTID is missing on the new primary.
-func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
+func (p *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 	t.Helper()
-	if w.replica.Flavour() == "mysql" {
-		executed, err := w.replica.ExecutedGTIDs(t.Context())
+	if p.replica.Flavour() == "mysql" {
+		executed, err := p.replica.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +247,7 @@ func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 		}
 	}
 
-	has, err := gtid.ParseMariaHistory(queryMySQL(t, w.replica, "SELECT @@global.gtid_binlog_state")[0][0])
+	has, err := gtid.ParseMariaHistory(queryMySQL(t, p.replica, "SELECT @@global.gtid_binlog_state")[0][0])
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,12 +45,12 @@ func newPostgresPair(t *testing.T, version string) *postgresPair {
 }
 
 // fail kills the primary and promotes the standby.
-func (w *postgresPair) fail(t *testing.T) {
+func (pp *postgresPair) fail(t *testing.T) {
 	t.Helper()
-	if err := w.primary.Kill(); err != nil {
+	if err := pp.primary.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.standby.Promote(t.Context()); err != nil {
+	if err := pp.standby.Promote(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -125,15 +125,15 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 
 // checkOldPrimaryIgnored starts the old primary next to the new one. It is the first host in the
 // URL and accepts writes, so a starting node connects to it, but must not stream from it.
-func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *sandbox, n *node, l *load) {
+func (pp *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *sandbox, n *node, l *load) {
 	t.Helper()
-	if err := w.primary.Start(t.Context()); err != nil {
+	if err := pp.primary.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 
 	before := endOffsets(t, devtest.Kafka(t).Brokers(), l.topicNames()...).total()
 	// A streaming node stays on the new primary, and so do its catalog connections.
-	execute(t, w.standby.URL("shop"), "CREATE TABLE late (id int PRIMARY KEY)",
+	execute(t, pp.standby.URL("shop"), "CREATE TABLE late (id int PRIMARY KEY)",
 		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'kafkasync%' "+
 			"AND backend_type = 'client backend'")
 	eventually(t, time.Minute, func() string {
@@ -144,7 +144,7 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *sandbox, n *node,
 		return ""
 	})
 
-	execute(t, w.standby.URL("shop"), "INSERT INTO ledger VALUES (-1)")
+	execute(t, pp.standby.URL("shop"), "INSERT INTO ledger VALUES (-1)")
 	eventually(t, time.Minute, func() string {
 		if got := endOffsets(t, devtest.Kafka(t).Brokers(), l.topicNames()...).total() - before; got != 1 {
 			return fmt.Sprintf("got %d messages, want the one of the new primary", got)
@@ -155,7 +155,7 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *sandbox, n *node,
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
-	execute(t, w.primary.URL("shop"), "INSERT INTO ledger VALUES (-2)")
+	execute(t, pp.primary.URL("shop"), "INSERT INTO ledger VALUES (-2)")
 	n = s.start(t)
 	n.awaitState(t, "stopped", "the server is on timeline 1, but the pipeline's checkpoint at ",
 		" is on timeline 2: the server is the old primary from before a failover",
@@ -164,11 +164,11 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *sandbox, n *node,
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
-	noError(t, w.primary.Stop())
+	noError(t, pp.primary.Stop())
 	n = s.start(t)
 	n.awaitState(t, "streaming")
-	execute(t, w.standby.URL("shop"), "INSERT INTO ledger VALUES (-3)")
-	awaitDrained(t, w.standby.URL("shop"), "kafkasync_followed")
+	execute(t, pp.standby.URL("shop"), "INSERT INTO ledger VALUES (-3)")
+	awaitDrained(t, pp.standby.URL("shop"), "kafkasync_followed")
 
 	if got := endOffsets(t, devtest.Kafka(t).Brokers(), l.topicNames()...).total() - before; got != 2 {
 		t.Errorf("got %d messages since the old primary came back, want the two of the new one", got)

@@ -57,38 +57,38 @@ func startSchemaChanger(t testing.TB, l *load, s *sandbox, publication string) *
 }
 
 // finish waits for the running statements, and returns the counts by kind of change.
-func (d *schemaChanger) finish(t testing.TB) map[string]int64 {
+func (c *schemaChanger) finish(t testing.TB) map[string]int64 {
 	t.Helper()
-	close(d.stop)
-	d.wait.Wait()
+	close(c.stop)
+	c.wait.Wait()
 
 	select {
-	case err := <-d.failed:
+	case err := <-c.failed:
 		t.Fatal(err)
 	default:
 	}
 
 	did := map[string]int64{}
-	d.did.Range(func(what, n any) bool {
+	c.did.Range(func(what, n any) bool {
 		did[what.(string)] = n.(*atomic.Int64).Load()
 		return true
 	})
 	return did
 }
 
-func (d *schemaChanger) count(what string) {
-	n, _ := d.did.LoadOrStore(what, new(atomic.Int64))
+func (c *schemaChanger) count(what string) {
+	n, _ := c.did.LoadOrStore(what, new(atomic.Int64))
 	n.(*atomic.Int64).Add(1)
 }
 
 // pause sleeps, and reports whether to continue.
-func (d *schemaChanger) pause(ctx context.Context, t time.Duration) bool {
+func (c *schemaChanger) pause(ctx context.Context, t time.Duration) bool {
 	timer := time.NewTimer(t)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-d.stop:
+	case <-c.stop:
 	case <-ctx.Done():
 	}
 	return false
@@ -99,12 +99,12 @@ func randomDuration(rng *rand.Rand, d time.Duration) time.Duration {
 }
 
 // run reports whether a statement took effect. A deadlock with the load is not an error.
-func (d *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql string) (bool, error) {
+func (c *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql string) (bool, error) {
 	_, err := conn.Exec(ctx, sql)
 	var pg *pgconn.PgError
 	switch {
 	case err == nil:
-		d.count(what)
+		c.count(what)
 		return true, nil
 	case !errors.As(err, &pg):
 	case pg.Code == "40P01", // a deadlock
@@ -116,7 +116,7 @@ func (d *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql strin
 }
 
 // alterTables alters tables that stay captured, which must lose no change.
-func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
+func (c *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	toggles := []struct {
 		what    string
 		on, off string
@@ -141,9 +141,9 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 
 	const size = 5000
 	leaves := int64(1)
-	for d.pause(ctx, randomDuration(rng, 300*time.Millisecond)) {
-		if d.load.ids.Load() > (leaves-1)*size {
-			if err := d.addPartition(ctx, conn, leaves, size); err != nil {
+	for c.pause(ctx, randomDuration(rng, 300*time.Millisecond)) {
+		if c.load.ids.Load() > (leaves-1)*size {
+			if err := c.addPartition(ctx, conn, leaves, size); err != nil {
 				return err
 			}
 			leaves++
@@ -155,7 +155,7 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 			sql = t.off
 		}
 
-		done, err := d.run(ctx, conn, t.what, sql)
+		done, err := c.run(ctx, conn, t.what, sql)
 		if err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 }
 
 // addPartition adds a partition, alternately with PARTITION OF and ATTACH PARTITION.
-func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, size int64) error {
+func (c *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, size int64) error {
 	name := fmt.Sprintf("leaves.sales_%d", n)
 	bounds := fmt.Sprintf("FOR VALUES FROM (%d) TO (%d)", n*size, (n+1)*size)
 	sql := fmt.Sprintf("CREATE TABLE %s PARTITION OF sales %s", name, bounds)
@@ -176,7 +176,7 @@ func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, siz
 
 	for done := false; !done; {
 		var err error
-		if done, err = d.run(ctx, conn, "new partition", sql); err != nil {
+		if done, err = c.run(ctx, conn, "new partition", sql); err != nil {
 			return err
 		}
 	}
@@ -185,29 +185,29 @@ func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, siz
 
 // createTables creates tables that a rule matches. Each is written to at once: by the transaction
 // that creates it, by the load, and by a transaction that is older than the table.
-func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
-	old, err := d.load.connect(ctx)
+func (c *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
+	old, err := c.load.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = old.Close(ctx) }()
 
-	for n := 1; d.pause(ctx, randomDuration(rng, 4*time.Second)); n++ {
+	for n := 1; c.pause(ctx, randomDuration(rng, 4*time.Second)); n++ {
 		k := singleKeyTable(fmt.Sprintf("late_%d", n), fmt.Sprintf("late_%d", n), "id", "$1")
 		created := false
 		var failed error
-		_, err := d.load.transact(ctx, old, rng, func(s *step, ctx context.Context) error {
+		_, err := c.load.transact(ctx, old, rng, func(s *step, ctx context.Context) error {
 			err := s.run(ctx, "items", kafkasync.Created,
-				"INSERT INTO items VALUES ($1) RETURNING id::text", d.load.ids.Add(1))
+				"INSERT INTO items VALUES ($1) RETURNING id::text", c.load.ids.Add(1))
 			if err != nil { // otherwise the transaction now has an XID
 				return err
 			}
-			created, failed = d.create(ctx, conn, rng, k)
+			created, failed = c.create(ctx, conn, rng, k)
 			if !created || failed != nil {
 				return failed
 			}
 
-			d.pause(ctx, randomDuration(rng, 3*time.Second))
+			c.pause(ctx, randomDuration(rng, 3*time.Second))
 			for range 3 {
 				if err := s.write(ctx, k); err != nil {
 					return err
@@ -221,7 +221,7 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 		}
 
 		if created && n%3 == 0 {
-			if err := d.drop(ctx, conn, rng, k, rng.IntN(3) > 0); err != nil {
+			if err := c.drop(ctx, conn, rng, k, rng.IntN(3) > 0); err != nil {
 				return err
 			}
 		}
@@ -230,9 +230,9 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 }
 
 // create reports whether the table exists: its transaction may have been rolled back.
-func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable) (bool, error) {
+func (c *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable) (bool, error) {
 	var createdAt uint64
-	created, err := d.load.transact(ctx, conn, rng, func(s *step, ctx context.Context) (err error) {
+	created, err := c.load.transact(ctx, conn, rng, func(s *step, ctx context.Context) (err error) {
 		_, err = s.tx.Exec(ctx,
 			fmt.Sprintf("CREATE TABLE %s (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0)", k.table))
 		if err != nil {
@@ -243,7 +243,7 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 			return err
 		}
 		// An empty table would have no gap to show when capture began, and write need not insert.
-		if err := s.run(ctx, k.name, kafkasync.Created, k.insert(), d.load.ids.Add(1)); err != nil {
+		if err := s.run(ctx, k.name, kafkasync.Created, k.insert(), c.load.ids.Add(1)); err != nil {
 			return err
 		}
 		for range rng.IntN(3) {
@@ -255,49 +255,49 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 	})
 
 	if created {
-		d.count("table")
-		d.load.add(k, createdAt)
+		c.count("table")
+		c.load.add(k, createdAt)
 	}
 	return created, err
 }
 
 // drop drops a table. If patient is set, it first waits until the table is captured.
-func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable, patient bool) error {
+func (c *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable, patient bool) error {
 	var gaps []span
 	if patient {
-		if !d.awaitCoverage(ctx, k.name) || !d.pause(ctx, randomDuration(rng, 2*time.Second)) {
+		if !c.awaitCoverage(ctx, k.name) || !c.pause(ctx, randomDuration(rng, 2*time.Second)) {
 			return nil
 		}
 		var problem string
-		gaps, problem = d.sandbox.gapsIfCovered(ctx, d.load, k.name)
+		gaps, problem = c.sandbox.gapsIfCovered(ctx, c.load, k.name)
 		if problem != "" {
 			return nil // the node was killed, or is replaying its Raft log: the table stays
 		}
 	}
 
-	d.load.remove(k)
+	c.load.remove(k)
 	for done := false; !done; {
 		var err error
-		if done, err = d.run(ctx, conn, "drop", "DROP TABLE "+k.table); err != nil {
+		if done, err = c.run(ctx, conn, "drop", "DROP TABLE "+k.table); err != nil {
 			return err
 		}
 	}
 
 	ended, err := endOfWAL(ctx, conn)
 	if err == nil {
-		d.load.end(k.name, gaps, ended)
+		c.load.end(k.name, gaps, ended)
 	}
 	return err
 }
 
 // awaitCoverage reports whether the table became captured, which may not happen while the node is
 // being killed.
-func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
+func (c *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 	for range 200 {
-		if _, problem := d.sandbox.gapsIfCovered(ctx, d.load, name); problem == "" {
+		if _, problem := c.sandbox.gapsIfCovered(ctx, c.load, name); problem == "" {
 			return true
 		}
-		if !d.pause(ctx, 100*time.Millisecond) {
+		if !c.pause(ctx, 100*time.Millisecond) {
 			return false
 		}
 	}
@@ -305,21 +305,21 @@ func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 }
 
 // replace takes a table out of the publication for a while, and drops and creates another one.
-func (d *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
-	reborn := d.load.table("reborn")
-	for d.pause(ctx, randomDuration(rng, 3*time.Second)) {
-		if d.awaitCoverage(ctx, "swapped") {
-			if err := d.swap(ctx, conn, rng); err != nil {
+func (c *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
+	reborn := c.load.table("reborn")
+	for c.pause(ctx, randomDuration(rng, 3*time.Second)) {
+		if c.awaitCoverage(ctx, "swapped") {
+			if err := c.swap(ctx, conn, rng); err != nil {
 				return err
 			}
 		}
 
-		if err := d.drop(ctx, conn, rng, reborn, true); err != nil {
+		if err := c.drop(ctx, conn, rng, reborn, true); err != nil {
 			return err
 		}
-		for created := d.load.present("reborn").dropped == 0; !created; {
+		for created := c.load.present("reborn").dropped == 0; !created; {
 			var err error
-			if created, err = d.create(ctx, conn, rng, reborn); err != nil {
+			if created, err = c.create(ctx, conn, rng, reborn); err != nil {
 				return err
 			}
 		}
@@ -329,20 +329,20 @@ func (d *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.R
 
 // swap removes the table "swapped" from the publication and adds it again, unless the node does so
 // first.
-func (d *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
+func (c *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	at, err := endOfWAL(ctx, conn) // after the commit, the node may already have ended the gap
 	if err != nil {
 		return err
 	}
 
-	out, err := d.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+d.publication+" DROP TABLE swapped")
+	out, err := c.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+c.publication+" DROP TABLE swapped")
 	if !out {
 		return err
 	}
 
-	d.load.interrupt("swapped", at)
-	d.pause(ctx, randomDuration(rng, 3*time.Second))
-	_, err = d.run(ctx, conn, "publish", "ALTER PUBLICATION "+d.publication+" ADD TABLE swapped")
+	c.load.interrupt("swapped", at)
+	c.pause(ctx, randomDuration(rng, 3*time.Second))
+	_, err = c.run(ctx, conn, "publish", "ALTER PUBLICATION "+c.publication+" ADD TABLE swapped")
 	return err
 }
 

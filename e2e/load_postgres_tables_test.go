@@ -106,28 +106,28 @@ func sqlWithBigintParams(format string, args ...any) string {
 	return strings.NewReplacer("$1", "$1::bigint", "$2", "$2::bigint").Replace(fmt.Sprintf(format, args...))
 }
 
-func (k *loadTable) insert() string {
-	return sqlWithBigintParams("INSERT INTO %s AS r (%s) VALUES (%s) RETURNING %s", k.table, k.columns, k.values, k.key)
+func (l *loadTable) insert() string {
+	return sqlWithBigintParams("INSERT INTO %s AS r (%s) VALUES (%s) RETURNING %s", l.table, l.columns, l.values, l.key)
 }
 
 // near finds the first row from number $1 on.
-func (k *loadTable) near() string {
-	return fmt.Sprintf("(SELECT %s FROM %s WHERE %[1]s >= %[3]s ORDER BY 1 LIMIT 1)", k.at, k.table, k.value)
+func (l *loadTable) near() string {
+	return fmt.Sprintf("(SELECT %s FROM %s WHERE %[1]s >= %[3]s ORDER BY 1 LIMIT 1)", l.at, l.table, l.value)
 }
 
-func (k *loadTable) update() string {
+func (l *loadTable) update() string {
 	return sqlWithBigintParams("UPDATE %s AS r SET n = r.n + 1 WHERE r.%s = %s RETURNING %s",
-		k.table, k.at, k.near(), k.key)
+		l.table, l.at, l.near(), l.key)
 }
 
-func (k *loadTable) remove() string {
-	return sqlWithBigintParams("DELETE FROM %s AS r WHERE r.%s = %s RETURNING %s", k.table, k.at, k.near(), k.key)
+func (l *loadTable) remove() string {
+	return sqlWithBigintParams("DELETE FROM %s AS r WHERE r.%s = %s RETURNING %s", l.table, l.at, l.near(), l.key)
 }
 
 // rekey gives a row near $1 the number $2, and returns its key before and after.
-func (k *loadTable) rekey() string {
+func (l *loadTable) rekey() string {
 	return sqlWithBigintParams(`WITH old AS (SELECT * FROM %s WHERE %s = %s FOR UPDATE)
 		UPDATE %[1]s AS r SET %[2]s = %[4]s FROM old WHERE r.%[2]s = old.%[2]s RETURNING %[5]s, %[6]s`,
-		k.table, k.at, k.near(), strings.ReplaceAll(k.value, "$1", "$2"), strings.ReplaceAll(k.key,
-			"r.", "old."), k.key)
+		l.table, l.at, l.near(), strings.ReplaceAll(l.value, "$1", "$2"), strings.ReplaceAll(l.key,
+			"r.", "old."), l.key)
 }

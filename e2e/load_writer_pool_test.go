@@ -58,66 +58,66 @@ func newWriterPool(topics string, seed uint64, names ...string) *writerPool {
 	}
 }
 
-func (c *writerPool) topic(table string) string { return c.topics + "-" + table }
+func (p *writerPool) topic(table string) string { return p.topics + "-" + table }
 
-func (c *writerPool) topicNames() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (p *writerPool) topicNames() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	var all []string
-	for _, name := range c.names {
-		all = append(all, c.topic(name))
+	for _, name := range p.names {
+		all = append(all, p.topic(name))
 	}
 	return all
 }
 
 // start starts the writers, which survive any server failure. It may be called again after finish.
-func (c *writerPool) start(t testing.TB) {
+func (p *writerPool) start(t testing.TB) {
 	t.Helper()
 	ctx := t.Context()
-	c.stop = make(chan struct{})
+	p.stop = make(chan struct{})
 
-	first := uint64(c.serial.Load()) // so that a restart does not repeat the random choices
-	for w := range c.pace {
-		c.wait.Go(func() {
-			if err := c.write(ctx, w, rand.New(rand.NewPCG(c.seed, first+uint64(w)))); err != nil {
-				c.failed <- err
+	first := uint64(p.serial.Load()) // so that a restart does not repeat the random choices
+	for w := range p.pace {
+		p.wait.Go(func() {
+			if err := p.write(ctx, w, rand.New(rand.NewPCG(p.seed, first+uint64(w)))); err != nil {
+				p.failed <- err
 			}
 		})
 	}
 }
 
 // finish stops the writers once their current transactions have ended.
-func (c *writerPool) finish(t testing.TB) {
+func (p *writerPool) finish(t testing.TB) {
 	t.Helper()
-	close(c.stop)
-	c.wait.Wait()
-	c.requireNoError(t)
+	close(p.stop)
+	p.wait.Wait()
+	p.requireNoError(t)
 }
 
 // requireNoError fails the test if a writer has failed.
-func (c *writerPool) requireNoError(t testing.TB) {
+func (p *writerPool) requireNoError(t testing.TB) {
 	t.Helper()
 	select {
-	case err := <-c.failed:
+	case err := <-p.failed:
 		t.Fatal(err)
 	default:
 	}
 }
 
 // awaitProgress waits for 300 more transactions.
-func (c *writerPool) awaitProgress(t testing.TB) {
+func (p *writerPool) awaitProgress(t testing.TB) {
 	t.Helper()
-	want := c.ledger.size() + 300
+	want := p.ledger.size() + 300
 	eventually(t, time.Minute, func() string {
-		c.requireNoError(t)
-		if got := c.ledger.size(); got < want {
+		p.requireNoError(t)
+		if got := p.ledger.size(); got < want {
 			return fmt.Sprintf("the load is at %d transactions, want %d", got, want)
 		}
 		return ""
 	})
 }
 
-func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) error {
+func (p *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) error {
 	tick := time.NewTicker(txEvery)
 	defer tick.Stop()
 
@@ -130,7 +130,7 @@ func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) erro
 
 	for {
 		select {
-		case <-c.stop:
+		case <-p.stop:
 			return nil
 		case <-tick.C:
 		}
@@ -141,7 +141,7 @@ func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) erro
 		}
 		if s == nil {
 			var err error
-			if s, err = c.open(ctx, writer); err != nil {
+			if s, err = p.open(ctx, writer); err != nil {
 				s = nil // the server is down, which some tests intend
 				continue
 			}

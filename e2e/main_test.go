@@ -53,9 +53,9 @@ var (
 )
 
 // with adds patches, such as those of a planted bug.
-func (f buildVariant) with(patches string) buildVariant {
-	f.patches = strings.TrimSpace(f.patches + " " + patches)
-	return f
+func (v buildVariant) with(patches string) buildVariant {
+	v.patches = strings.TrimSpace(v.patches + " " + patches)
+	return v
 }
 
 // binaryCache builds each variant at most once, into a directory that is removed when the tests
@@ -69,18 +69,18 @@ type binaryCache struct {
 var binaries binaryCache
 
 // path returns the path of a variant's binary, and whether it has been built.
-func (w *binaryCache) path(f buildVariant) (path string, built bool, err error) {
-	path, built = w.built[f]
+func (c *binaryCache) path(f buildVariant) (path string, built bool, err error) {
+	path, built = c.built[f]
 	if built {
 		return path, true, nil
 	}
-	if w.dir == "" {
-		if w.dir, err = os.MkdirTemp("", "kafkasync-e2e-"); err != nil {
+	if c.dir == "" {
+		if c.dir, err = os.MkdirTemp("", "kafkasync-e2e-"); err != nil {
 			return "", false, err
 		}
-		w.built = map[buildVariant]string{}
+		c.built = map[buildVariant]string{}
 	}
-	return filepath.Join(w.dir, fmt.Sprintf("kafkasync-%d", len(w.built))), false, nil
+	return filepath.Join(c.dir, fmt.Sprintf("kafkasync-%d", len(c.built))), false, nil
 }
 
 func removeBinaries() error {
@@ -91,11 +91,11 @@ func removeBinaries() error {
 }
 
 // need names the variant for tier.Claim.
-func (f buildVariant) need() string {
-	if f == raceBuild {
+func (v buildVariant) need() string {
+	if v == raceBuild {
 		return "binary kafkasync"
 	}
-	return fmt.Sprintf("binary kafkasync %+v", f)
+	return fmt.Sprintf("binary kafkasync %+v", v)
 }
 
 // binary builds kafkasync if necessary, and returns its path.

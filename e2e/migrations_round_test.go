@@ -72,17 +72,17 @@ var migrationOutages = []migrationOutage{
 
 // assignKinds gives each kind to a table that it fits, as far as there are any. In the first round,
 // each table gets the kind that it was drawn for.
-func (w *migrationFixture) assignKinds(kinds []migrationKind) {
-	if w.round == 1 {
+func (f *migrationFixture) assignKinds(kinds []migrationKind) {
+	if f.round == 1 {
 		return
 	}
 
-	for _, table := range w.tables {
+	for _, table := range f.tables {
 		table.kinds = nil
 	}
 
-	tables := shuffled(w, w.tables)
-	for _, kind := range shuffled(w, kinds) {
+	tables := shuffled(f, f.tables)
+	for _, kind := range shuffled(f, kinds) {
 		i := slices.IndexFunc(tables, func(table *migratedTable) bool {
 			return table.kinds == nil && kind.fitsTable(table.tableModel)
 		})
@@ -100,25 +100,25 @@ func shuffled[T any](w *migrationFixture, list []T) []T {
 
 // planRound returns the steps of all tables, interleaved. After the first round, some tables get a
 // harmless migration on top, which must not hide the other.
-func (w *migrationFixture) planRound(kinds []migrationKind) (steps []migrationStep) {
+func (f *migrationFixture) planRound(kinds []migrationKind) (steps []migrationStep) {
 	plans := map[int][]migrationStep{}
-	for i, table := range w.tables {
-		table.written = w.random.IntN(3) > 0
+	for i, table := range f.tables {
+		table.written = f.random.IntN(3) > 0
 		if table.kinds == nil {
 			continue
 		}
 
 		plans[i] = table.plan(&table.kinds[0])
 
-		second := drawOne(w.random, kinds...)
-		if w.round > 1 && second.mayFollow(&table.kinds[0]) && second.fitsTable(table.tableModel) {
+		second := drawOne(f.random, kinds...)
+		if f.round > 1 && second.mayFollow(&table.kinds[0]) && second.fitsTable(table.tableModel) {
 			table.kinds = append(table.kinds, second)
 			plans[i] = append(plans[i], table.plan(&second)...)
 		}
 	}
 
 	for len(plans) > 0 {
-		i := drawOne(w.random, slices.Sorted(maps.Keys(plans))...)
+		i := drawOne(f.random, slices.Sorted(maps.Keys(plans))...)
 		steps = append(steps, plans[i][0])
 
 		plans[i] = plans[i][1:]
@@ -170,36 +170,36 @@ func (m *migratedTable) plan(kind *migrationKind) (steps []migrationStep) {
 }
 
 // runRound runs a round of migrations, with an outage during most of it, and verifies the result.
-func (w *migrationFixture) runRound(kinds []migrationKind, outage migrationOutage) {
-	w.round++
-	w.t.Logf("round %d, with %s", w.round, outage.name)
+func (f *migrationFixture) runRound(kinds []migrationKind, outage migrationOutage) {
+	f.round++
+	f.t.Logf("round %d, with %s", f.round, outage.name)
 
-	w.assignKinds(kinds)
-	steps := w.planRound(kinds)
+	f.assignKinds(kinds)
+	steps := f.planRound(kinds)
 
-	begin := w.random.IntN(len(steps) / 2)
-	end := min(len(steps), len(steps)/2+w.random.IntN(len(steps)))
+	begin := f.random.IntN(len(steps) / 2)
+	end := min(len(steps), len(steps)/2+f.random.IntN(len(steps)))
 
-	w.note(fmt.Sprint("round ", w.round))
-	w.runSteps(steps[:begin])
-	w.sometimesAwaitInspection()
+	f.note(fmt.Sprint("round ", f.round))
+	f.runSteps(steps[:begin])
+	f.sometimesAwaitInspection()
 
-	w.note("begin of " + outage.name)
-	endOutage := outage.begin(w)
-	w.runSteps(steps[begin:end])
+	f.note("begin of " + outage.name)
+	endOutage := outage.begin(f)
+	f.runSteps(steps[begin:end])
 
-	w.note("end of " + outage.name)
+	f.note("end of " + outage.name)
 	endOutage()
-	w.sometimesAwaitInspection()
-	w.runSteps(steps[end:])
+	f.sometimesAwaitInspection()
+	f.runSteps(steps[end:])
 
-	w.settle()
-	w.verifyRound()
+	f.settle()
+	f.verifyRound()
 }
 
 // note adds a comment to the history of every table.
-func (w *migrationFixture) note(text string) {
-	for _, table := range w.tables {
+func (f *migrationFixture) note(text string) {
+	for _, table := range f.tables {
 		table.history = append(table.history, "-- "+text)
 	}
 }
@@ -207,7 +207,7 @@ func (w *migrationFixture) note(text string) {
 // causedByCapture matches the errors that a publication or a lock of kafkasync would cause.
 var causedByCapture = regexp.MustCompile("(?i)replica identity|publication|lock timeout|lock wait")
 
-func (w *migrationFixture) runSteps(steps []migrationStep) {
+func (f *migrationFixture) runSteps(steps []migrationStep) {
 	for _, step := range steps {
 		table := step.table
 		if step.deploy != nil {
@@ -219,10 +219,10 @@ func (w *migrationFixture) runSteps(steps []migrationStep) {
 
 		table.copy.loading.RLock()
 		if step.write != "" {
-			racing.Go(func() { _, writeErr = w.writer(step.write) })
+			racing.Go(func() { _, writeErr = f.writer(step.write) })
 		}
 		if step.statement != "" {
-			_, err = w.migrator(step.statement)
+			_, err = f.migrator(step.statement)
 			table.history = append(table.history, step.statement+";")
 		}
 		racing.Wait()
@@ -237,7 +237,7 @@ func (w *migrationFixture) runSteps(steps []migrationStep) {
 			err = fmt.Errorf("%s: %w", step.write, writeErr)
 		}
 		if err != nil {
-			w.t.Fatalf("got %v, want no statement to fail\n%s", err, table.describe())
+			f.t.Fatalf("got %v, want no statement to fail\n%s", err, table.describe())
 		}
 	}
 }

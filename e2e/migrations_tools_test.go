@@ -44,28 +44,28 @@ func newMaintenanceFixture(t *testing.T, adminSQL string, create ...string) *mai
 	return w
 }
 
-func (w *maintenanceFixture) insert(rows int) {
-	w.migrate(w.events, []string{
-		fmt.Sprintf("INSERT INTO events SELECT i, 0 FROM generate_series(%d, %d) i", w.lastID+1, w.lastID+rows),
+func (f *maintenanceFixture) insert(rows int) {
+	f.migrate(f.events, []string{
+		fmt.Sprintf("INSERT INTO events SELECT i, 0 FROM generate_series(%d, %d) i", f.lastID+1, f.lastID+rows),
 	})
-	w.lastID += rows
+	f.lastID += rows
 }
 
 // maintain runs the tool during each kind of outage.
-func (w *maintenanceFixture) maintain(expected migrationKind, run func()) {
-	w.start()
+func (f *maintenanceFixture) maintain(expected migrationKind, run func()) {
+	f.start()
 
 	for _, outage := range migrationOutages {
-		w.round++
-		w.note(outage.name)
-		w.events.kinds = []migrationKind{expected}
+		f.round++
+		f.note(outage.name)
+		f.events.kinds = []migrationKind{expected}
 
-		end := outage.begin(w.migrationFixture)
+		end := outage.begin(f.migrationFixture)
 		run()
 		end()
 
-		w.settle()
-		w.verifyRound()
+		f.settle()
+		f.verifyRound()
 	}
 }
 
@@ -138,16 +138,16 @@ func TestMigrations_RepackResendsNothing(t *testing.T) {
 }
 
 // keepWriting updates a few of the rows until stop is called.
-func (w *maintenanceFixture) keepWriting() (stop func()) {
+func (f *maintenanceFixture) keepWriting() (stop func()) {
 	done := make(chan struct{})
 
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		for i := 0; ; i++ {
-			w.events.copy.loading.RLock()
-			_, err := w.writer(fmt.Sprintf("UPDATE events SET n = n + 1 WHERE id = %d", 1+i%10))
-			w.events.copy.loading.RUnlock()
-			noError(w.t, err)
+			f.events.copy.loading.RLock()
+			_, err := f.writer(fmt.Sprintf("UPDATE events SET n = n + 1 WHERE id = %d", 1+i%10))
+			f.events.copy.loading.RUnlock()
+			noError(f.t, err)
 
 			select {
 			case <-done:

@@ -9,41 +9,41 @@ import (
 
 // verifyRound compares what each table's migrations have caused with what they had to cause. It
 // ends the test after a round with a failure, because later rounds would repeat it.
-func (w *migrationFixture) verifyRound() {
-	status := w.awaitRepairs()
+func (f *migrationFixture) verifyRound() {
+	status := f.awaitRepairs()
 
 	var resent, migrations int
-	for _, table := range w.tables {
+	for _, table := range f.tables {
 		migrations += len(table.kinds)
 		if table.copy.resends() > table.resendsBefore {
 			resent++
 		}
 
-		w.report(table, w.resendProblem(table, &status), w.noticeProblem(table, &status))
+		f.report(table, f.resendProblem(table, &status), f.noticeProblem(table, &status))
 	}
-	w.t.Logf("%d migrations have caused resends of %d tables", migrations, resent)
+	f.t.Logf("%d migrations have caused resends of %d tables", migrations, resent)
 
-	if !w.t.Failed() {
-		w.requireAllIsWell()
+	if !f.t.Failed() {
+		f.requireAllIsWell()
 	}
 
-	w.backfillStaleTables()
-	for _, table := range w.tables {
-		rows, err := table.copy.read(w.migrator)
-		must(w.t, err)
+	f.backfillStaleTables()
+	for _, table := range f.tables {
+		rows, err := table.copy.read(f.migrator)
+		must(f.t, err)
 
 		if diff := table.copy.diff(rows); diff != "" {
-			w.report(table, "got a stale consumer, want it equal to the table: "+diff)
+			f.report(table, "got a stale consumer, want it equal to the table: "+diff)
 		}
 	}
 
-	if w.t.Failed() {
-		w.t.FailNow()
+	if f.t.Failed() {
+		f.t.FailNow()
 	}
-	w.beginCounting()
+	f.beginCounting()
 }
 
-func (w *migrationFixture) report(table *migratedTable, problems ...string) {
+func (f *migrationFixture) report(table *migratedTable, problems ...string) {
 	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 	if len(problems) == 0 {
 		return
@@ -55,13 +55,13 @@ func (w *migrationFixture) report(table *migratedTable, problems ...string) {
 	}
 
 	var logged []string
-	for _, n := range w.cluster.ran {
-		logged = append(logged, linesWith(n.Log(), "table="+w.qualified(table)+" ")...)
+	for _, n := range f.cluster.ran {
+		logged = append(logged, linesWith(n.Log(), "table="+f.qualified(table)+" ")...)
 	}
 	slices.Sort(logged) // each line starts with its timestamp
 
-	w.t.Errorf("seed %d, round %d, %s, after %q: %s\n%s\n%s",
-		w.seed, w.round, table.name, names, strings.Join(problems, "; "), table.describe(), strings.Join(logged, "\n"))
+	f.t.Errorf("seed %d, round %d, %s, after %q: %s\n%s\n%s",
+		f.seed, f.round, table.name, names, strings.Join(problems, "; "), table.describe(), strings.Join(logged, "\n"))
 }
 
 // expected merges the table's migrations of this round.
@@ -75,11 +75,11 @@ func (m *migratedTable) expected() (all migrationKind) {
 	return all
 }
 
-func (w *migrationFixture) resendProblem(table *migratedTable, status *migrationStatus) (problem string) {
+func (f *migrationFixture) resendProblem(table *migratedTable, status *migrationStatus) (problem string) {
 	got := table.copy.resends() - table.resendsBefore
 
 	want := table.expected().resend
-	if w.db.namelessBinlog && table.written && table.expected().needsNames {
+	if f.db.namelessBinlog && table.written && table.expected().needsNames {
 		want = max(want, allowed)
 	}
 
@@ -88,7 +88,7 @@ func (w *migrationFixture) resendProblem(table *migratedTable, status *migration
 		return "got no resend, want one"
 	case want == needless && got > 0:
 		return fmt.Sprintf("got %d needless resends, want none; the repairs' causes are %q",
-			got, status.causes(w.qualified(table)))
+			got, status.causes(f.qualified(table)))
 	}
 	return ""
 }
@@ -102,13 +102,13 @@ func (s *migrationStatus) causes(table string) (causes []string) {
 	return causes
 }
 
-func (w *migrationFixture) noticeProblem(table *migratedTable, status *migrationStatus) (problem string) {
+func (f *migrationFixture) noticeProblem(table *migratedTable, status *migrationStatus) (problem string) {
 	want := table.expected().notice
 	if want != needless && table.rule.notices == "" {
 		table.mayHaveNotice = true // the status shows a notice for a week
 	}
 
-	i := slices.IndexFunc(status.Notices, func(n migrationNotice) bool { return n.Table == w.qualified(table) })
+	i := slices.IndexFunc(status.Notices, func(n migrationNotice) bool { return n.Table == f.qualified(table) })
 
 	switch {
 	case i < 0 && want == needed:
@@ -122,27 +122,27 @@ func (w *migrationFixture) noticeProblem(table *migratedTable, status *migration
 }
 
 // requireAllIsWell shows that no migration leaves work for an operator, even one with a notice.
-func (w *migrationFixture) requireAllIsWell() {
-	eventually(w.t, time.Minute, func() string {
-		out, _, _ := w.cluster.anyNode().command(w.t, "status")
+func (f *migrationFixture) requireAllIsWell() {
+	eventually(f.t, time.Minute, func() string {
+		out, _, _ := f.cluster.anyNode().command(f.t, "status")
 		return missingText("the status", out, "All is well")
 	})
 }
 
 // backfillStaleTables does what a notice advises.
-func (w *migrationFixture) backfillStaleTables() {
+func (f *migrationFixture) backfillStaleTables() {
 	resends := map[*migratedTable]int{}
-	for _, table := range w.tables {
+	for _, table := range f.tables {
 		if table.expected().leavesStale {
 			resends[table] = table.copy.resends()
-			w.cluster.anyNode().mustRun(w.t, "backfill", "start", w.db.name, "--table", w.qualified(table))
+			f.cluster.anyNode().mustRun(f.t, "backfill", "start", f.db.name, "--table", f.qualified(table))
 		}
 	}
 
 	for table, before := range resends {
-		w.awaitResend(table, before)
+		f.awaitResend(table, before)
 	}
 
-	w.awaitRepairs()
-	w.awaitConsumer()
+	f.awaitRepairs()
+	f.awaitConsumer()
 }

@@ -78,83 +78,83 @@ func newMigrationFixture(t *testing.T, setup migrationSetup) *migrationFixture {
 }
 
 // createTable draws a table that a kind fits. It returns nil if the kind is for another database.
-func (w *migrationFixture) createTable(name string, kind migrationKind) *migratedTable {
+func (f *migrationFixture) createTable(name string, kind migrationKind) *migratedTable {
 	for range 2000 {
-		model := drawTable(name, w.db.flavour, w.rules, w.random)
+		model := drawTable(name, f.db.flavour, f.rules, f.random)
 		if !kind.fitsTable(model) {
 			continue
 		}
 
 		table := &migratedTable{tableModel: model, copy: newTableCopy(model.query()), kinds: []migrationKind{kind}}
-		w.migrate(table, model.setUp())
+		f.migrate(table, model.setUp())
 		return table
 	}
 	return nil
 }
 
 // migrate runs statements, without writes beside them.
-func (w *migrationFixture) migrate(table *migratedTable, statements []string) {
+func (f *migrationFixture) migrate(table *migratedTable, statements []string) {
 	for _, statement := range statements {
-		w.runSteps([]migrationStep{{table: table, statement: statement}})
+		f.runSteps([]migrationStep{{table: table, statement: statement}})
 	}
 }
 
-func (w *migrationFixture) allTables() []*migratedTable { return slices.Concat(w.tables, w.markers) }
+func (f *migrationFixture) allTables() []*migratedTable { return slices.Concat(f.tables, f.markers) }
 
-func (w *migrationFixture) qualified(table *migratedTable) string {
-	return w.db.schema + "." + table.name
+func (f *migrationFixture) qualified(table *migratedTable) string {
+	return f.db.schema + "." + table.name
 }
 
 // pipeline returns the config of the pipeline. The seed decides whether it has a wildcard.
-func (w *migrationFixture) pipeline(topic string) string {
-	wildcard := w.random.IntN(2) == 0
-	w.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, w.db.namelessBinlog)
+func (f *migrationFixture) pipeline(topic string) string {
+	wildcard := f.random.IntN(2) == 0
+	f.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, f.db.namelessBinlog)
 
 	rule := func(match, options string) string {
 		return fmt.Sprintf("  - {match: %q, topic: %s, delay: 0, %s}", match, topic, options)
 	}
 
-	lines := []string{fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}", w.db.name, w.db.flavour, w.db.url)}
-	if w.followsCascades {
+	lines := []string{fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}", f.db.name, f.db.flavour, f.db.url)}
+	if f.followsCascades {
 		lines = append(lines, "  cascades: follow")
 	}
 
 	lines = append(lines, "  tables:")
-	for _, table := range w.allTables() {
+	for _, table := range f.allTables() {
 		if !wildcard || table.rule.yaml != "" {
-			lines = append(lines, rule(w.qualified(table), table.rule.yaml))
+			lines = append(lines, rule(f.qualified(table), table.rule.yaml))
 		}
 	}
 
 	if wildcard {
-		lines = append(lines, rule(w.db.schema+".*", ""))
+		lines = append(lines, rule(f.db.schema+".*", ""))
 	}
 	return strings.Join(lines, "\n")
 }
 
 // start starts the nodes and the consumer, and waits for the initial snapshot.
-func (w *migrationFixture) start() {
-	w.cluster.start(w.t, nodeIDs...)
-	w.cluster.leader(w.t)
-	w.awaitRepairs()
+func (f *migrationFixture) start() {
+	f.cluster.start(f.t, nodeIDs...)
+	f.cluster.leader(f.t)
+	f.awaitRepairs()
 
 	copies := map[string]*tableCopy{}
-	for _, table := range w.allTables() {
-		copies[w.qualified(table)] = table.copy
+	for _, table := range f.allTables() {
+		copies[f.qualified(table)] = table.copy
 	}
-	w.consumer = startCopying(w.t, w.consumerConfig, w.db.connect(), copies)
+	f.consumer = startCopying(f.t, f.consumerConfig, f.db.connect(), copies)
 
-	for _, table := range w.allTables() {
-		w.awaitResend(table, 0)
+	for _, table := range f.allTables() {
+		f.awaitResend(table, 0)
 	}
 
-	w.awaitRepairs()
-	w.awaitConsumer()
-	w.beginCounting()
+	f.awaitRepairs()
+	f.awaitConsumer()
+	f.beginCounting()
 }
 
-func (w *migrationFixture) beginCounting() {
-	for _, table := range w.tables {
+func (f *migrationFixture) beginCounting() {
+	for _, table := range f.tables {
 		table.resendsBefore = table.copy.resends()
 	}
 }
@@ -164,33 +164,33 @@ func (w *migrationFixture) beginCounting() {
 // No status says that kafkasync has inspected a table and found nothing. So a marker table is
 // migrated last, and its resend is awaited. A second marker shows that a whole inspection has begun
 // after the round.
-func (w *migrationFixture) settle() {
-	w.cluster.leader(w.t)
+func (f *migrationFixture) settle() {
+	f.cluster.leader(f.t)
 
-	for _, marker := range w.markers[:2] {
+	for _, marker := range f.markers[:2] {
 		before := marker.copy.resends()
-		w.migrate(marker, w.mark(marker.tableModel))
-		w.awaitResend(marker, before)
+		f.migrate(marker, f.mark(marker.tableModel))
+		f.awaitResend(marker, before)
 	}
 
-	w.awaitRepairs()
-	w.awaitConsumer()
+	f.awaitRepairs()
+	f.awaitConsumer()
 }
 
 // sometimesAwaitInspection lets kafkasync see tables in the middle of their migrations, which are
 // over too quickly otherwise. It asks the status, because the consumer cannot load such tables.
-func (w *migrationFixture) sometimesAwaitInspection() {
-	if w.random.IntN(2) == 0 {
+func (f *migrationFixture) sometimesAwaitInspection() {
+	if f.random.IntN(2) == 0 {
 		return
 	}
 
-	marker := w.markers[2]
+	marker := f.markers[2]
 	began := time.Now().Truncate(time.Millisecond)
-	w.migrate(marker, w.mark(marker.tableModel))
+	f.migrate(marker, f.mark(marker.tableModel))
 
-	eventually(w.t, settleLimit, func() string {
-		status, err := w.status()
-		isNew := func(r api.Repair) bool { return r.Table == w.qualified(marker) && r.Ended.After(began) }
+	eventually(f.t, settleLimit, func() string {
+		status, err := f.status()
+		isNew := func(r api.Repair) bool { return r.Table == f.qualified(marker) && r.Ended.After(began) }
 
 		if err != nil || !slices.ContainsFunc(status.Repairs, isNew) {
 			return fmt.Sprintf("got no repair of %s (%v), want one", marker.name, err)
@@ -198,18 +198,18 @@ func (w *migrationFixture) sometimesAwaitInspection() {
 		return ""
 	})
 
-	w.note("kafkasync has caught up")
+	f.note("kafkasync has caught up")
 }
 
-func (w *migrationFixture) awaitResend(table *migratedTable, before int) {
-	eventually(w.t, settleLimit, func() string {
+func (f *migrationFixture) awaitResend(table *migratedTable, before int) {
+	eventually(f.t, settleLimit, func() string {
 		if table.copy.resends() > before {
 			return ""
 		}
 
-		status, err := w.status()
+		status, err := f.status()
 		return fmt.Sprintf("%s: got no resend, want one\npipeline: %+v (%v)\nconsumer: %+v\n%s",
-			table.name, status.Problems, err, w.consumer.Status(), table.describe())
+			table.name, status.Problems, err, f.consumer.Status(), table.describe())
 	})
 }
 
@@ -226,8 +226,8 @@ type migrationStatus struct {
 type migrationNotice struct{ Table, Cause, Fix string }
 
 // status fails the test if the pipeline has stopped.
-func (w *migrationFixture) status() (status migrationStatus, _ error) {
-	_, body, err := w.cluster.anyNode().get(w.t.Context(), "/api/status")
+func (f *migrationFixture) status() (status migrationStatus, _ error) {
+	_, body, err := f.cluster.anyNode().get(f.t.Context(), "/api/status")
 	if err != nil {
 		return status, err
 	}
@@ -240,15 +240,15 @@ func (w *migrationFixture) status() (status migrationStatus, _ error) {
 	case "streaming":
 		return status, nil
 	case "stopped":
-		w.t.Fatalf("got a stopped pipeline, want no migration to stop it: %s\n%s", p.Error, w.describeNamed(p.Error))
+		f.t.Fatalf("got a stopped pipeline, want no migration to stop it: %s\n%s", p.Error, f.describeNamed(p.Error))
 	}
 	return status, fmt.Errorf("the pipeline is %s: %s", status.Pipelines[0].State, status.Pipelines[0].Error)
 }
 
 // describeNamed describes the tables that a text names.
-func (w *migrationFixture) describeNamed(text string) (described string) {
+func (f *migrationFixture) describeNamed(text string) (described string) {
 	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" .,:;\"`", r) })
-	for _, table := range w.allTables() {
+	for _, table := range f.allTables() {
 		if slices.Contains(words, table.name) {
 			described += table.describe() + "\n"
 		}
@@ -257,15 +257,15 @@ func (w *migrationFixture) describeNamed(text string) (described string) {
 }
 
 // awaitRepairs waits until every table is captured, and has neither a gap nor a running backfill.
-func (w *migrationFixture) awaitRepairs() (status migrationStatus) {
-	eventually(w.t, settleLimit, func() string {
+func (f *migrationFixture) awaitRepairs() (status migrationStatus) {
+	eventually(f.t, settleLimit, func() string {
 		var err error
-		if status, err = w.status(); err != nil {
-			return err.Error() + "\n" + w.describeNamed(err.Error())
+		if status, err = f.status(); err != nil {
+			return err.Error() + "\n" + f.describeNamed(err.Error())
 		}
 
-		for _, table := range w.allTables() {
-			if pending := status.pendingWork(w.qualified(table)); pending != "" {
+		for _, table := range f.allTables() {
+			if pending := status.pendingWork(f.qualified(table)); pending != "" {
 				return fmt.Sprintf("%s: got %s, want it repaired\n%s", table.name, pending, table.describe())
 			}
 		}
@@ -299,11 +299,11 @@ func (s *migrationStatus) pendingWork(table string) string {
 	return ""
 }
 
-func (w *migrationFixture) awaitConsumer() {
-	ctx, cancel := context.WithTimeout(w.t.Context(), settleLimit)
+func (f *migrationFixture) awaitConsumer() {
+	ctx, cancel := context.WithTimeout(f.t.Context(), settleLimit)
 	defer cancel()
 
-	if err := consumer.Barrier(ctx, w.consumerConfig); err != nil {
-		w.t.Fatalf("waiting for the consumer: %v: %+v", err, w.consumer.Status())
+	if err := consumer.Barrier(ctx, f.consumerConfig); err != nil {
+		f.t.Fatalf("waiting for the consumer: %v: %+v", err, f.consumer.Status())
 	}
 }

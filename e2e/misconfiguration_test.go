@@ -203,32 +203,32 @@ func (m *misconfigFixture) prepare() {
 	m.file = fmt.Sprintf("{url: %q, password: %q}", u, rolePassword)
 }
 
-func (wrong *misconfiguration) run(m *misconfigFixture, s *sandbox) {
+func (mis *misconfiguration) run(m *misconfigFixture, s *sandbox) {
 	t := m.t
 	out, _, code := s.command(t, "check", "--json")
-	m.fix = wrong.findings(t, out, code)
+	m.fix = mis.findings(t, out, code)
 
 	text, _, code := s.command(t, "check")
 	if code != 1 {
 		t.Errorf("check: got exit status %d, want 1", code)
 	}
-	checkContains(t, "check", text, append(wrong.checked, "to fix: ")...)
+	checkContains(t, "check", text, append(mis.checked, "to fix: ")...)
 
 	n := s.start(t)
 	table := "products"
-	if strings.Contains(wrong.tables, "public.product,") {
+	if strings.Contains(mis.tables, "public.product,") {
 		table = "product"
 	}
 
-	n.awaitState(t, "waiting", wrong.nodeError...)
+	n.awaitState(t, "waiting", mis.nodeError...)
 	eventually(t, time.Minute, func() string { return s.restartsProblem(t, 3) })
-	lines := linesWith(n.Log(), wrong.nodeError[0])
+	lines := linesWith(n.Log(), mis.nodeError[0])
 	if len(lines) != 1 || missingText("the log line", lines[0], "level=WARN") != "" {
 		t.Errorf("after three runs that failed alike: got %d log lines with the error, want one warning:\n%s",
 			len(lines), strings.Join(lines, "\n"))
 	}
 
-	wrong.repair(m)
+	mis.repair(m)
 	n.awaitState(t, "streaming")
 	m.sql("INSERT INTO " + table + " VALUES (1)")
 	awaitDrained(t, m.url, "kafkasync_"+m.name)
@@ -253,7 +253,7 @@ func (wrong *misconfiguration) run(m *misconfigFixture, s *sandbox) {
 
 // findings parses the output of check --json and returns the first fix. Every error must stem from
 // this misconfiguration.
-func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix string) {
+func (mis *misconfiguration) findings(t *testing.T, out string, code int) (fix string) {
 	t.Helper()
 	var all []kafkasync.Finding
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
@@ -262,15 +262,15 @@ func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix
 
 	bad := slices.DeleteFunc(all, func(f kafkasync.Finding) bool { return f.Severity != kafkasync.SeverityError })
 	for _, f := range bad {
-		if f.ID != wrong.id || f.Fix == "" {
-			t.Errorf("check: got the error %+v, want only errors %s, each with what fixes it", f, wrong.id)
+		if f.ID != mis.id || f.Fix == "" {
+			t.Errorf("check: got the error %+v, want only errors %s, each with what fixes it", f, mis.id)
 		}
 	}
 	if len(bad) == 0 || code != 1 {
 		t.Fatalf("check --json: got %d errors and exit status %d, want an error and 1", len(bad), code)
 	}
 
-	checkContains(t, "check's first error", bad[0].What+"\n"+bad[0].Why+"\n"+bad[0].Fix, wrong.checked...)
+	checkContains(t, "check's first error", bad[0].What+"\n"+bad[0].Why+"\n"+bad[0].Fix, mis.checked...)
 	return bad[0].Fix
 }
 

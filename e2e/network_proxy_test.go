@@ -246,11 +246,11 @@ func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteS
 	return f
 }
 
-func (f *byteStream) awaitReceived(t *testing.T, to int64) {
+func (s *byteStream) awaitReceived(t *testing.T, to int64) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
-		if f.got.Load() < to {
-			return fmt.Sprintf("got %d bytes, want %d", f.got.Load(), to)
+		if s.got.Load() < to {
+			return fmt.Sprintf("got %d bytes, want %d", s.got.Load(), to)
 		}
 		return ""
 	})
@@ -258,15 +258,15 @@ func (f *byteStream) awaitReceived(t *testing.T, to int64) {
 
 // awaitStalled waits until both directions of the cut connection are held, and all forwarded bytes
 // have arrived.
-func (l *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
+func (fn *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.held != 2 {
-			return fmt.Sprintf("got %d stalled directions, want both", l.held)
+		fn.mu.Lock()
+		defer fn.mu.Unlock()
+		if fn.held != 2 {
+			return fmt.Sprintf("got %d stalled directions, want both", fn.held)
 		}
-		for one := range l.open {
+		for one := range fn.open {
 			there := one.forth.Load() - int64(len(greeting))
 			here := one.back.Load()
 			if one.to != toKafka && (there != forth.got.Load() || here != back.got.Load()) {
@@ -279,12 +279,12 @@ func (l *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
 }
 
 // checkComplete fails the test unless all sent bytes have arrived.
-func (f *byteStream) checkComplete(t *testing.T) {
+func (s *byteStream) checkComplete(t *testing.T) {
 	t.Helper()
-	if err := <-f.seen; !errors.Is(err, io.EOF) {
+	if err := <-s.seen; !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
-	if sent, got := <-f.sent, f.got.Load(); sent != got || got == 0 {
+	if sent, got := <-s.sent, s.got.Load(); sent != got || got == 0 {
 		t.Errorf("got %d bytes, want the %d that were sent", got, sent)
 	}
 }

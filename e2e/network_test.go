@@ -64,28 +64,28 @@ func newFaultyNetwork(t testing.TB) *faultyNetwork {
 }
 
 // isolate cuts a node off from the other nodes. It still reaches the servers.
-func (l *faultyNetwork) isolate(id string) {
+func (fn *faultyNetwork) isolate(id string) {
 	for _, other := range nodeIDs {
 		if other != id {
-			l.silence([2]string{id, other}, [2]string{other, id})
+			fn.silence([2]string{id, other}, [2]string{other, id})
 		}
 	}
 }
 
 // cutFromServers cuts a node off from the database and Kafka. It still reaches the other nodes.
-func (l *faultyNetwork) cutFromServers(id string) {
-	l.silence([2]string{id, toDatabase}, [2]string{id, toKafka})
+func (fn *faultyNetwork) cutFromServers(id string) {
+	fn.silence([2]string{id, toDatabase}, [2]string{id, toKafka})
 }
 
 // silence stalls all connections between the given endpoints, in both directions.
-func (l *faultyNetwork) silence(ways ...[2]string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (fn *faultyNetwork) silence(ways ...[2]string) {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
 	for _, way := range ways {
-		l.cut[way] = true
+		fn.cut[way] = true
 	}
-	for one := range l.open {
-		if l.silent(one.from, one.to) {
+	for one := range fn.open {
+		if fn.silent(one.from, one.to) {
 			one.interrupt(time.Unix(1, 0))
 		}
 	}
@@ -93,13 +93,13 @@ func (l *faultyNetwork) silence(ways ...[2]string) {
 
 // awaitSilence waits until the cuts have taken effect. A read that silence has interrupted still
 // succeeds if data arrives before its goroutine runs.
-func (l *faultyNetwork) awaitSilence(t *testing.T) {
+func (fn *faultyNetwork) awaitSilence(t *testing.T) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "the cut connections are stalled", func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for one := range l.open {
-			if l.silent(one.from, one.to) && one.stopped.Load() < 2 {
+		fn.mu.Lock()
+		defer fn.mu.Unlock()
+		for one := range fn.open {
+			if fn.silent(one.from, one.to) && one.stopped.Load() < 2 {
 				return false
 			}
 		}
@@ -108,50 +108,52 @@ func (l *faultyNetwork) awaitSilence(t *testing.T) {
 }
 
 // heal ends all cuts, and delivers the data that has waited.
-func (l *faultyNetwork) heal() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	clear(l.cut)
-	for one := range l.open {
+func (fn *faultyNetwork) heal() {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	clear(fn.cut)
+	for one := range fn.open {
 		one.interrupt(time.Time{})
 	}
-	l.healed.Broadcast()
+	fn.healed.Broadcast()
 }
 
-// silent reports whether a route is cut. l.mu must be held.
-func (l *faultyNetwork) silent(from, to string) bool { return l.cut[[2]string{from, to}] && !l.ended }
+// silent reports whether a route is cut. fn.mu must be held.
+func (fn *faultyNetwork) silent(from, to string) bool {
+	return fn.cut[[2]string{from, to}] && !fn.ended
+}
 
 // awaitOpen waits until a route is open. It returns false if the test has ended.
-func (l *faultyNetwork) awaitOpen(from, to string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.held++
-	for l.silent(from, to) {
-		l.healed.Wait()
+func (fn *faultyNetwork) awaitOpen(from, to string) bool {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	fn.held++
+	for fn.silent(from, to) {
+		fn.healed.Wait()
 	}
-	l.held--
-	return !l.ended
+	fn.held--
+	return !fn.ended
 }
 
 // add tracks a connection, unless the test has ended.
-func (l *faultyNetwork) add(one *proxiedConn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ended {
+func (fn *faultyNetwork) add(one *proxiedConn) bool {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	if fn.ended {
 		return false
 	}
 
-	l.open[one] = struct{}{}
-	if l.silent(one.from, one.to) {
+	fn.open[one] = struct{}{}
+	if fn.silent(one.from, one.to) {
 		one.interrupt(time.Unix(1, 0))
 	}
 	return true
 }
 
-func (l *faultyNetwork) remove(one *proxiedConn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.open, one)
+func (fn *faultyNetwork) remove(one *proxiedConn) {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	delete(fn.open, one)
 }
 
 // interrupt sets the read deadline. Writes continue, because data that has been read must be
@@ -220,10 +222,10 @@ type tcpProxy struct {
 }
 
 // proxy starts a proxy. It refuses connections while its server does.
-func (l *faultyNetwork) proxy(t testing.TB, f tcpProxy) {
+func (fn *faultyNetwork) proxy(t testing.TB, f tcpProxy) {
 	t.Helper()
-	f.network = l
-	l.wait.Go(func() {
+	f.network = fn
+	fn.wait.Go(func() {
 		for f.awaitServer(t.Context()) {
 			if err := f.serve(t.Context()); err != nil {
 				t.Error(err)
@@ -234,11 +236,11 @@ func (l *faultyNetwork) proxy(t testing.TB, f tcpProxy) {
 }
 
 // awaitServer waits until the server can be reached, and returns false when the test ends.
-func (f *tcpProxy) awaitServer(ctx context.Context) bool {
+func (p *tcpProxy) awaitServer(ctx context.Context) bool {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if conn, err := f.dial(ctx); err == nil {
+		if conn, err := p.dial(ctx); err == nil {
 			conn.Close()
 			return true
 		}
@@ -252,10 +254,10 @@ func (f *tcpProxy) awaitServer(ctx context.Context) bool {
 }
 
 // serve accepts clients until the server becomes unreachable.
-func (f *tcpProxy) serve(ctx context.Context) error {
+func (p *tcpProxy) serve(ctx context.Context) error {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // splicing needs plain TCP sockets
-	listener, err := config.Listen(ctx, "tcp", f.address)
+	listener, err := config.Listen(ctx, "tcp", p.address)
 	if err != nil {
 		return err
 	}
@@ -270,8 +272,8 @@ func (f *tcpProxy) serve(ctx context.Context) error {
 			return nil // it was closed
 		}
 		client := conn.(*net.TCPConn)
-		f.network.wait.Go(func() {
-			if err := f.admit(context.WithoutCancel(ctx), client); err != nil {
+		p.network.wait.Go(func() {
+			if err := p.admit(context.WithoutCancel(ctx), client); err != nil {
 				resetConn(client)
 				shut()
 			}
@@ -280,24 +282,24 @@ func (f *tcpProxy) serve(ctx context.Context) error {
 }
 
 // admit connects a client to the server as soon as the route is open.
-func (f *tcpProxy) admit(ctx context.Context, client *net.TCPConn) error {
-	c := &proxiedConn{network: f.network, from: f.from(client), to: f.to, client: client}
-	if !f.network.awaitOpen(c.from, c.to) {
+func (p *tcpProxy) admit(ctx context.Context, client *net.TCPConn) error {
+	c := &proxiedConn{network: p.network, from: p.from(client), to: p.to, client: client}
+	if !p.network.awaitOpen(c.from, c.to) {
 		return net.ErrClosed
 	}
 
 	var err error
-	if c.server, err = f.dial(ctx); err != nil {
+	if c.server, err = p.dial(ctx); err != nil {
 		return err
 	}
 	c.carry()
 	return nil
 }
 
-func (f *tcpProxy) dial(ctx context.Context) (*net.TCPConn, error) {
-	server := f.server
-	if f.moved != nil {
-		server = f.moved()
+func (p *tcpProxy) dial(ctx context.Context) (*net.TCPConn, error) {
+	server := p.server
+	if p.moved != nil {
+		server = p.moved()
 	}
 	conn, err := (&net.Dialer{Timeout: time.Minute}).DialContext(ctx, "tcp", server)
 	if err != nil {
@@ -307,10 +309,10 @@ func (f *tcpProxy) dial(ctx context.Context) (*net.TCPConn, error) {
 }
 
 // count returns the number of connections from one endpoint to another.
-func (l *faultyNetwork) count(from, to string) (n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for one := range l.open {
+func (fn *faultyNetwork) count(from, to string) (n int) {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	for one := range fn.open {
 		if one.from == from && one.to == to {
 			n++
 		}

@@ -93,31 +93,31 @@ func TestRecover_SuggestedCommandWorksAfterSlotOrPublicationLoss(t *testing.T) {
 }
 
 // run causes the loss twice: while the node runs, and while it is stopped.
-func (a *lossCase) run(s *scenario) {
+func (c *lossCase) run(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	for i, down := range []bool{false, true} {
-		if a.before != nil {
-			a.before(s)
+		if c.before != nil {
+			c.before(s)
 		}
 
 		s.writePublished()
 		switch {
 		case down:
 			s.end()
-			a.cause(s)
+			c.cause(s)
 			s.start()
-		case a.keepsRunning:
-			a.cause(s)
+		case c.keepsRunning:
+			c.cause(s)
 		default:
 			s.freeze()
-			a.cause(s)
+			c.cause(s)
 			s.thaw()
 		}
 
-		message := s.awaitHalted("stopped", a.wantText...)
+		message := s.awaitHalted("stopped", c.wantText...)
 		command := s.commandIn(message)
-		if want := []string{"recover", s.name, a.command}; !slices.Equal(command, want) {
+		if want := []string{"recover", s.name, c.command}; !slices.Equal(command, want) {
 			s.t.Errorf("got the command %q, want %q", command, want)
 		}
 
@@ -125,22 +125,22 @@ func (a *lossCase) run(s *scenario) {
 		s.writePublished()
 
 		want := (1 + i) * len(scenarioTables)
-		if a.renewed {
+		if c.renewed {
 			want = s.renewedGaps()
 		}
 		minGaps, maxGaps := want, want
 		// A table may have been captured again before the stop. Its gap then adds to the others, or
 		// replaces them.
-		if a.wide || a.recordsGap {
+		if c.wide || c.recordsGap {
 			minGaps = len(scenarioTables)
 			maxGaps = want + len(scenarioTables)
 		}
 
 		gaps := s.gapsBetween(minGaps, maxGaps)
-		if a.rewound {
-			s.checkGapsAfterRewind(gaps, a.wide)
+		if c.rewound {
+			s.checkGapsAfterRewind(gaps, c.wide)
 		} else {
-			s.checkGaps(gaps, a.wide)
+			s.checkGaps(gaps, c.wide)
 		}
 	}
 	s.end()

@@ -128,18 +128,18 @@ func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 
 // change updates and deletes rows, and waits until Kafka has acknowledged the messages. No consumer
 // runs meanwhile.
-func (f *lossyKafka) change(t *testing.T, what string) {
+func (k *lossyKafka) change(t *testing.T, what string) {
 	t.Helper()
-	execute(t, f.url, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id %% 7 = 1", what),
+	execute(t, k.url, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id %% 7 = 1", what),
 		"DELETE FROM products WHERE id IN (SELECT id FROM products WHERE id > 60 ORDER BY id LIMIT 30)")
-	awaitDrained(t, f.url, "kafkasync_lost")
+	awaitDrained(t, k.url, "kafkasync_lost")
 }
 
 // follow runs a consumer until its store equals the table and no gap is left.
-func (f *lossyKafka) follow(t *testing.T) {
+func (k *lossyKafka) follow(t *testing.T) {
 	t.Helper()
 	c, err := consumer.New(consumer.Config{
-		Brokers: []string{f.kafka.Brokers()}, Topics: []string{f.topic}, Name: f.topic + "-index",
+		Brokers: []string{k.kafka.Brokers()}, Topics: []string{k.topic}, Name: k.topic + "-index",
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -150,20 +150,20 @@ func (f *lossyKafka) follow(t *testing.T) {
 	go func() {
 		ended <- c.Run(ctx, consumer.Sync[int64, string]{
 			Table: "public.products",
-			Load:  f.load,
+			Load:  k.load,
 			Upsert: func(_ context.Context, found []consumer.Item[int64, string]) error {
 				for _, i := range found {
-					f.store.put(i.ID, memoryRow{name: i.Row, version: i.Version})
+					k.store.put(i.ID, memoryRow{name: i.Row, version: i.Version})
 				}
 				return nil
 			},
 			Delete: func(_ context.Context, missing []consumer.Ref[int64]) error {
 				for _, i := range missing {
-					f.store.put(i.ID, memoryRow{version: i.Version, deleted: true})
+					k.store.put(i.ID, memoryRow{version: i.Version, deleted: true})
 				}
 				return nil
 			},
-			Stale: f.store.stale,
+			Stale: k.store.stale,
 		})
 	}()
 
@@ -174,14 +174,14 @@ func (f *lossyKafka) follow(t *testing.T) {
 		default:
 		}
 
-		want, err := f.load(t.Context(), nil)
+		want, err := k.load(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := f.store.names(); !maps.Equal(got, want) {
+		if got := k.store.names(); !maps.Equal(got, want) {
 			return fmt.Sprintf("got %d rows in the store, want them equal to the %d of the table", len(got), len(want))
 		}
-		if status, err := f.sandbox.status(t.Context()); err != nil || len(status.Gaps) > 0 {
+		if status, err := k.sandbox.status(t.Context()); err != nil || len(status.Gaps) > 0 {
 			return fmt.Sprintf("got the gaps %+v (%v), want none once the store is equal", status.Gaps, err)
 		}
 		return ""
@@ -194,8 +194,8 @@ func (f *lossyKafka) follow(t *testing.T) {
 }
 
 // load returns the rows with the given IDs, or all rows if ids is nil.
-func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, error) {
-	conn, err := pgx.Connect(ctx, f.url)
+func (k *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, error) {
+	conn, err := pgx.Connect(ctx, k.url)
 	if err != nil {
 		return nil, err
 	}
@@ -217,32 +217,32 @@ func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, e
 }
 
 // restart stops the broker, calls between, and starts the broker.
-func (f *lossyKafka) restart(t *testing.T, between func()) {
+func (k *lossyKafka) restart(t *testing.T, between func()) {
 	t.Helper()
-	if err := f.kafka.Stop(); err != nil {
+	if err := k.kafka.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	between()
-	if err := f.kafka.Start(t.Context()); err != nil {
+	if err := k.kafka.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // snapshot copies the broker's data directory, for restore.
-func (f *lossyKafka) snapshot(t *testing.T, name string) {
+func (k *lossyKafka) snapshot(t *testing.T, name string) {
 	t.Helper()
-	if err := os.CopyFS(filepath.Join(f.copies, name), os.DirFS(filepath.Join(f.dir, "data"))); err != nil {
+	if err := os.CopyFS(filepath.Join(k.copies, name), os.DirFS(filepath.Join(k.dir, "data"))); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (f *lossyKafka) restore(t *testing.T, name string) {
+func (k *lossyKafka) restore(t *testing.T, name string) {
 	t.Helper()
-	data := filepath.Join(f.dir, "data")
+	data := filepath.Join(k.dir, "data")
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(data, os.DirFS(filepath.Join(f.copies, name))); err != nil {
+	if err := os.CopyFS(data, os.DirFS(filepath.Join(k.copies, name))); err != nil {
 		t.Fatal(err)
 	}
 }

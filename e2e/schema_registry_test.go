@@ -73,36 +73,36 @@ func newRegistryFixture(t *testing.T) *registryFixture {
 }
 
 // awaitOutput waits until consume prints each of the parts for a topic.
-func (s *registryFixture) awaitOutput(topic string, parts ...string) {
-	s.t.Helper()
-	eventually(s.t, 2*time.Minute, func() string {
-		n := endOffsets(s.t, s.brokers, topic).total()
+func (f *registryFixture) awaitOutput(topic string, parts ...string) {
+	f.t.Helper()
+	eventually(f.t, 2*time.Minute, func() string {
+		n := endOffsets(f.t, f.brokers, topic).total()
 		if n == 0 {
 			return topic + " is empty"
 		}
-		out, problem, _ := s.command(s.t, "consume", topic, "--from-beginning", "--limit", fmt.Sprint(n))
+		out, problem, _ := f.command(f.t, "consume", topic, "--from-beginning", "--limit", fmt.Sprint(n))
 		return missingText("consume", out+problem, parts...)
 	})
 }
 
-func (s *registryFixture) setLevel(level string) {
-	s.t.Helper()
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut,
-		s.registry+"/config/"+s.topic+"-value", strings.NewReader(`{"compatibility":"`+level+`"}`))
+func (f *registryFixture) setLevel(level string) {
+	f.t.Helper()
+	request, err := http.NewRequestWithContext(f.t.Context(), http.MethodPut,
+		f.registry+"/config/"+f.topic+"-value", strings.NewReader(`{"compatibility":"`+level+`"}`))
 	if err != nil {
-		s.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
 	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
-		s.t.Fatalf("setting the level: got %v, %v, want status 200", response, err)
+		f.t.Fatalf("setting the level: got %v, %v, want status 200", response, err)
 	}
 }
 
 // valuesOf returns the values that a topic has under a key.
-func (s *registryFixture) valuesOf(topic, key string) (values []string) {
-	readTo(s.t, s.brokers, endOffsets(s.t, s.brokers, topic), func(r *kgo.Record) {
+func (f *registryFixture) valuesOf(topic, key string) (values []string) {
+	readTo(f.t, f.brokers, endOffsets(f.t, f.brokers, topic), func(r *kgo.Record) {
 		if string(r.Key) == key {
 			values = append(values, string(r.Value))
 		}
@@ -112,21 +112,21 @@ func (s *registryFixture) valuesOf(topic, key string) (values []string) {
 
 // deadLetterRow runs a consumer of the library, without a registry, until it has given up on the
 // row with this id. It returns the dead letter's value.
-func (s *registryFixture) deadLetterRow(id int) (value string) {
-	dead := s.topic + "-dead"
-	createTopic(s.t, s.brokers, dead)
+func (f *registryFixture) deadLetterRow(id int) (value string) {
+	dead := f.topic + "-dead"
+	createTopic(f.t, f.brokers, dead)
 	c, err := consumer.New(consumer.Config{
-		Brokers:     []string{s.brokers},
-		Topics:      []string{s.topic},
-		Name:        s.topic,
+		Brokers:     []string{f.brokers},
+		Topics:      []string{f.topic},
+		Name:        f.topic,
 		DeadLetters: dead,
 		Retries:     1,
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
-	ctx, cancel := context.WithCancel(s.t.Context())
+	ctx, cancel := context.WithCancel(f.t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -139,7 +139,7 @@ func (s *registryFixture) deadLetterRow(id int) (value string) {
 			return failed
 		}))
 		if ctx.Err() == nil {
-			s.t.Errorf("the consumer has ended: %v", err)
+			f.t.Errorf("the consumer has ended: %v", err)
 		}
 	}()
 	defer func() {
@@ -147,8 +147,8 @@ func (s *registryFixture) deadLetterRow(id int) (value string) {
 		<-ended
 	}()
 
-	eventually(s.t, 2*time.Minute, func() string {
-		if values := s.valuesOf(dead, fmt.Sprint(id)); len(values) > 0 {
+	eventually(f.t, 2*time.Minute, func() string {
+		if values := f.valuesOf(dead, fmt.Sprint(id)); len(values) > 0 {
 			value = values[0]
 			return ""
 		}

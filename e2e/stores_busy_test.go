@@ -98,18 +98,18 @@ func newBusyFixture(t *testing.T, db *sourceDB, partitions string) *busyFixture 
 	return s
 }
 
-func (s *busyFixture) requireEqualAfterWait() {
-	s.t.Helper()
-	s.mustRun(s.t, "store", "wait", "cache", "--strict", "--timeout", "110s")
-	want, err := s.db.rows(s.t.Context(), "SELECT id, COALESCE(text, '') FROM ("+busyQuery+") q")
-	must(s.t, err)
-	if problem := diffTexts(s.read(), want); problem != "" {
-		s.t.Fatal(problem)
+func (f *busyFixture) requireEqualAfterWait() {
+	f.t.Helper()
+	f.mustRun(f.t, "store", "wait", "cache", "--strict", "--timeout", "110s")
+	want, err := f.db.rows(f.t.Context(), "SELECT id, COALESCE(text, '') FROM ("+busyQuery+") q")
+	must(f.t, err)
+	if problem := diffTexts(f.read(), want); problem != "" {
+		f.t.Fatal(problem)
 	}
 }
 
-func (s *busyFixture) categories() (table api.StoreTable) {
-	s.awaitStores(s.t, "the store's tables", func(all []api.Store) bool {
+func (f *busyFixture) categories() (table api.StoreTable) {
+	f.awaitStores(f.t, "the store's tables", func(all []api.Store) bool {
 		at := slices.IndexFunc(all[0].Tables, func(t api.StoreTable) bool {
 			return strings.HasSuffix(t.Name, ".categories")
 		})

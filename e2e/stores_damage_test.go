@@ -102,8 +102,8 @@ func newDamageFixture(t *testing.T, db *sourceDB, target sharedTarget) *damageFi
 }
 
 // store returns the store's status, or nil while the node has none.
-func (s *damageFixture) store() *api.Store {
-	status, err := s.fullStatus(s.t.Context())
+func (f *damageFixture) store() *api.Store {
+	status, err := f.fullStatus(f.t.Context())
 	if err != nil || len(status.Stores) == 0 {
 		return nil
 	}
@@ -111,38 +111,38 @@ func (s *damageFixture) store() *api.Store {
 }
 
 // awaitStore is patient enough for the load, or the passes, of a million documents.
-func (s *damageFixture) awaitStore(what string, met func(*api.Store) bool) {
-	s.t.Helper()
-	eventually(s.t, 20*time.Minute, func() string {
-		sleep(s.t, 250*time.Millisecond)
-		if one := s.store(); one == nil || !met(one) {
+func (f *damageFixture) awaitStore(what string, met func(*api.Store) bool) {
+	f.t.Helper()
+	eventually(f.t, 20*time.Minute, func() string {
+		sleep(f.t, 250*time.Millisecond)
+		if one := f.store(); one == nil || !met(one) {
 			return fmt.Sprintf("got %+v, want %s", one, what)
 		}
 		return ""
 	})
 }
 
-func (s *damageFixture) randomFifth() []string {
-	ids := make([]string, s.rows/5)
-	for i, n := range s.random.Perm(s.rows)[:len(ids)] {
+func (f *damageFixture) randomFifth() []string {
+	ids := make([]string, f.rows/5)
+	for i, n := range f.random.Perm(f.rows)[:len(ids)] {
 		ids[i] = strconv.Itoa(n + 1)
 	}
 	return ids
 }
 
-func (s *damageFixture) remove(ids []string) {
+func (f *damageFixture) remove(ids []string) {
 	for chunk := range slices.Chunk(ids, 5000) {
-		s.target.remove(chunk)
+		f.target.remove(chunk)
 	}
 }
 
 // checkReportedAndRepaired checks what follows the deletion of a random fifth of the documents.
 // damage deletes them, and returns the time from which the store could notice that. It calls poll
 // whenever it has time to.
-func (s *damageFixture) checkReportedAndRepaired(how string, damage func(ids []string, poll func()) time.Time) {
-	s.t.Helper()
-	before := s.store()
-	ids := s.randomFifth()
+func (f *damageFixture) checkReportedAndRepaired(how string, damage func(ids []string, poll func()) time.Time) {
+	f.t.Helper()
+	before := f.store()
+	ids := f.randomFifth()
 
 	var reported time.Time
 	isReported := func(one *api.Store) bool {
@@ -153,25 +153,25 @@ func (s *damageFixture) checkReportedAndRepaired(how string, damage func(ids []s
 		return !reported.IsZero()
 	}
 
-	began := damage(ids, func() { isReported(s.store()) })
-	s.awaitStore("damage", isReported)
-	s.t.Logf("%d of %d documents deleted %s: reported after %s",
-		len(ids), s.rows, how, reported.Sub(began).Round(100*time.Millisecond))
+	began := damage(ids, func() { isReported(f.store()) })
+	f.awaitStore("damage", isReported)
+	f.t.Logf("%d of %d documents deleted %s: reported after %s",
+		len(ids), f.rows, how, reported.Sub(began).Round(100*time.Millisecond))
 
-	s.awaitStore("the end of the damage", func(one *api.Store) bool {
-		return one.SpotChecks != nil && one.Damage == nil && !one.MayBeDamaged() && s.hasAll(ids)
+	f.awaitStore("the end of the damage", func(one *api.Store) bool {
+		return one.SpotChecks != nil && one.Damage == nil && !one.MayBeDamaged() && f.hasAll(ids)
 	})
-	s.t.Logf("%s: repaired after %s", how, time.Since(began).Round(time.Second))
+	f.t.Logf("%s: repaired after %s", how, time.Since(began).Round(time.Second))
 
-	if after := s.store(); after.Generation != before.Generation || after.Drift != nil {
-		s.t.Errorf("%s: got fill %s and the drift %+v, want fill %s and no drift",
+	if after := f.store(); after.Generation != before.Generation || after.Drift != nil {
+		f.t.Errorf("%s: got fill %s and the drift %+v, want fill %s and no drift",
 			how, after.Generation, after.Drift, before.Generation)
 	}
 }
 
-func (s *damageFixture) hasAll(ids []string) bool {
+func (f *damageFixture) hasAll(ids []string) bool {
 	for chunk := range slices.Chunk(ids, 5000) {
-		if s.target.count(chunk) < len(chunk) {
+		if f.target.count(chunk) < len(chunk) {
 			return false
 		}
 	}

@@ -99,7 +99,7 @@ type httpReceiver struct {
 	versions map[string]int64
 }
 
-func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		Write []struct {
 			ID       string
@@ -113,15 +113,15 @@ func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for _, one := range request.Write {
-		if one.Version >= a.versions[one.ID] {
-			a.versions[one.ID], a.docs[one.ID] = one.Version, one.Document
+		if one.Version >= h.versions[one.ID] {
+			h.versions[one.ID], h.docs[one.ID] = one.Version, one.Document
 		}
 	}
-	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool {
-		return doc == nil || a.versions[id] < request.DeleteOlder
+	maps.DeleteFunc(h.docs, func(id string, doc map[string]any) bool {
+		return doc == nil || h.versions[id] < request.DeleteOlder
 	})
 }
 
@@ -195,70 +195,70 @@ func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 }
 
 // proxy returns the URL of a server that forwards requests unless refusing is set.
-func (w *storeCluster) proxy(behind http.Handler) string {
+func (c *storeCluster) proxy(behind http.Handler) string {
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
-		if status := w.refusing.Load(); status != 0 {
+		if status := c.refusing.Load(); status != 0 {
 			out.WriteHeader(int(status))
 			return
 		}
 		behind.ServeHTTP(out, r)
 	}))
-	w.t.Cleanup(server.Close)
+	c.t.Cleanup(server.Close)
 	return server.URL
 }
 
 // startNodes restarts all nodes with the current rules.
-func (w *storeCluster) startNodes() {
+func (c *storeCluster) startNodes() {
 	for _, id := range nodeIDs {
-		if w.nodes[id] != nil {
-			w.kill(w.t, id)
+		if c.nodes[id] != nil {
+			c.kill(c.t, id)
 		}
-		w.writeConfig(id)
-		w.start(w.t, id)
+		c.writeConfig(id)
+		c.start(c.t, id)
 	}
-	w.awaitHealthy(w.t)
+	c.awaitHealthy(c.t)
 }
 
-func (w *storeCluster) writeConfig(id string) {
-	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all"+w.keys, 1))
+func (c *storeCluster) writeConfig(id string) {
+	c.rewrite(c.t, id, strings.Replace(c.db.pipeline(c.rules), "backfill: off", "backfill: all"+c.keys, 1))
 }
 
 // startAll starts the nodes and the store processes, and waits for the initial load.
-func (w *storeCluster) startAll() {
-	w.startNodes()
-	w.startStoreProc(0)
-	w.startStoreProc(1)
-	w.anyNode().awaitFollowing(w.t)
-	w.awaitEqual("the initial load")
+func (c *storeCluster) startAll() {
+	c.startNodes()
+	c.startStoreProc(0)
+	c.startStoreProc(1)
+	c.anyNode().awaitFollowing(c.t)
+	c.awaitEqual("the initial load")
 }
 
-func (w *storeCluster) startStoreProc(i int) {
-	cmd := w.sandboxes["a"].newCmd(context.WithoutCancel(w.t.Context()), "stores")
-	w.storeProcs[i] = launch(w.t, "kafkasync stores", cmd)
+func (c *storeCluster) startStoreProc(i int) {
+	cmd := c.sandboxes["a"].newCmd(context.WithoutCancel(c.t.Context()), "stores")
+	c.storeProcs[i] = launch(c.t, "kafkasync stores", cmd)
 }
 
 // change makes count random changes.
-func (w *storeCluster) change(count int) {
+func (c *storeCluster) change(count int) {
 	for count > 0 {
 		var script []string
 		for ; count > 0 && len(script) < 50; count-- {
-			w.changes++
-			script = append(script, randomShopChange(w.r, w.changes))
-			if w.busy {
-				script = append(script, randomBusyChange(w.r))
+			c.changes++
+			script = append(script, randomShopChange(c.r, c.changes))
+			if c.busy {
+				script = append(script, randomBusyChange(c.r))
 			}
 		}
-		w.db.exec(strings.Join(script, ";"))
+		c.db.exec(strings.Join(script, ";"))
 	}
 }
 
 // awaitEqual waits until each target equals the query's result. It reads the targets directly,
 // without asking kafkasync.
-func (w *storeCluster) awaitEqual(after string) {
-	w.t.Helper()
-	eventually(w.t, 5*time.Minute, func() string {
-		sleep(w.t, 200*time.Millisecond)
-		if problem := w.difference(); problem != "" {
+func (c *storeCluster) awaitEqual(after string) {
+	c.t.Helper()
+	eventually(c.t, 5*time.Minute, func() string {
+		sleep(c.t, 200*time.Millisecond)
+		if problem := c.difference(); problem != "" {
 			return "after " + after + ", " + problem
 		}
 		return ""
@@ -266,8 +266,8 @@ func (w *storeCluster) awaitEqual(after string) {
 }
 
 // difference returns a difference between a target and the query's result; "" if there is none.
-func (w *storeCluster) difference() string {
-	rows, err := w.db.rows(w.t.Context(), w.query)
+func (c *storeCluster) difference() string {
+	rows, err := c.db.rows(c.t.Context(), c.query)
 	if err != nil {
 		return err.Error()
 	}
@@ -278,18 +278,18 @@ func (w *storeCluster) difference() string {
 	}
 
 	for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){
-		"search": w.search.all,
-		"cache":  w.cached,
-		"app":    w.received,
+		"search": c.search.all,
+		"cache":  c.cached,
+		"app":    c.received,
 	} {
-		got, err := all(w.t.Context())
+		got, err := all(c.t.Context())
 		if err != nil {
 			return err.Error()
 		}
 
 		var problem string
-		if w.inspect != nil {
-			problem = w.inspect(name, got)
+		if c.inspect != nil {
+			problem = c.inspect(name, got)
 		}
 		problem = cmp.Or(diffDocuments(got, want), problem)
 		if problem != "" {
@@ -297,17 +297,17 @@ func (w *storeCluster) difference() string {
 		}
 	}
 
-	return w.tableDifference(rows)
+	return c.tableDifference(rows)
 }
 
-func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {
-	keys, err := w.cache.Keys(ctx, "products:[0-9]*").Result()
+func (c *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {
+	keys, err := c.cache.Keys(ctx, "products:[0-9]*").Result()
 	all := map[string]map[string]any{}
 	if err != nil || len(keys) == 0 {
 		return all, err
 	}
 
-	values, err := w.cache.MGet(ctx, keys...).Result()
+	values, err := c.cache.MGet(ctx, keys...).Result()
 	for i, value := range values {
 		var doc map[string]any
 		if text, exists := value.(string); exists && json.Unmarshal([]byte(text), &doc) == nil {
@@ -317,10 +317,10 @@ func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, e
 	return all, err
 }
 
-func (w *storeCluster) received(context.Context) (map[string]map[string]any, error) {
-	w.app.mu.Lock()
-	defer w.app.mu.Unlock()
-	return maps.Clone(w.app.docs), nil
+func (c *storeCluster) received(context.Context) (map[string]map[string]any, error) {
+	c.app.mu.Lock()
+	defer c.app.mu.Unlock()
+	return maps.Clone(c.app.docs), nil
 }
 
 // storeFault is a fault that is injected while the tables change. end undoes it.
@@ -331,17 +331,17 @@ type storeFault struct {
 
 // runFault makes random changes before and during a fault, and then waits until the targets are
 // correct.
-func (w *storeCluster) runFault(f storeFault, changes int) {
-	w.t.Helper()
-	w.change(changes / 3)
+func (c *storeCluster) runFault(f storeFault, changes int) {
+	c.t.Helper()
+	c.change(changes / 3)
 	end := f.begin()
-	w.change(changes - changes/3)
+	c.change(changes - changes/3)
 	end()
-	w.awaitEqual(f.name)
+	c.awaitEqual(f.name)
 }
 
-func (w *storeCluster) faults() []storeFault {
-	t := w.t
+func (c *storeCluster) faults() []storeFault {
+	t := c.t
 	freeze := func(p process, noticed func()) func() {
 		p.signal(t, syscall.SIGSTOP)
 		return func() {
@@ -352,60 +352,60 @@ func (w *storeCluster) faults() []storeFault {
 
 	return []storeFault{
 		{"a killed leader", func() func() {
-			id := w.leader(t)
-			w.kill(t, id)
-			return func() { w.start(t, id) }
+			id := c.leader(t)
+			c.kill(t, id)
+			return func() { c.start(t, id) }
 		}},
 		{"a frozen leader", func() func() {
-			id := w.awaitHealthy(t)
-			frozen := w.nodes[id]
-			delete(w.nodes, id)
+			id := c.awaitHealthy(t)
+			frozen := c.nodes[id]
+			delete(c.nodes, id)
 			return freeze(frozen.process, func() {
-				w.awaitEqual("a leader that is still frozen")
-				w.nodes[id] = frozen
+				c.awaitEqual("a leader that is still frozen")
+				c.nodes[id] = frozen
 			})
 		}},
 		{"a killed process", func() func() {
-			w.storeProcs[0].kill(t)
-			return func() { w.startStoreProc(0) }
+			c.storeProcs[0].kill(t)
+			return func() { c.startStoreProc(0) }
 		}},
 		// The process resumes with stale documents, after the other one has written newer ones.
 		{"a frozen process", func() func() {
-			return freeze(w.storeProcs[1], func() { w.awaitEqual("a process that is still frozen") })
+			return freeze(c.storeProcs[1], func() { c.awaitEqual("a process that is still frozen") })
 		}},
 		{"targets that are overloaded", func() func() {
-			w.refusing.Store(http.StatusTooManyRequests)
+			c.refusing.Store(http.StatusTooManyRequests)
 			return func() {
-				w.anyNode().awaitStores(t, "status 429 in the error of search", func(all []api.Store) bool {
+				c.anyNode().awaitStores(t, "status 429 in the error of search", func(all []api.Store) bool {
 					return strings.Contains(all[2].Error, "429")
 				})
-				w.refusing.Store(0)
+				c.refusing.Store(0)
 			}
 		}},
 		{"a Redis that comes back from a snapshot", func() func() {
-			noError(t, w.cache.Save(t.Context()).Err())
+			noError(t, c.cache.Save(t.Context()).Err())
 			return func() {
-				w.awaitEqual("a snapshot")
-				noError(t, w.redis.Kill())
-				noError(t, w.redis.Start(t.Context()))
+				c.awaitEqual("a snapshot")
+				noError(t, c.redis.Kill())
+				noError(t, c.redis.Start(t.Context()))
 			}
 		}},
 		{"a rebuild", func() func() {
-			w.awaitHealthy(t)
-			for _, name := range slices.AppendSeq([]string{"search", "cache", "app"}, maps.Keys(w.tables)) {
-				if out, stderr, code := w.anyNode().command(w.t, "store", "rebuild", name); code != 0 {
+			c.awaitHealthy(t)
+			for _, name := range slices.AppendSeq([]string{"search", "cache", "app"}, maps.Keys(c.tables)) {
+				if out, stderr, code := c.anyNode().command(c.t, "store", "rebuild", name); code != 0 {
 					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, stderr)
 				}
 			}
-			return func() { w.anyNode().awaitFollowing(t) }
+			return func() { c.anyNode().awaitFollowing(t) }
 		}},
-		{"a truncate of the variants", func() func() { return func() { w.db.exec("TRUNCATE TABLE variants") } }},
+		{"a truncate of the variants", func() func() { return func() { c.db.exec("TRUNCATE TABLE variants") } }},
 		{"a truncate of the products", func() func() {
 			truncate := "TRUNCATE TABLE products CASCADE"
-			if w.db.schema != "public" {
+			if c.db.schema != "public" {
 				truncate = "SET foreign_key_checks = 0; TRUNCATE TABLE variants; TRUNCATE TABLE products"
 			}
-			w.db.exec(truncate)
+			c.db.exec(truncate)
 			return func() {}
 		}},
 	}

@@ -65,26 +65,26 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 }
 
 // runDocumented runs a command that the troubleshooting page must show.
-func (s *operatorFixture) runDocumented(line string, wantCode int, parts ...string) {
-	s.t.Helper()
+func (f *operatorFixture) runDocumented(line string, wantCode int, parts ...string) {
+	f.t.Helper()
 	page, err := os.ReadFile("../docs/operations/operations.md")
-	must(s.t, err)
+	must(f.t, err)
 	if !strings.Contains(string(page), "    kafkasync "+line+"\n") {
-		s.t.Errorf("got a troubleshooting page without %q, want it to show the command", line)
+		f.t.Errorf("got a troubleshooting page without %q, want it to show the command", line)
 	}
 
-	out, stderr, code := s.command(s.t, strings.Fields(line)...)
+	out, stderr, code := f.command(f.t, strings.Fields(line)...)
 	if code != wantCode || missingText("", oneLine(out), parts...) != "" {
-		s.t.Errorf("%s: got exit status %d and\n%s%s\nwant %d and %q", line, code, out, stderr, wantCode, parts)
+		f.t.Errorf("%s: got exit status %d and\n%s%s\nwant %d and %q", line, code, out, stderr, wantCode, parts)
 	}
 }
 
-func (s *operatorFixture) checkReason(id string, want record.Reason) {
-	s.t.Helper()
-	out, stderr, _ := s.command(s.t, "store", "explain", "search", id, "--json")
+func (f *operatorFixture) checkReason(id string, want record.Reason) {
+	f.t.Helper()
+	out, stderr, _ := f.command(f.t, "store", "explain", "search", id, "--json")
 	var found record.Explanation
 	if err := json.Unmarshal([]byte(out), &found); err != nil || found.Reason != want {
-		s.t.Errorf("document %s: got %s%s, want the reason %s", id, out, stderr, want)
+		f.t.Errorf("document %s: got %s%s, want the reason %s", id, out, stderr, want)
 	}
 }
 
@@ -104,76 +104,76 @@ func TestTroubleshooting_ExplainsDocumentsAndStopsLoad(t *testing.T) {
 	s.checkPause()
 }
 
-func (s *operatorFixture) checkExplain() {
-	t := s.t
-	s.checkReason("1", record.ReasonCurrent)
-	s.checkReason("2", record.ReasonFiltered)
-	s.checkReason("999", record.ReasonNoRow)
-	s.checkReason("1'; --", record.ReasonNoRow)
-	must(t, s.cache.Del(t.Context(), "p:3").Err())
-	s.checkReason("3", record.ReasonEdited)
+func (f *operatorFixture) checkExplain() {
+	t := f.t
+	f.checkReason("1", record.ReasonCurrent)
+	f.checkReason("2", record.ReasonFiltered)
+	f.checkReason("999", record.ReasonNoRow)
+	f.checkReason("1'; --", record.ReasonNoRow)
+	must(t, f.cache.Del(t.Context(), "p:3").Err())
+	f.checkReason("3", record.ReasonEdited)
 
-	must(t, s.cache.Set(t.Context(), "p:42", `{"id":42,"text":"by hand","note":1}`, 0).Err())
-	s.runDocumented("store explain search 42", 1, "Fields that differ: note, text",
+	must(t, f.cache.Set(t.Context(), "p:42", `{"id":42,"text":"by hand","note":1}`, 0).Err())
+	f.runDocumented("store explain search 42", 1, "Fields that differ: note, text",
 		`"text": "productcups1"`, `"text": "by hand"`)
-	s.runDocumented("store explain search 42 --repair", 0, "rewritten")
-	s.checkReason("42", record.ReasonCurrent)
+	f.runDocumented("store explain search 42 --repair", 0, "rewritten")
+	f.checkReason("42", record.ReasonCurrent)
 
-	execute(t, s.url, "UPDATE stats.copy SET text = 'by hand' WHERE id = 42")
-	checkContains(t, "explain", s.mustRun(t, "store", "explain", "table", "42", "--repair"),
+	execute(t, f.url, "UPDATE stats.copy SET text = 'by hand' WHERE id = 42")
+	checkContains(t, "explain", f.mustRun(t, "store", "explain", "table", "42", "--repair"),
 		"Another program", "differ: text\n")
-	s.mustRun(t, "store", "explain", "table", "42")
+	f.mustRun(t, "store", "explain", "table", "42")
 
-	execute(t, s.url, "UPDATE products SET stock = 0 WHERE id = 4")
-	s.mustRun(t, "store", "wait", "search")
-	s.checkReason("4", record.ReasonRejected)
-	s.runDocumented("store list", 0, "division by zero", "rows or the store's query", "to the database")
+	execute(t, f.url, "UPDATE products SET stock = 0 WHERE id = 4")
+	f.mustRun(t, "store", "wait", "search")
+	f.checkReason("4", record.ReasonRejected)
+	f.runDocumented("store list", 0, "division by zero", "rows or the store's query", "to the database")
 }
 
-func (s *operatorFixture) checkPause() {
-	t := s.t
+func (f *operatorFixture) checkPause() {
+	t := f.t
 	// The pipeline's own statements name no table of the application.
 	statements := func() string {
-		return query[string](t, s.url, `SELECT coalesce(string_agg(query, '; '), '') FROM stats.pg_stat_statements
+		return query[string](t, f.url, `SELECT coalesce(string_agg(query, '; '), '') FROM stats.pg_stat_statements
 			WHERE query ~ 'products|categories' AND query !~ '^(UPDATE|DELETE)|pg_stat_statements'`)
 	}
 
 	var fill string
-	s.awaitStores(t, "a fill", func(all []api.Store) bool {
+	f.awaitStores(t, "a fill", func(all []api.Store) bool {
 		fill = all[0].Generation
 		return fill != ""
 	})
 
-	s.runDocumented("store pause --all", 0, "Paused search")
-	execute(t, s.url, "SELECT stats.pg_stat_statements_reset()")
+	f.runDocumented("store pause --all", 0, "Paused search")
+	execute(t, f.url, "SELECT stats.pg_stat_statements_reset()")
 	for i := range 3 {
-		execute(t, s.url, fmt.Sprintf("UPDATE categories SET name = 'mugs%d'; "+
+		execute(t, f.url, fmt.Sprintf("UPDATE categories SET name = 'mugs%d'; "+
 			"UPDATE products SET stock = 2 WHERE id < 9; DELETE FROM products WHERE id = 10%[1]d", i))
-		written := query[string](t, s.url, "SELECT pg_current_wal_lsn()::text")
+		written := query[string](t, f.url, "SELECT pg_current_wal_lsn()::text")
 		devtest.Until(t, time.Minute, "the slot is current", func() bool {
-			return query[bool](t, s.url, "SELECT confirmed_flush_lsn >= '"+written+"' FROM pg_replication_slots")
+			return query[bool](t, f.url, "SELECT confirmed_flush_lsn >= '"+written+"' FROM pg_replication_slots")
 		})
 	}
 
-	s.awaitStores(t, "a lag", func(all []api.Store) bool { return all[0].LagSeconds > 3 })
+	f.awaitStores(t, "a lag", func(all []api.Store) bool { return all[0].LagSeconds > 3 })
 	if got := statements(); got != "" {
 		t.Errorf("got these statements during the pause, want none: %s", got)
 	}
 
-	s.runDocumented("store resume --all", 0, "Resumed search")
-	s.mustRun(t, "store", "wait", "search", "--strict")
+	f.runDocumented("store resume --all", 0, "Resumed search")
+	f.mustRun(t, "store", "wait", "search", "--strict")
 	if statements() == "" {
 		t.Error("got no statements after the pause, want the statistics to show the store")
 	}
 
-	want, err := (&pgClient{url: s.url}).rows(t.Context(), operatorQuery)
+	want, err := (&pgClient{url: f.url}).rows(t.Context(), operatorQuery)
 	must(t, err)
-	if problem := diffTexts(cachedTexts(t, s.cache, "p:", 200), want); problem != "" {
+	if problem := diffTexts(cachedTexts(t, f.cache, "p:", 200), want); problem != "" {
 		t.Error(problem)
 	}
 
-	s.mustRun(t, "store", "verify", "search")
-	s.awaitStores(t, "the same fill, and each kind of cost", func(all []api.Store) bool {
+	f.mustRun(t, "store", "verify", "search")
+	f.awaitStores(t, "the same fill, and each kind of cost", func(all []api.Store) bool {
 		c := all[0].Cost.Total
 		return all[0].Generation == fill && min(c.Changes, c.Lookups, c.Loads, c.Passes, c.Target) > 0
 	})
@@ -229,17 +229,17 @@ func TestReplicaLoads_AreThrottledAndNeverStale(t *testing.T) {
 	})
 }
 
-func (s *replicaFixture) awaitThrottle(why string) {
-	s.t.Helper()
-	s.awaitStores(s.t, why, func(all []api.Store) bool {
+func (f *replicaFixture) awaitThrottle(why string) {
+	f.t.Helper()
+	f.awaitStores(f.t, why, func(all []api.Store) bool {
 		return all[0].Throttle != nil && strings.Contains(all[0].Throttle.Why, why)
 	})
 }
 
-func (s *replicaFixture) awaitReindexBackfill() (found api.Backfill) {
-	s.t.Helper()
-	devtest.Until(s.t, time.Minute, "the reindex has a running backfill", func() bool {
-		status, _ := s.fullStatus(s.t.Context()) // without a status, there are no backfills
+func (f *replicaFixture) awaitReindexBackfill() (found api.Backfill) {
+	f.t.Helper()
+	devtest.Until(f.t, time.Minute, "the reindex has a running backfill", func() bool {
+		status, _ := f.fullStatus(f.t.Context()) // without a status, there are no backfills
 		for _, found = range status.Backfills {
 			if found.For != "" && found.State == "running" {
 				return true
@@ -252,22 +252,22 @@ func (s *replicaFixture) awaitReindexBackfill() (found api.Backfill) {
 
 // renameAllAndAwait renames all products, and waits for the documents. There are no delay messages,
 // so while passes are throttled, a wrong write would stay.
-func (s *replicaFixture) renameAllAndAwait(name string) {
-	s.t.Helper()
-	s.db.exec("UPDATE products SET name = '" + name + "'")
-	want, err := s.db.rows(s.t.Context(), replicaQuery)
-	must(s.t, err)
-	eventually(s.t, time.Minute, func() string { return diffTexts(cachedTexts(s.t, s.cache, "p:", 1000), want) })
+func (f *replicaFixture) renameAllAndAwait(name string) {
+	f.t.Helper()
+	f.db.exec("UPDATE products SET name = '" + name + "'")
+	want, err := f.db.rows(f.t.Context(), replicaQuery)
+	must(f.t, err)
+	eventually(f.t, time.Minute, func() string { return diffTexts(cachedTexts(f.t, f.cache, "p:", 1000), want) })
 }
 
 // renameAllUntilReplicaRejected makes bulk changes until a batch has tried the replica and refused
 // it.
-func (s *replicaFixture) renameAllUntilReplicaRejected(why string) {
-	s.t.Helper()
+func (f *replicaFixture) renameAllUntilReplicaRejected(why string) {
+	f.t.Helper()
 	round := 0
-	s.awaitStores(s.t, "a warning that the replica is "+why, func(all []api.Store) bool {
+	f.awaitStores(f.t, "a warning that the replica is "+why, func(all []api.Store) bool {
 		round++
-		s.renameAllAndAwait(fmt.Sprint(len(why), " ", round))
+		f.renameAllAndAwait(fmt.Sprint(len(why), " ", round))
 		return strings.Contains(fmt.Sprint(all[0].Warnings), why)
 	})
 }

@@ -37,24 +37,24 @@ func newSharedTargets(t *testing.T) sharedTargets {
 }
 
 // install returns an installation whose database has one product, with this name.
-func (x sharedTargets) install(name string) (*sandbox, *sourceDB) {
-	db := newPostgresDB(x.t)
+func (st sharedTargets) install(name string) (*sandbox, *sourceDB) {
+	db := newPostgresDB(st.t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, '" + name + "')")
-	s := newSandbox(x.t, raceBuild, "embedded", db.pipeline("- match: public.products"))
-	s.addToken(x.t)
-	s.write(x.t, s.text(x.t)+fmt.Sprintf(`stores:
+	s := newSandbox(st.t, raceBuild, "embedded", db.pipeline("- match: public.products"))
+	s.addToken(st.t)
+	s.write(st.t, s.text(st.t)+fmt.Sprintf(`stores:
 - {name: search, table: public.products, opensearch: {url: %q, index: %s}}
 - {name: cache, table: public.products, redis: {url: %q, prefix: "%[2]s:"}}
-`, x.search.url, x.search.alias, devtest.Redis(x.t).URL()))
+`, st.search.url, st.search.alias, devtest.Redis(st.t).URL()))
 	return s, db
 }
 
 // awaitProduct waits until applications find the product with this name in both targets.
-func (x sharedTargets) awaitProduct(name string) {
-	x.t.Helper()
-	eventually(x.t, time.Minute, func() string {
-		docs, err := x.search.all(x.t.Context())
-		cached := x.cache.Get(x.t.Context(), x.search.alias+":1").Val()
+func (st sharedTargets) awaitProduct(name string) {
+	st.t.Helper()
+	eventually(st.t, time.Minute, func() string {
+		docs, err := st.search.all(st.t.Context())
+		cached := st.cache.Get(st.t.Context(), st.search.alias+":1").Val()
 		if err != nil || docs["1"]["name"] != name || !strings.Contains(cached, `"`+name+`"`) {
 			return fmt.Sprintf("got %v, %v and %q, want %s", docs, err, cached, name)
 		}
@@ -63,11 +63,11 @@ func (x sharedTargets) awaitProduct(name string) {
 }
 
 // awaitIndexCount waits until all installations together have want indexes.
-func (x sharedTargets) awaitIndexCount(want int) {
-	x.t.Helper()
-	eventually(x.t, time.Minute, func() string {
-		catalog := searchIndex{x.search.url, "_cat/indices/"}
-		got := strings.Fields(catalog.mustRequest(x.t, http.MethodGet, x.search.alias+"-*?h=index", ""))
+func (st sharedTargets) awaitIndexCount(want int) {
+	st.t.Helper()
+	eventually(st.t, time.Minute, func() string {
+		catalog := searchIndex{st.search.url, "_cat/indices/"}
+		got := strings.Fields(catalog.mustRequest(st.t, http.MethodGet, st.search.alias+"-*?h=index", ""))
 		if len(got) != want {
 			return fmt.Sprintf("got the indexes %q, want %d", got, want)
 		}

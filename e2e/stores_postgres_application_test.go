@@ -93,11 +93,11 @@ func newPricesFixture(t *testing.T, program string) *tableFixture {
 	return s
 }
 
-func (s *tableFixture) waitStrictly(store string) {
-	s.t.Helper()
-	s.mustRun(s.t, "store", "wait", store, "--strict", "--timeout", "3m")
-	if n := s.countDifferingRows("prices", "id, price"); n > 0 {
-		s.t.Fatalf("after 'store wait': got %d differing rows, want none", n)
+func (f *tableFixture) waitStrictly(store string) {
+	f.t.Helper()
+	f.mustRun(f.t, "store", "wait", store, "--strict", "--timeout", "3m")
+	if n := f.countDifferingRows("prices", "id, price"); n > 0 {
+		f.t.Fatalf("after 'store wait': got %d differing rows, want none", n)
 	}
 }
 

@@ -29,26 +29,26 @@ const (
 // addTableStores adds the store named "table", whose target has its own server behind a pooler. On
 // Postgres it also adds the store "twin", whose target is in the captured database. It returns the
 // fault of the target's server.
-func (w *storeCluster) addTableStores() storeFault {
-	t := w.t
+func (c *storeCluster) addTableStores() storeFault {
+	t := c.t
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
 	t.Cleanup(func() { noError(t, server.Close()) })
 
-	w.tables = map[string]string{"table": server.URL("postgres")}
-	if w.db.url != "" {
-		w.tables["twin"] = w.db.url
+	c.tables = map[string]string{"table": server.URL("postgres")}
+	if c.db.url != "" {
+		c.tables["twin"] = c.db.url
 	}
 
-	for name, url := range w.tables {
+	for name, url := range c.tables {
 		execute(t, url, createCopy)
 		if name == "table" {
 			url = sharePool(t, server, "postgres")
 		}
 		// The pass after a crash must not delay the test.
-		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n"+
+		c.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n"+
 			"  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
-			name, w.db.schema, indent(indent(storeQuery)), url)
+			name, c.db.schema, indent(indent(storeQuery)), url)
 	}
 
 	return storeFault{"a crashed target database", func() func() {
@@ -58,9 +58,9 @@ func (w *storeCluster) addTableStores() storeFault {
 }
 
 // tableDifference returns a difference between the tables and the query's rows, or "".
-func (w *storeCluster) tableDifference(want map[int64]string) string {
-	for name, url := range w.tables {
-		got, err := (&pgClient{url: url}).rows(w.t.Context(), "SELECT id, text FROM search.products")
+func (c *storeCluster) tableDifference(want map[int64]string) string {
+	for name, url := range c.tables {
+		got, err := (&pgClient{url: url}).rows(c.t.Context(), "SELECT id, text FROM search.products")
 		if err != nil {
 			return err.Error()
 		}
@@ -79,65 +79,65 @@ type tableFixture struct {
 	query    string // that the table should equal
 }
 
-func (s *tableFixture) expectOutput(wantCode int, args []string, want ...string) string {
-	s.t.Helper()
-	out, errs, code := s.command(s.t, args...)
+func (f *tableFixture) expectOutput(wantCode int, args []string, want ...string) string {
+	f.t.Helper()
+	out, errs, code := f.command(f.t, args...)
 	if problem := missingText("the output of "+args[0], out+errs, want...); problem != "" || code != wantCode {
-		s.t.Fatalf("got exit status %d, want %d: %s", code, wantCode, cmp.Or(problem, out+errs))
+		f.t.Fatalf("got exit status %d, want %d: %s", code, wantCode, cmp.Or(problem, out+errs))
 	}
 	return out + errs
 }
 
 // runPrintedSQL runs the statements that a command has printed.
-func (s *tableFixture) runPrintedSQL(output string) {
-	s.t.Helper()
+func (f *tableFixture) runPrintedSQL(output string) {
+	f.t.Helper()
 	printed := regexp.MustCompile(`(?m)^ +((?:CREATE|ALTER|GRANT) .*;)$`)
 	for _, statement := range printed.FindAllStringSubmatch(output, -1) {
-		execute(s.t, s.database, statement[1])
+		execute(f.t, f.database, statement[1])
 	}
 }
 
-func (s *tableFixture) edit(old, instead string) {
-	s.t.Helper()
-	s.editFile(s.file, old, instead)
+func (f *tableFixture) edit(old, instead string) {
+	f.t.Helper()
+	f.editFile(f.file, old, instead)
 }
 
-func (s *tableFixture) editQuery(old, instead string) {
-	s.t.Helper()
-	s.editFile(filepath.Join(s.dir, "products.sql"), old, instead)
+func (f *tableFixture) editQuery(old, instead string) {
+	f.t.Helper()
+	f.editFile(filepath.Join(f.dir, "products.sql"), old, instead)
 }
 
-func (s *tableFixture) editFile(file, old, instead string) {
-	s.t.Helper()
+func (f *tableFixture) editFile(file, old, instead string) {
+	f.t.Helper()
 	text, err := os.ReadFile(file)
-	must(s.t, err)
+	must(f.t, err)
 	if !strings.Contains(string(text), old) {
-		s.t.Fatalf("got no %q in\n%s", old, text)
+		f.t.Fatalf("got no %q in\n%s", old, text)
 	}
-	must(s.t, os.WriteFile(file, []byte(strings.Replace(string(text), old, instead, 1)), 0o600))
+	must(f.t, os.WriteFile(file, []byte(strings.Replace(string(text), old, instead, 1)), 0o600))
 }
 
-func (s *tableFixture) countDifferingRows(table, columns string) int64 {
+func (f *tableFixture) countDifferingRows(table, columns string) int64 {
 	rows := "SELECT ROW(" + columns + ")::text FROM "
 	const sql = "SELECT count(*) FROM " +
 		"((%[1]s(%[2]s\n) q EXCEPT %[1]s%[3]s) UNION ALL (%[1]s%[3]s EXCEPT %[1]s(%[2]s\n) q)) d"
-	return query[int64](s.t, s.database, fmt.Sprintf(sql, rows, s.query, table))
+	return query[int64](f.t, f.database, fmt.Sprintf(sql, rows, f.query, table))
 }
 
-func (s *tableFixture) awaitEqual(after string) {
-	s.t.Helper()
-	eventually(s.t, 3*time.Minute, func() string {
-		sleep(s.t, 200*time.Millisecond)
-		if n := s.countDifferingRows("search.products", "id, name, price, tags, category, skus"); n > 0 {
+func (f *tableFixture) awaitEqual(after string) {
+	f.t.Helper()
+	eventually(f.t, 3*time.Minute, func() string {
+		sleep(f.t, 200*time.Millisecond)
+		if n := f.countDifferingRows("search.products", "id, name, price, tags, category, skus"); n > 0 {
 			return fmt.Sprintf("after %s: got %d differing rows, want none", after, n)
 		}
 		return ""
 	})
 }
 
-func (s *tableFixture) awaitError(parts ...string) {
-	s.t.Helper()
-	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
+func (f *tableFixture) awaitError(parts ...string) {
+	f.t.Helper()
+	f.awaitStores(f.t, fmt.Sprint(parts), func(all []api.Store) bool {
 		return slices.ContainsFunc(all, func(one api.Store) bool {
 			return missingText("", fmt.Sprint(health.SingleStoreProblems(&one)), parts...) == ""
 		})
@@ -199,71 +199,71 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	s.checkFeedsAnotherStore()
 }
 
-func (s *tableFixture) checkTargetIsRepaired(server *devstack.Postgres) {
-	t := s.t
-	execute(t, s.database, "UPDATE search.products SET name = 'edited' WHERE id = 1",
+func (f *tableFixture) checkTargetIsRepaired(server *devstack.Postgres) {
+	t := f.t
+	execute(t, f.database, "UPDATE search.products SET name = 'edited' WHERE id = 1",
 		"DELETE FROM search.products WHERE id = 2",
 		"INSERT INTO search.products (id) VALUES (9001)")
-	s.mustRun(t, "store", "verify", "products", "--repair")
-	s.awaitEqual("manual edits")
+	f.mustRun(t, "store", "verify", "products", "--repair")
+	f.awaitEqual("manual edits")
 
-	execute(t, s.database, "TRUNCATE search.products")
-	s.awaitEqual("a TRUNCATE")
+	execute(t, f.database, "TRUNCATE search.products")
+	f.awaitEqual("a TRUNCATE")
 
 	dump, err := server.Command(t.Context(), "pg_dump",
-		"--schema", "search", "--schema", "kafkasync", "--format", "custom", s.database).Output()
+		"--schema", "search", "--schema", "kafkasync", "--format", "custom", f.database).Output()
 	must(t, err)
 
-	execute(t, s.database, "UPDATE products SET name = 'after the dump' WHERE id < 50",
+	execute(t, f.database, "UPDATE products SET name = 'after the dump' WHERE id < 50",
 		"DELETE FROM products WHERE id = 60")
-	s.awaitEqual("a dump")
+	f.awaitEqual("a dump")
 
-	restore := server.Command(t.Context(), "pg_restore", "--clean", "--single-transaction", "--dbname", s.database)
+	restore := server.Command(t.Context(), "pg_restore", "--clean", "--single-transaction", "--dbname", f.database)
 	restore.Stdin = bytes.NewReader(dump)
 	if out, err := restore.CombinedOutput(); err != nil {
 		t.Fatalf("pg_restore: %v\n%s", err, out)
 	}
-	s.awaitEqual("a restored dump")
-	s.awaitFollowing(t)
+	f.awaitEqual("a restored dump")
+	f.awaitFollowing(t)
 }
 
-func (s *tableFixture) checkQueryChange() {
-	t := s.t
-	s.editQuery("SELECT p.id,", "SELECT p.id, p.category_id,")
+func (f *tableFixture) checkQueryChange() {
+	t := f.t
+	f.editQuery("SELECT p.id,", "SELECT p.id, p.category_id,")
 	const alter = `ALTER TABLE "search"."products" ADD COLUMN "category_id" bigint;`
-	output := s.expectOutput(1, []string{"check"}, alter)
-	s.mustRun(t, "reload")
-	s.awaitError(alter)
-	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
-	s.awaitEqual("a query that does not fit the table")
+	output := f.expectOutput(1, []string{"check"}, alter)
+	f.mustRun(t, "reload")
+	f.awaitError(alter)
+	execute(t, f.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
+	f.awaitEqual("a query that does not fit the table")
 
-	s.runPrintedSQL(output)
-	s.query = strings.Replace(shopQuery, "p.id,", "p.id, p.category_id,", 1)
+	f.runPrintedSQL(output)
+	f.query = strings.Replace(shopQuery, "p.id,", "p.id, p.category_id,", 1)
 	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool {
-		return s.countDifferingRows("search.products", "id, category_id") == 0
+		return f.countDifferingRows("search.products", "id, category_id") == 0
 	})
 
-	s.awaitFollowing(t)
-	if !query[bool](t, s.database, "SELECT bool_and(note = 'mine') FROM search.products") {
+	f.awaitFollowing(t)
+	if !query[bool](t, f.database, "SELECT bool_and(note = 'mine') FROM search.products") {
 		t.Error("got a changed note, want the store to leave alone a column that its query does not return")
 	}
 
-	s.editQuery("-- one row", "WHERE p.id < 10 -- one row")
-	s.mustRun(t, "reload")
-	s.awaitError("the previous query stays in use")
-	s.editQuery("WHERE p.id < 10 -- one row", "-- one row")
+	f.editQuery("-- one row", "WHERE p.id < 10 -- one row")
+	f.mustRun(t, "reload")
+	f.awaitError("the previous query stays in use")
+	f.editQuery("WHERE p.id < 10 -- one row", "-- one row")
 }
 
 // checkFeedsAnotherStore adds a store that reads the first store's target, and then closes the
 // cycle.
-func (s *tableFixture) checkFeedsAnotherStore() {
-	t := s.t
-	execute(t, s.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
+func (f *tableFixture) checkFeedsAnotherStore() {
+	t := f.t
+	execute(t, f.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
 
 	awaitPublished := func(want string) {
 		t.Helper()
 		eventually(t, time.Minute, func() string {
-			if got := query[string](t, s.database, publishedTargets); got != want {
+			if got := query[string](t, f.database, publishedTargets); got != want {
 				return fmt.Sprintf("got the captured tables %q, want %q", got, want)
 			}
 			return ""
@@ -273,20 +273,20 @@ func (s *tableFixture) checkFeedsAnotherStore() {
 
 	const names = "\nstores:\n  - {name: names, table: search.products, " +
 		"query: 'SELECT id, name FROM search.products', postgres: {url: %q, table: search.names}}\n"
-	s.edit("\nstores:\n", fmt.Sprintf(names, s.database))
-	s.mustRun(t, "reload")
-	s.awaitStores(t, "two stores", func(all []api.Store) bool { return len(all) == 2 })
-	s.awaitFollowing(t)
+	f.edit("\nstores:\n", fmt.Sprintf(names, f.database))
+	f.mustRun(t, "reload")
+	f.awaitStores(t, "two stores", func(all []api.Store) bool { return len(all) == 2 })
+	f.awaitFollowing(t)
 
-	execute(t, s.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
+	execute(t, f.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
 	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool {
-		return s.countDifferingRows("search.names", "id, name") == 0
+		return f.countDifferingRows("search.names", "id, name") == 0
 	})
 	awaitPublished("search.products")
 
-	s.editQuery("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
-	s.expectOutput(1, []string{"check"}, "the store depends on its own target",
+	f.editQuery("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
+	f.expectOutput(1, []string{"check"}, "the store depends on its own target",
 		"search.names, the target of store names")
-	s.mustRun(t, "reload")
-	s.awaitError("the store depends on its own target")
+	f.mustRun(t, "reload")
+	f.awaitError("the store depends on its own target")
 }

@@ -62,73 +62,73 @@ func TestReadReplica_StaleRowsNeverReachCache(t *testing.T) {
 	})
 }
 
-func (s *replicaFixture) either(postgres, others string) string {
-	if s.flavour == "postgres" {
+func (f *replicaFixture) either(postgres, others string) string {
+	if f.flavour == "postgres" {
 		return postgres
 	}
 	return others
 }
 
-func (s *replicaFixture) checkReplicaFinding(text string) {
-	s.t.Helper()
-	if out, _, _ := s.command(s.t, "check"); missingText("check", oneLine(out), "S40", text) != "" {
-		s.t.Errorf("got %q from check, want %q:\n%s", regexp.MustCompile("S40.*").FindString(out), text, out)
+func (f *replicaFixture) checkReplicaFinding(text string) {
+	f.t.Helper()
+	if out, _, _ := f.command(f.t, "check"); missingText("check", oneLine(out), "S40", text) != "" {
+		f.t.Errorf("got %q from check, want %q:\n%s", regexp.MustCompile("S40.*").FindString(out), text, out)
 	}
 }
 
 // rowsRead estimates how many products the primary has read.
-func (s *replicaFixture) rowsRead() int {
-	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] +
+func (f *replicaFixture) rowsRead() int {
+	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[f.flavour] +
 		".global_status"
 	// A session reports its statistics when it ends, or after 10 idle seconds. So end the
 	// backfill's session too, or its rows may be counted during a later verification.
-	if s.flavour == "postgres" {
-		s.db.exec(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'
+	if f.flavour == "postgres" {
+		f.db.exec(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'
 			OR application_name LIKE 'kafkasync %' AND query LIKE '%FROM ONLY "public"."products"%'`)
 	}
 
-	rows, err := s.db.rows(s.t.Context(), s.either(
+	rows, err := f.db.rows(f.t.Context(), f.either(
 		"SELECT 1::bigint, (idx_tup_fetch + seq_tup_read)::text FROM pg_stat_user_tables WHERE relname = 'products'",
 		"SELECT 1, CAST(VARIABLE_VALUE DIV 2000 AS CHAR) FROM "+status+" WHERE VARIABLE_NAME = 'BYTES_SENT'",
 	))
-	must(s.t, err)
+	must(f.t, err)
 	n, err := strconv.Atoi(rows[1])
-	must(s.t, err)
+	must(f.t, err)
 	return n
 }
 
-func (s *replicaFixture) checkVerifyUsesReplica() {
-	before := s.rowsRead()
-	s.replica.catchUp()
-	s.mustRun(s.t, "store", "verify", "cache")
-	if read := s.rowsRead() - before; read > 500 {
-		s.t.Errorf("got %d rows from the primary for a verification of 1000 documents, want them from the replica",
+func (f *replicaFixture) checkVerifyUsesReplica() {
+	before := f.rowsRead()
+	f.replica.catchUp()
+	f.mustRun(f.t, "store", "verify", "cache")
+	if read := f.rowsRead() - before; read > 500 {
+		f.t.Errorf("got %d rows from the primary for a verification of 1000 documents, want them from the replica",
 			read)
 	}
 }
 
 // checkRepairDespiteStaleReplica makes a document stale, and equal to the replica's row.
-func (s *replicaFixture) checkRepairDespiteStaleReplica(id int, why string) {
-	t := s.t
+func (f *replicaFixture) checkRepairDespiteStaleReplica(id int, why string) {
+	t := f.t
 	key := "p:" + strconv.Itoa(id)
-	old, err := s.cache.Get(t.Context(), key).Result()
+	old, err := f.cache.Get(t.Context(), key).Result()
 	must(t, err)
 
-	s.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; "+
+	f.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; "+
 		"INSERT INTO products (id, name) VALUES (%d, 'new')", id, 1000+id))
-	s.mustRun(t, "store", "wait", "cache")
+	f.mustRun(t, "store", "wait", "cache")
 
-	must(t, s.cache.Set(t.Context(), key, old, 0).Err())
-	s.db.exec("ALTER TABLE products ADD COLUMN unused INT; ALTER TABLE products DROP COLUMN unused") // requests a pass
-	s.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
+	must(t, f.cache.Set(t.Context(), key, old, 0).Err())
+	f.db.exec("ALTER TABLE products ADD COLUMN unused INT; ALTER TABLE products DROP COLUMN unused") // requests a pass
+	f.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
 
-	want, err := s.db.rows(t.Context(), replicaQuery)
+	want, err := f.db.rows(t.Context(), replicaQuery)
 	must(t, err)
-	if problem := diffTexts(cachedTexts(t, s.cache, "p:", 1010), want); problem != "" {
+	if problem := diffTexts(cachedTexts(t, f.cache, "p:", 1010), want); problem != "" {
 		t.Errorf("with a replica that is %s: %.200s", why, problem)
 	}
 
-	s.awaitStores(t, "a warning that the replica is "+why, func(all []api.Store) bool {
+	f.awaitStores(t, "a warning that the replica is "+why, func(all []api.Store) bool {
 		return all[0].Drift == nil && strings.Contains(fmt.Sprint(all[0].Warnings), why)
 	})
 }

@@ -115,57 +115,57 @@ type shapesFixture struct {
 	node   *node
 }
 
-// run restarts the node with the stores of l.shapes.
-func (l *shapesFixture) run() {
-	if l.node != nil {
-		l.node.kill(l.t)
+// run restarts the node with the stores of f.shapes.
+func (f *shapesFixture) run() {
+	if f.node != nil {
+		f.node.kill(f.t)
 	}
 
-	text, _, _ := strings.Cut(withoutBackgroundPasses(l.db.pipeline("none")), "  tables:")
-	l.rewrite(l.t, kafkaSection(devtest.Kafka(l.t).Brokers(), 1), text)
-	l.addToken(l.t)
+	text, _, _ := strings.Cut(withoutBackgroundPasses(f.db.pipeline("none")), "  tables:")
+	f.rewrite(f.t, kafkaSection(devtest.Kafka(f.t).Brokers(), 1), text)
+	f.addToken(f.t)
 
 	text = "stores:\n"
-	for _, name := range slices.Sorted(maps.Keys(l.shapes)) {
-		s := l.shapes[name]
+	for _, name := range slices.Sorted(maps.Keys(f.shapes)) {
+		s := f.shapes[name]
 		text += fmt.Sprintf("- {name: %s, table: %s.%s, query: %q, redis: {url: %q, prefix: '%s:%[1]s:'}}\n",
-			name, l.db.schema, s.table, s.query, devtest.Redis(l.t).URL(), l.name)
+			name, f.db.schema, s.table, s.query, devtest.Redis(f.t).URL(), f.name)
 	}
 
-	l.write(l.t, readFile(l.t, l.file)+text)
-	l.node = l.start(l.t)
+	f.write(f.t, readFile(f.t, f.file)+text)
+	f.node = f.start(f.t)
 }
 
 // change replaces, updates or deletes random rows of all tables.
-func (l *shapesFixture) change(count int) {
+func (f *shapesFixture) change(count int) {
 	var script []string
 	for range count {
-		id, a, b := 1+l.r.IntN(12), 1+l.r.IntN(12), 1+l.r.IntN(12)
+		id, a, b := 1+f.r.IntN(12), 1+f.r.IntN(12), 1+f.r.IntN(12)
 		table := []struct{ name, row, set string }{
 			{"teams", fmt.Sprintf("%d, 't%d'", a%4, b), fmt.Sprintf("name = 't%d'", b)},
 			{"players", fmt.Sprintf("%d, 'p%d'", a, b%3), fmt.Sprintf("team_id = %d", a)},
 			{"games", fmt.Sprintf("%d, %d", a, b), fmt.Sprintf("away_id = %d", a)},
 			{"notes", strconv.Itoa(a), fmt.Sprintf("team_id = %d", a)},
-		}[l.r.IntN(4)]
+		}[f.r.IntN(4)]
 
 		remove := fmt.Sprintf("DELETE FROM %s WHERE id = %d", table.name, id)
 		replace := fmt.Sprintf("%s; INSERT INTO %s VALUES (%d, %s)", remove, table.name, id, table.row)
 		update := fmt.Sprintf("UPDATE %s SET %s WHERE id = %d", table.name, table.set, id)
-		script = append(script, "BEGIN; "+[]string{replace, replace, update, update, remove}[l.r.IntN(5)]+"; COMMIT")
+		script = append(script, "BEGIN; "+[]string{replace, replace, update, update, remove}[f.r.IntN(5)]+"; COMMIT")
 	}
-	l.db.exec(strings.Join(script, ";"))
+	f.db.exec(strings.Join(script, ";"))
 }
 
 // awaitEqual waits until the stores have what their queries return: all of them, or only those that
 // need no pass.
-func (l *shapesFixture) awaitEqual(after string, all bool) {
-	l.t.Helper()
-	eventually(l.t, 2*time.Minute, func() string {
-		for name, s := range l.shapes {
+func (f *shapesFixture) awaitEqual(after string, all bool) {
+	f.t.Helper()
+	eventually(f.t, 2*time.Minute, func() string {
+		for name, s := range f.shapes {
 			if s.reconciled && !all {
 				continue
 			}
-			want, err := l.db.rows(l.t.Context(), s.query)
+			want, err := f.db.rows(f.t.Context(), s.query)
 			if err != nil {
 				return err.Error()
 			}
@@ -173,7 +173,7 @@ func (l *shapesFixture) awaitEqual(after string, all bool) {
 			got := map[int64]string{}
 			for id := range int64(13) {
 				var doc struct{ Text string }
-				text := l.cache.Get(l.t.Context(), fmt.Sprint(l.name, ":", name, ":", id)).Val()
+				text := f.cache.Get(f.t.Context(), fmt.Sprint(f.name, ":", name, ":", id)).Val()
 				if json.Unmarshal([]byte(text), &doc) == nil {
 					got[id] = doc.Text
 				}
@@ -188,15 +188,15 @@ func (l *shapesFixture) awaitEqual(after string, all bool) {
 }
 
 // awaitCoachesCaptured waits until the pipeline covers the table coaches, or until it does not.
-func (l *shapesFixture) awaitCoachesCaptured(want bool) {
-	l.t.Helper()
-	eventually(l.t, time.Minute, func() string {
-		status, err := l.fullStatus(l.t.Context())
+func (f *shapesFixture) awaitCoachesCaptured(want bool) {
+	f.t.Helper()
+	eventually(f.t, time.Minute, func() string {
+		status, err := f.fullStatus(f.t.Context())
 		if err != nil {
 			return err.Error()
 		}
 		p := status.Pipelines[0]
-		if p.State != "streaming" || slices.Contains(p.Tables, l.db.schema+".coaches") != want {
+		if p.State != "streaming" || slices.Contains(p.Tables, f.db.schema+".coaches") != want {
 			return fmt.Sprintf("the pipeline is %s with the tables %v, want coaches among them: %t",
 				p.State, p.Tables, want)
 		}
@@ -286,23 +286,23 @@ func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
 
 // dropAllStores leaves only a store whose query fails. The pipeline has no table then, and must
 // keep its slot moving.
-func (l *shapesFixture) dropAllStores() {
-	l.t.Helper()
-	former := l.shapes
-	l.shapes = map[string]queryShape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
-	l.run()
+func (f *shapesFixture) dropAllStores() {
+	f.t.Helper()
+	former := f.shapes
+	f.shapes = map[string]queryShape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
+	f.run()
 
 	for name := range former {
-		eventually(l.t, time.Minute, func() string {
-			if _, stderr, code := l.command(l.t, "store", "drop", name, "--yes"); code != 0 {
+		eventually(f.t, time.Minute, func() string {
+			if _, stderr, code := f.command(f.t, "store", "drop", name, "--yes"); code != 0 {
 				return stderr
 			}
 			return ""
 		})
 	}
 
-	eventually(l.t, time.Minute, func() string {
-		status, err := l.fullStatus(l.t.Context())
+	eventually(f.t, time.Minute, func() string {
+		status, err := f.fullStatus(f.t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -316,11 +316,11 @@ func (l *shapesFixture) dropAllStores() {
 
 // checkNoPassNeeded checks that messages alone have kept the traced stores current, and that the
 // status tells them from the others.
-func (l *shapesFixture) checkNoPassNeeded(except ...string) {
-	l.t.Helper()
-	status, err := l.fullStatus(l.t.Context())
+func (f *shapesFixture) checkNoPassNeeded(except ...string) {
+	f.t.Helper()
+	status, err := f.fullStatus(f.t.Context())
 	if err != nil {
-		l.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
 	for _, s := range status.Stores {
@@ -330,9 +330,9 @@ func (l *shapesFixture) checkNoPassNeeded(except ...string) {
 		reconciled := slices.ContainsFunc(s.Tables, func(one api.StoreTable) bool {
 			return one.Mode == api.TableReconciled
 		})
-		want := l.shapes[s.Name].reconciled
+		want := f.shapes[s.Name].reconciled
 		if reconciled != want || len(s.Tables) == 0 || !want && s.Reconciliation != nil {
-			l.t.Errorf("store %s: got the tables %+v and the passes %+v, want reconciled: %t",
+			f.t.Errorf("store %s: got the tables %+v and the passes %+v, want reconciled: %t",
 				s.Name, s.Tables, s.Reconciliation, want)
 		}
 	}

@@ -80,11 +80,11 @@ func (s *sandbox) awaitLagShown(t *testing.T, table string) {
 }
 
 // awaitReceiverEqual waits until the HTTP target has what the query returns.
-func (w *storeCluster) awaitReceiverEqual(after string) {
-	w.t.Helper()
-	rows, err := w.db.rows(w.t.Context(), storeQuery)
+func (c *storeCluster) awaitReceiverEqual(after string) {
+	c.t.Helper()
+	rows, err := c.db.rows(c.t.Context(), storeQuery)
 	if err != nil || len(rows) == 0 {
-		w.t.Fatalf("got %d rows and %v, want documents", len(rows), err)
+		c.t.Fatalf("got %d rows and %v, want documents", len(rows), err)
 	}
 
 	want := map[string]map[string]any{}
@@ -92,8 +92,8 @@ func (w *storeCluster) awaitReceiverEqual(after string) {
 		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
 	}
 
-	eventually(w.t, 3*time.Minute, func() string {
-		got, _ := w.received(w.t.Context()) // never fails
+	eventually(c.t, 3*time.Minute, func() string {
+		got, _ := c.received(c.t.Context()) // never fails
 		if problem := diffDocuments(got, want); problem != "" {
 			return "after " + after + ": " + problem
 		}

@@ -368,12 +368,12 @@ func queryDocuments(ctx context.Context, database, query string) (map[string]map
 type searchIndex struct{ url, alias string }
 
 // all returns all documents by ID, without the field "kafkasync".
-func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error) {
-	if _, err := x.request(ctx, http.MethodPost, "/_refresh", ""); err != nil {
+func (s searchIndex) all(ctx context.Context) (map[string]map[string]any, error) {
+	if _, err := s.request(ctx, http.MethodPost, "/_refresh", ""); err != nil {
 		return nil, err
 	}
 
-	body, err := x.request(ctx, http.MethodPost, "/_search", `{"size": 10000}`)
+	body, err := s.request(ctx, http.MethodPost, "/_search", `{"size": 10000}`)
 	if err != nil {
 		return nil, err
 	}
@@ -399,9 +399,9 @@ func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error)
 	return all, nil
 }
 
-func (x searchIndex) mustRequest(t testing.TB, method, path, body string) string {
+func (s searchIndex) mustRequest(t testing.TB, method, path, body string) string {
 	t.Helper()
-	answer, err := x.request(t.Context(), method, path, body)
+	answer, err := s.request(t.Context(), method, path, body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -409,8 +409,8 @@ func (x searchIndex) mustRequest(t testing.TB, method, path, body string) string
 }
 
 // request sends a request to a path below the alias.
-func (x searchIndex) request(ctx context.Context, method, path, body string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, method, x.url+"/"+x.alias+path, strings.NewReader(body))
+func (s searchIndex) request(ctx context.Context, method, path, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, s.url+"/"+s.alias+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}

@@ -66,23 +66,23 @@ func release(t *testing.T, commit string) string {
 
 // fills identifies the fills of all stores: each has a consumer group, and that of the search store
 // also has an index.
-func (w *storeCluster) fills() []string {
-	w.t.Helper()
-	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(w.t).Brokers()}})
+func (c *storeCluster) fills() []string {
+	c.t.Helper()
+	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(c.t).Brokers()}})
 	defer groups.Close()
-	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 
-	prefix := w.sandboxes["a"].name + "-store-"
+	prefix := c.sandboxes["a"].name + "-store-"
 	found, err := groups.Find(ctx, kafka.GroupQuery{
-		Topics: map[string]bool{w.topic: true},
+		Topics: map[string]bool{c.topic: true},
 		Skip:   func(name string) bool { return !strings.HasPrefix(name, prefix) },
 	})
 	if err != nil || !found.IsComplete() || len(found.Groups) == 0 {
-		w.t.Fatalf("got the groups %v and %v, want those of the stores", found, err)
+		c.t.Fatalf("got the groups %v and %v, want those of the stores", found, err)
 	}
 
-	all := []string{w.search.mustRequest(w.t, http.MethodGet, "/_alias", "")}
+	all := []string{c.search.mustRequest(c.t, http.MethodGet, "/_alias", "")}
 	for _, g := range found.Groups {
 		all = append(all, g.Name)
 	}
@@ -92,25 +92,25 @@ func (w *storeCluster) fills() []string {
 
 // upgrade replaces the nodes and the store processes one by one, with faults while both releases
 // run.
-func (w *storeCluster) upgrade(program string) {
+func (c *storeCluster) upgrade(program string) {
 	node := func(id string) storeFault {
 		return storeFault{"the upgrade of node " + id, func() func() {
-			w.terminate(w.t, id)
-			w.sandboxes[id].binary = program
+			c.terminate(c.t, id)
+			c.sandboxes[id].binary = program
 			return func() {
-				w.start(w.t, id)
-				w.awaitHealthy(w.t)
+				c.start(c.t, id)
+				c.awaitHealthy(c.t)
 			}
 		}}
 	}
 	storeProc := func(i int) storeFault { // it gets the binary of node a
 		return storeFault{fmt.Sprint("the upgrade of store process ", i), func() func() {
-			w.storeProcs[i].kill(w.t)
-			return func() { w.startStoreProc(i) }
+			c.storeProcs[i].kill(c.t)
+			return func() { c.startStoreProc(i) }
 		}}
 	}
 
-	faults := w.faults()
+	faults := c.faults()
 	fault := func(name string) storeFault {
 		return faults[slices.IndexFunc(faults, func(f storeFault) bool { return f.name == name })]
 	}
@@ -120,21 +120,21 @@ func (w *storeCluster) upgrade(program string) {
 		node("b"), fault("a killed leader"), fault("a truncate of the variants"),
 		node("c"), storeProc(1), fault("a frozen leader"),
 	} {
-		w.runFault(f, 150)
+		c.runFault(f, 150)
 	}
 }
 
 // reload gives all stores another query while the tables change.
-func (w *storeCluster) reload(query string) {
-	w.runFault(storeFault{"a reload", func() func() {
-		w.text = strings.ReplaceAll(w.text, indent(indent(w.query)), indent(indent(query)))
-		w.query = query
+func (c *storeCluster) reload(query string) {
+	c.runFault(storeFault{"a reload", func() func() {
+		c.text = strings.ReplaceAll(c.text, indent(indent(c.query)), indent(indent(query)))
+		c.query = query
 		for _, id := range nodeIDs {
-			w.writeConfig(id)
-			w.nodes[id].signal(w.t, syscall.SIGHUP)
+			c.writeConfig(id)
+			c.nodes[id].signal(c.t, syscall.SIGHUP)
 		}
-		for _, storeProc := range w.storeProcs {
-			storeProc.signal(w.t, syscall.SIGHUP)
+		for _, storeProc := range c.storeProcs {
+			storeProc.signal(c.t, syscall.SIGHUP)
 		}
 		return func() {}
 	}}, 150)
@@ -142,13 +142,13 @@ func (w *storeCluster) reload(query string) {
 
 // awaitTracedTables waits until the stores follow exactly these tables, the pipeline captures no
 // others, and the index has no pass pending.
-func (w *storeCluster) awaitTracedTables(tables ...string) {
-	w.t.Helper()
+func (c *storeCluster) awaitTracedTables(tables ...string) {
+	c.t.Helper()
 	for i := range tables {
-		tables[i] = w.db.schema + "." + tables[i]
+		tables[i] = c.db.schema + "." + tables[i]
 	}
 
-	w.anyNode().awaitStores(w.t, fmt.Sprint("all following the tables ", tables), func(all []api.Store) bool {
+	c.anyNode().awaitStores(c.t, fmt.Sprint("all following the tables ", tables), func(all []api.Store) bool {
 		return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
 			var names []string
 			for _, table := range s.Tables {
@@ -160,8 +160,8 @@ func (w *storeCluster) awaitTracedTables(tables ...string) {
 		})
 	})
 
-	eventually(w.t, time.Minute, func() string {
-		status, err := w.anyNode().status(w.t.Context())
+	eventually(c.t, time.Minute, func() string {
+		status, err := c.anyNode().status(c.t.Context())
 		if err != nil {
 			return err.Error()
 		}

@@ -15,10 +15,10 @@ import (
 // come again after the status has shown none pending, and would repair the differences before they
 // are counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead
 // of the messages withholds its deletes.
-func (w *storeCluster) checkVerifyFindsPlantedDifferences() {
-	t := w.t
+func (c *storeCluster) checkVerifyFindsPlantedDifferences() {
+	t := c.t
 	reconciled := false
-	w.anyNode().awaitStores(t, "no pending pass", func(all []api.Store) bool {
+	c.anyNode().awaitStores(t, "no pending pass", func(all []api.Store) bool {
 		reconciled = slices.ContainsFunc(all, func(s api.Store) bool {
 			return s.Reconciliation != nil && s.Reconciliation.Regular != ""
 		})
@@ -27,74 +27,74 @@ func (w *storeCluster) checkVerifyFindsPlantedDifferences() {
 		})
 	})
 
-	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
-	w.awaitEqual("two new rows")
+	c.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
+	c.awaitEqual("two new rows")
 	for _, name := range []string{"search", "cache"} { // until the checkpoint, a new leader would resend the rows
-		if out, stderr, code := w.anyNode().command(w.t, "store", "wait", name); code != 0 {
+		if out, stderr, code := c.anyNode().command(c.t, "store", "wait", name); code != 0 {
 			t.Fatalf("store wait %s: got exit status %d, want 0:\n%s%s", name, code, out, stderr)
 		}
 	}
 
-	w.search.mustRequest(t, http.MethodDelete, "/_doc/5001", "")
-	w.search.mustRequest(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
-	w.search.mustRequest(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
-	noError(t, w.cache.Del(t.Context(), "products:5001").Err())
-	noError(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
+	c.search.mustRequest(t, http.MethodDelete, "/_doc/5001", "")
+	c.search.mustRequest(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
+	c.search.mustRequest(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
+	noError(t, c.cache.Del(t.Context(), "products:5001").Err())
+	noError(t, c.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
 	if reconciled { // a pass may repair them before a verification has counted them
-		w.awaitEqual("a pass")
+		c.awaitEqual("a pass")
 		return
 	}
 
-	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
-	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
-	w.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
-	w.awaitEqual("a repair")
+	c.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
+	c.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
+	c.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
+	c.awaitEqual("a repair")
 }
 
 // checkVerifyUnderLoad checks that a verification reports no difference for documents whose
 // messages are in flight.
-func (w *storeCluster) checkVerifyUnderLoad() {
-	code, order, response := w.anyNode().post(w.t, "/api/stores/search/verify", "{}")
+func (c *storeCluster) checkVerifyUnderLoad() {
+	code, order, response := c.anyNode().post(c.t, "/api/stores/search/verify", "{}")
 	if code != http.StatusOK {
-		w.t.Fatalf("starting a verification: got %d %s, want 200", code, response)
+		c.t.Fatalf("starting a verification: got %d %s, want 200", code, response)
 	}
 
-	w.anyNode().awaitStores(w.t, "the end of the verification", func(all []api.Store) bool {
-		w.change(20)
+	c.anyNode().awaitStores(c.t, "the end of the verification", func(all []api.Store) bool {
+		c.change(20)
 		v := all[2].Verification
 		if ended := v != nil && v.ID == order.Verification && !v.IsRunning(); !ended {
 			return false
 		}
 		if v.Differences() > 0 || v.Checked == 0 {
-			w.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
+			c.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
 		}
 		return true
 	})
 }
 
 // verify runs 'store verify', and checks what it finds.
-func (w *storeCluster) verify(name string, want record.Counts, flags ...string) {
-	w.t.Helper()
+func (c *storeCluster) verify(name string, want record.Counts, flags ...string) {
+	c.t.Helper()
 
-	out, stderr, code := w.anyNode().command(w.t, append([]string{"store", "verify", name, "--json"}, flags...)...)
+	out, stderr, code := c.anyNode().command(c.t, append([]string{"store", "verify", name, "--json"}, flags...)...)
 	var got record.Counts
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
-		w.t.Fatalf("store verify %s: got exit status %d and %s %s, want JSON", name, code, out, stderr)
+		c.t.Fatalf("store verify %s: got exit status %d and %s %s, want JSON", name, code, out, stderr)
 	}
 
 	want.Checked, want.Examples = got.Checked, got.Examples
 	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Differences() == want.Repaired) {
-		w.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
+		c.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
 	}
 }
 
 // checkNoDrift fails if a background pass has raised an alarm.
-func (w *storeCluster) checkNoDrift(after string) {
-	w.t.Helper()
-	w.anyNode().awaitStores(w.t, "an answer", func(all []api.Store) bool {
+func (c *storeCluster) checkNoDrift(after string) {
+	c.t.Helper()
+	c.anyNode().awaitStores(c.t, "an answer", func(all []api.Store) bool {
 		for _, s := range all {
 			if s.Drift != nil {
-				w.t.Errorf("after %s, store %s: got %+v, want no drift", after, s.Name, s.Drift)
+				c.t.Errorf("after %s, store %s: got %+v, want no drift", after, s.Name, s.Drift)
 			}
 		}
 		return true

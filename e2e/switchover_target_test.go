@@ -76,9 +76,9 @@ type alwaysFresh struct {
 	reconnect func()
 }
 
-func (c alwaysFresh) Done() <-chan struct{} {
-	c.reconnect()
-	return c.Context.Done()
+func (f alwaysFresh) Done() <-chan struct{} {
+	f.reconnect()
+	return f.Context.Done()
 }
 
 func TestTableTarget_StartsReindexOnOneServer(t *testing.T) {

@@ -131,10 +131,10 @@ func (h *hostName) silenceOpenConns() {
 	h.network.awaitSilence(h.t)
 }
 
-func (l *faultyNetwork) resetAll() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for conn := range l.open {
+func (fn *faultyNetwork) resetAll() {
+	fn.mu.Lock()
+	defer fn.mu.Unlock()
+	for conn := range fn.open {
 		resetConn(conn.client)
 	}
 }

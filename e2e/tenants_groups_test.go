@@ -109,15 +109,15 @@ func TestTenants_NewIndexStartsNoPass(t *testing.T) {
 }
 
 // checkNoPass checks that a step reads hardly any products of t_a and t_b.
-func (s *tenantFixture) checkNoPass(step string, want tenantDocuments, run func()) {
-	before := s.db.productsRead("t_a", "t_b")
+func (f *tenantFixture) checkNoPass(step string, want tenantDocuments, run func()) {
+	before := f.db.productsRead("t_a", "t_b")
 	run()
-	s.requireDocuments(step, want, "--strict")
+	f.requireDocuments(step, want, "--strict")
 
-	for tenant, read := range s.db.productsRead("t_a", "t_b") {
+	for tenant, read := range f.db.productsRead("t_a", "t_b") {
 		read -= before[tenant]
 		if read >= pricedProducts/2 {
-			s.t.Errorf("%s: got %d products of %s read, want no pass", step, read, tenant)
+			f.t.Errorf("%s: got %d products of %s read, want no pass", step, read, tenant)
 		}
 	}
 }

@@ -52,53 +52,53 @@ func newQuietTenantFixture(t *testing.T, db *tenantDB, target tenantTarget) *ten
 }
 
 // check returns the output of 'kafkasync check' for a query, and whether it has passed.
-func (s *tenantFixture) check(query string) (string, bool) {
-	s.write(s.t, s.baseConfig+storesSection("{match: 't_*'}", query, s.target.entry))
-	out, errs, code := s.command(s.t, "check")
+func (f *tenantFixture) check(query string) (string, bool) {
+	f.write(f.t, f.baseConfig+storesSection("{match: 't_*'}", query, f.target.entry))
+	out, errs, code := f.command(f.t, "check")
 	return out + errs, code == 0
 }
 
 // run starts the node, or restarts it.
-func (s *tenantFixture) run(tenants, query string) {
-	if s.node != nil {
-		s.node.terminate(s.t)
+func (f *tenantFixture) run(tenants, query string) {
+	if f.node != nil {
+		f.node.terminate(f.t)
 	}
-	s.write(s.t, s.baseConfig+storesSection(tenants, query, s.target.entry))
-	s.node = s.start(s.t)
+	f.write(f.t, f.baseConfig+storesSection(tenants, query, f.target.entry))
+	f.node = f.start(f.t)
 }
 
 // requireDocuments checks that the target has exactly want as soon as 'store wait' returns.
-func (s *tenantFixture) requireDocuments(step string, want tenantDocuments, waitFlags ...string) {
-	s.t.Helper()
+func (f *tenantFixture) requireDocuments(step string, want tenantDocuments, waitFlags ...string) {
+	f.t.Helper()
 	began := time.Now()
-	s.mustRun(s.t, append([]string{"store", "wait", "products", "--timeout", "100s"}, waitFlags...)...)
+	f.mustRun(f.t, append([]string{"store", "wait", "products", "--timeout", "100s"}, waitFlags...)...)
 
-	got, err := s.target.read(s.t.Context())
-	must(s.t, err)
+	got, err := f.target.read(f.t.Context())
+	must(f.t, err)
 	if problem := got.diff(want); problem != "" {
-		s.t.Fatalf("%s: %s", step, problem)
+		f.t.Fatalf("%s: %s", step, problem)
 	}
-	s.t.Logf("%s: waited %s", step, time.Since(began).Round(100*time.Millisecond))
+	f.t.Logf("%s: waited %s", step, time.Since(began).Round(100*time.Millisecond))
 }
 
 // requireEqual checks that the target equals the database, which has these tenants.
-func (s *tenantFixture) requireEqual(step string, tenants ...string) {
-	s.t.Helper()
-	s.requireDocuments(step, s.db.documents(tenants...), "--strict")
+func (f *tenantFixture) requireEqual(step string, tenants ...string) {
+	f.t.Helper()
+	f.requireDocuments(step, f.db.documents(tenants...), "--strict")
 }
 
-func (s *tenantFixture) fill() string {
-	status, err := s.fullStatus(s.t.Context())
-	must(s.t, err)
+func (f *tenantFixture) fill() string {
+	status, err := f.fullStatus(f.t.Context())
+	must(f.t, err)
 	return status.Stores[0].Generation
 }
 
 // whileWriting runs a step while the application keeps changing the rows of t_a.
-func (s *tenantFixture) whileWriting(step func()) {
+func (f *tenantFixture) whileWriting(step func()) {
 	stop, stopped := make(chan struct{}), make(chan error)
 	go func() {
 		for n := 0; ; n++ {
-			err := s.db.try(s.db.in("t_a",
+			err := f.db.try(f.db.in("t_a",
 				fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
 			select {
 			case <-stop:
@@ -114,7 +114,7 @@ func (s *tenantFixture) whileWriting(step func()) {
 
 	step()
 	close(stop)
-	must(s.t, <-stopped)
+	must(f.t, <-stopped)
 }
 
 func TestTenants_AreCreatedMigratedAndDeletedUnderWrites(t *testing.T) {
@@ -157,68 +157,68 @@ func TestTenants_AreCreatedMigratedAndDeletedUnderWrites(t *testing.T) {
 	}
 }
 
-func (s *tenantFixture) checkRowChanges() {
-	s.db.exec("t_a", "UPDATE $.products SET name = 'renamed' WHERE id = 1; DELETE FROM $.products WHERE id = 2")
-	s.requireEqual("rows of one tenant", "t_a", "t_b")
+func (f *tenantFixture) checkRowChanges() {
+	f.db.exec("t_a", "UPDATE $.products SET name = 'renamed' WHERE id = 1; DELETE FROM $.products WHERE id = 2")
+	f.requireEqual("rows of one tenant", "t_a", "t_b")
 
-	s.db.exec("t_b", "UPDATE $.categories SET name = 'joined' WHERE id = 1")
-	s.requireEqual("a joined row", "t_a", "t_b")
+	f.db.exec("t_b", "UPDATE $.categories SET name = 'joined' WHERE id = 1")
+	f.requireEqual("a joined row", "t_a", "t_b")
 
-	s.db.exec("", "UPDATE shared.currencies SET symbol = 'CHF'")
-	s.requireEqual("a shared row", "t_a", "t_b")
+	f.db.exec("", "UPDATE shared.currencies SET symbol = 'CHF'")
+	f.requireEqual("a shared row", "t_a", "t_b")
 }
 
-func (s *tenantFixture) checkTenantChanges() {
-	s.whileWriting(func() { s.db.create("t_c", "t_c") })
-	s.requireEqual("a new tenant", "t_a", "t_b", "t_c")
+func (f *tenantFixture) checkTenantChanges() {
+	f.whileWriting(func() { f.db.create("t_c", "t_c") })
+	f.requireEqual("a new tenant", "t_a", "t_b", "t_c")
 
-	s.db.exec("t_c", "UPDATE $.categories SET name = 'joined later' WHERE id = 0")
-	s.requireEqual("a joined row of the new tenant", "t_a", "t_b", "t_c")
+	f.db.exec("t_c", "UPDATE $.categories SET name = 'joined later' WHERE id = 0")
+	f.requireEqual("a joined row of the new tenant", "t_a", "t_b", "t_c")
 
-	s.whileWriting(func() { s.db.exec("t_b", "TRUNCATE $.products") })
-	s.requireEqual("a truncate", "t_a", "t_b", "t_c")
+	f.whileWriting(func() { f.db.exec("t_b", "TRUNCATE $.products") })
+	f.requireEqual("a truncate", "t_a", "t_b", "t_c")
 
-	s.db.insertProducts("t_b", "t_b", 1, 500) // more than the delete guard lets a pass delete
-	s.requireEqual("new rows", "t_a", "t_b", "t_c")
+	f.db.insertProducts("t_b", "t_b", 1, 500) // more than the delete guard lets a pass delete
+	f.requireEqual("new rows", "t_a", "t_b", "t_c")
 
-	s.whileWriting(func() { s.db.drop("t_b") })
-	s.requireEqual("a deleted tenant", "t_a", "t_c")
+	f.whileWriting(func() { f.db.drop("t_b") })
+	f.requireEqual("a deleted tenant", "t_a", "t_c")
 }
 
 // checkRollingMigration takes a column of the query from one tenant for a while.
-func (s *tenantFixture) checkRollingMigration() {
-	kept := s.db.documents("t_c")
-	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN name TO title")
-	s.whileWriting(func() {
-		s.db.exec("t_c", "UPDATE $.products SET title = 'migrated'; DELETE FROM $.products WHERE id = 3")
+func (f *tenantFixture) checkRollingMigration() {
+	kept := f.db.documents("t_c")
+	f.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN name TO title")
+	f.whileWriting(func() {
+		f.db.exec("t_c", "UPDATE $.products SET title = 'migrated'; DELETE FROM $.products WHERE id = 3")
 	})
 
-	maps.Copy(kept, s.db.documents("t_a"))
-	s.requireDocuments("one tenant's query fails", kept)
+	maps.Copy(kept, f.db.documents("t_a"))
+	f.requireDocuments("one tenant's query fails", kept)
 
-	out, errs, code := s.command(s.t, "store", "wait", "products", "--strict")
+	out, errs, code := f.command(f.t, "store", "wait", "products", "--strict")
 	if code == 0 || !strings.Contains(out+errs, "t_c") {
-		s.t.Errorf("a strict wait: got exit status %d and %q, want a failure that names t_c", code, out+errs)
+		f.t.Errorf("a strict wait: got exit status %d and %q, want a failure that names t_c", code, out+errs)
 	}
-	s.awaitStores(s.t, "t_c failing", func(all []api.Store) bool {
+	f.awaitStores(f.t, "t_c failing", func(all []api.Store) bool {
 		return slices.Equal(all[0].Tenants.Failing, []string{"t_c"})
 	})
-	if out, _, _ := s.command(s.t, "status"); !strings.Contains(out, "the query fails for the tenant t_c") {
-		s.t.Errorf("got this status, want it to name t_c:\n%s", out)
+	if out, _, _ := f.command(f.t, "status"); !strings.Contains(out, "the query fails for the tenant t_c") {
+		f.t.Errorf("got this status, want it to name t_c:\n%s", out)
 	}
 
-	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN title TO name; ALTER TABLE $.products ADD COLUMN stock int")
-	s.requireEqual("the migration has ended", "t_a", "t_c")
+	f.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN title TO name; ALTER TABLE $.products ADD COLUMN stock int")
+	f.requireEqual("the migration has ended", "t_a", "t_c")
 }
 
-func (s *tenantFixture) checkCommands() {
+func (f *tenantFixture) checkCommands() {
 	for _, command := range []struct{ args, want []string }{
 		{[]string{"check"}, []string{"t_* matches 2 tenants: t_a and t_c"}},
 		{[]string{"store", "explain", "products", `["t_c",1]`}, []string{"migrated"}},
 		{[]string{"store", "verify", "products"}, []string{"38"}},
 	} {
-		if problem := missingText(command.args[0], s.mustRun(s.t, command.args...), command.want...); problem != "" {
-			s.t.Error(problem)
+		if problem := missingText(command.args[0], f.mustRun(f.t, command.args...), command.want...); problem != "" {
+			f.t.Error(problem)
 		}
 	}
 }

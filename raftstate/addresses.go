@@ -27,7 +27,7 @@ type addressOverrides struct {
 
 // updateFromPoll rebuilds the overrides from a poll of the nodes: each member's configured address
 // maps to the address at which the member responded.
-func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResult) {
+func (o *addressOverrides) updateFromPoll(members []raft.Server, found pollResult) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {
 		for _, r := range found.replies {
@@ -38,23 +38,23 @@ func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResul
 		}
 	}
 
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.to = to
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.to = to
 }
 
 // forget deletes the override for a member that is back at its configured address.
-func (v *addressOverrides) forget(member raft.ServerAddress) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	delete(v.to, member)
+func (o *addressOverrides) forget(member raft.ServerAddress) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.to, member)
 }
 
 // currentAddress maps a member's address in the Raft configuration to its current address.
-func (v *addressOverrides) currentAddress(member raft.ServerAddress) raft.ServerAddress {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if to, ok := v.to[member]; ok {
+func (o *addressOverrides) currentAddress(member raft.ServerAddress) raft.ServerAddress {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if to, ok := o.to[member]; ok {
 		return to
 	}
 	return member
@@ -62,10 +62,10 @@ func (v *addressOverrides) currentAddress(member raft.ServerAddress) raft.Server
 
 // membersWithCurrentAddresses returns the members of the Raft configuration with their present
 // addresses.
-func (v *addressOverrides) membersWithCurrentAddresses(r *raft.Raft) []raft.Server {
+func (o *addressOverrides) membersWithCurrentAddresses(r *raft.Raft) []raft.Server {
 	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
 	for i, m := range members {
-		members[i].Address = v.currentAddress(m.Address)
+		members[i].Address = o.currentAddress(m.Address)
 	}
 	return members
 }

@@ -59,28 +59,28 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // afterwards, it resumes from its directory. If that directory is lost too, a new cluster forms
 // only if all other nodes are still empty. Otherwise some of their entries may have been
 // acknowledged: see requireMajorityHasData.
-func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
+func (d *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
 	self := raft.Server{
-		ID:      serverID(s.node.cfg.ID, s.storage.incarnation),
-		Address: serverAddress(s.address, s.storage.incarnation),
+		ID:      serverID(d.node.cfg.ID, d.storage.incarnation),
+		Address: serverAddress(d.address, d.storage.incarnation),
 	}
 
-	if len(s.node.cfg.Peers) == 0 {
+	if len(d.node.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
-	if len(s.node.cfg.Peers) == 1 {
-		if err := s.checkNoExistingCluster(ctx); err != nil {
+	if len(d.node.cfg.Peers) == 1 {
+		if err := d.checkNoExistingCluster(ctx); err != nil {
 			return raft.Configuration{}, err
 		}
 	}
 
 	f := clusterFormation{
-		first:   s.node.cfg.Peers[0].ID == s.node.cfg.ID,
-		address: s.address,
-		self:    nodeInfo{id: s.node.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.node.cfg.Peers},
+		first:   d.node.cfg.Peers[0].ID == d.node.cfg.ID,
+		address: d.address,
+		self:    nodeInfo{id: d.node.cfg.ID, incarnation: d.storage.incarnation, empty: true, configuredPeers: d.node.cfg.Peers},
 	}
 	for {
-		found := s.node.caller.pollNodes(ctx, s.otherNodes(nil))
+		found := d.node.caller.pollNodes(ctx, d.otherNodes(nil))
 
 		if f.mayBootstrap(found) {
 			servers := []raft.Server{self}
@@ -94,13 +94,13 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			return raft.Configuration{Servers: servers}, nil
 		}
 
-		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*s.node.cfg.ElectionTimeout)
+		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*d.node.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
 
 		if leader := leaderAddress(found); leader != "" {
-			err = s.askToJoin(ctx, leader)
+			err = d.askToJoin(ctx, leader)
 			if err == nil {
 				return raft.Configuration{}, nil
 			}
@@ -109,13 +109,13 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 		}
 
-		s.node.setNotParticipatingReason(errors.New(f.describeWaitReason(found, err)))
+		d.node.setNotParticipatingReason(errors.New(f.describeWaitReason(found, err)))
 		select {
 		case <-ctx.Done():
 			return raft.Configuration{}, context.Cause(ctx)
-		case <-s.node.admitted:
+		case <-d.node.admitted:
 			return raft.Configuration{}, nil
-		case err := <-s.node.fatal:
+		case err := <-d.node.fatal:
 			return raft.Configuration{}, err
 		case <-time.After(joinPollInterval):
 		}
@@ -128,26 +128,26 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 // The check is for a node with an empty data directory whose config file lists no other node. Nodes
 // may have been added since the file was written. An incoming connection is then the only sign that
 // a cluster exists.
-func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
+func (d *discovery) checkNoExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case err := <-s.node.fatal:
+	case err := <-d.node.fatal:
 		return err
-	case member := <-s.node.staleCallers:
+	case member := <-d.node.staleCallers:
 		return dialedByUnknownClusterFault(member)
-	case <-time.After(bootstrapWaitTimeouts * s.node.cfg.ElectionTimeout):
+	case <-time.After(bootstrapWaitTimeouts * d.node.cfg.ElectionTimeout):
 		return nil
 	}
 }
 
 // askToJoin asks the leader to admit this node with its current incarnation (data directory ID) and
 // address, and stores the cluster's ID.
-func (s *discovery) askToJoin(ctx context.Context, leader string) error {
-	body := codec.PutString(nil, s.node.cfg.ID)
-	body = codec.PutString(body, s.storage.incarnation)
-	body = codec.PutString(body, s.address)
-	data, err := s.node.caller.call(ctx, leader, askJoin, body)
+func (d *discovery) askToJoin(ctx context.Context, leader string) error {
+	body := codec.PutString(nil, d.node.cfg.ID)
+	body = codec.PutString(body, d.storage.incarnation)
+	body = codec.PutString(body, d.address)
+	data, err := d.node.caller.call(ctx, leader, askJoin, body)
 	if err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
@@ -157,7 +157,7 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 	if err := r.CheckFullyDecoded(); err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
-	return s.storage.setClusterID(cluster)
+	return d.storage.setClusterID(cluster)
 }
 
 // watchForLeaderLoss diagnoses long periods without a known leader, and returns the error that
@@ -167,19 +167,19 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 //   - The addresses of most members changed, so none can win an election.
 //   - A majority of the voters lost their data directories.
 //   - The leader is sending to a clone of this node.
-func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
-	every := s.node.cfg.ElectionTimeout
+func (d *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
+	every := d.node.cfg.ElectionTimeout
 	silent := time.Now()
 	for wait.For(ctx, every) {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
-			s.node.setNotParticipatingReason(nil)
-			clear(s.seen)
+			d.node.setNotParticipatingReason(nil)
+			clear(d.seen)
 
 			// Refresh the members' addresses, even though there is a leader. The next election needs
 			// the current addresses, and those in the Raft configuration may be stale.
-			if !s.node.addressOverrides.current.Swap(true) {
-				s.refreshMemberAddresses(ctx, r)
+			if !d.node.addressOverrides.current.Swap(true) {
+				d.refreshMemberAddresses(ctx, r)
 			}
 			continue
 		}
@@ -187,7 +187,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 		if time.Since(silent) < leaderlessTimeouts*every {
 			continue
 		}
-		if err := s.findLeaderAndRejoin(ctx, r); err != nil {
+		if err := d.findLeaderAndRejoin(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -197,9 +197,9 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 // findLeaderAndRejoin asks the other nodes for the leader, and asks the leader to admit this node.
 // If there is no leader, it checks whether a majority of the data directories is lost. It returns
 // only fatal errors.
-func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error {
-	members, found := s.refreshMemberAddresses(ctx, r)
-	if err := s.checkNoDuplicateOfThisNode(ctx, members, found); err != nil {
+func (d *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error {
+	members, found := d.refreshMemberAddresses(ctx, r)
+	if err := d.checkNoDuplicateOfThisNode(ctx, members, found); err != nil {
 		return err
 	}
 
@@ -207,26 +207,26 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 		// A leader exists, but this node gets no heartbeats from it. So this node is not a member,
 		// its address has changed, or the leader cannot connect to it, for example because of a
 		// firewall.
-		err := s.askToJoin(ctx, leader)
+		err := d.askToJoin(ctx, leader)
 		if kafkasync.ClassOf(err) == kafkasync.Stop {
 			return err
 		}
 		if err != nil {
-			s.node.setNotParticipatingReason(fmt.Errorf("this node cannot follow the leader: %w", err))
+			d.node.setNotParticipatingReason(fmt.Errorf("this node cannot follow the leader: %w", err))
 		}
 		return nil
 	}
 
 	for _, r := range found.replies {
-		s.seen[r.asked] = r.nodeInfo
+		d.seen[r.asked] = r.nodeInfo
 	}
-	if err := requireMajorityHasData(members, slices.Collect(maps.Values(s.seen))); err != nil {
+	if err := requireMajorityHasData(members, slices.Collect(maps.Values(d.seen))); err != nil {
 		// Keep running, so that this node's data is preserved and its status shows the error.
-		s.node.setNotParticipatingReason(err)
+		d.node.setNotParticipatingReason(err)
 		return nil
 	}
 
-	s.node.setNotParticipatingReason(noLeaderError(found))
+	d.node.setNotParticipatingReason(noLeaderError(found))
 	return nil
 }
 
@@ -235,8 +235,8 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 //
 // The check contacts every address known for this node, and asks for the process ID. It misses a
 // duplicate that runs an older release, which does not support that request.
-func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
-	self := serverID(s.node.cfg.ID, s.storage.incarnation)
+func (d *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
+	self := serverID(d.node.cfg.ID, d.storage.incarnation)
 	addresses := map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
@@ -250,14 +250,14 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 
 	for address := range addresses {
 		asking, cancel := context.WithTimeout(ctx, pollTimeout)
-		data, err := s.node.caller.call(asking, address, askProcessID, nil)
+		data, err := d.node.caller.call(asking, address, askProcessID, nil)
 		cancel()
 
 		answer := &codec.Reader{Rest: data}
 		member := answer.Text()
 		process := answer.Text()
-		if err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.node.processID {
-			return clonedDataDirFault(s.node.cfg.ID, address)
+		if err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != d.node.processID {
+			return clonedDataDirFault(d.node.cfg.ID, address)
 		}
 	}
 	return nil
@@ -265,20 +265,20 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 
 // refreshMemberAddresses polls the other nodes and updates the members' addresses. It discards
 // replies from nodes of other clusters.
-func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
+func (d *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
-	found := s.node.caller.pollNodes(ctx, s.otherNodes(members))
-	found.replies = slices.DeleteFunc(found.replies, func(r reply) bool { return r.cluster != s.storage.clusterID() && !r.hasNoCluster() })
-	s.node.addressOverrides.updateFromPoll(members, found)
+	found := d.node.caller.pollNodes(ctx, d.otherNodes(members))
+	found.replies = slices.DeleteFunc(found.replies, func(r reply) bool { return r.cluster != d.storage.clusterID() && !r.hasNoCluster() })
+	d.node.addressOverrides.updateFromPoll(members, found)
 	return members, found
 }
 
 // otherNodes returns the other nodes whose address is known: the members, and those that the
 // configuration file lists.
-func (s *discovery) otherNodes(members []raft.Server) []Peer {
+func (d *discovery) otherNodes(members []raft.Server) []Peer {
 	var others []Peer
 	add := func(p Peer) {
-		if p.ID != s.node.cfg.ID && !slices.Contains(others, p) {
+		if p.ID != d.node.cfg.ID && !slices.Contains(others, p) {
 			others = append(others, p)
 		}
 	}
@@ -286,7 +286,7 @@ func (s *discovery) otherNodes(members []raft.Server) []Peer {
 	for _, m := range members {
 		add(peerOf(m))
 	}
-	for _, p := range s.node.cfg.Peers {
+	for _, p := range d.node.cfg.Peers {
 		add(p)
 	}
 	return others

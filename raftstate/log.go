@@ -22,12 +22,12 @@ func newLogAdapter(log *slog.Logger) *logAdapter {
 	return &logAdapter{Logger: hclog.NewNullLogger(), log: log.With("component", "raft")}
 }
 
-func (b *logAdapter) Trace(string, ...any)          {}
-func (b *logAdapter) Info(msg string, args ...any)  { b.Debug(msg, args...) }
-func (b *logAdapter) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
-func (b *logAdapter) Debug(msg string, args ...any) { b.log.Debug(msg, formatHclogArgs(args)...) } //nolint:sloglint // the message is the library's
+func (a *logAdapter) Trace(string, ...any)          {}
+func (a *logAdapter) Info(msg string, args ...any)  { a.Debug(msg, args...) }
+func (a *logAdapter) Warn(msg string, args ...any)  { a.Debug(msg, args...) }
+func (a *logAdapter) Debug(msg string, args ...any) { a.log.Debug(msg, formatHclogArgs(args)...) } //nolint:sloglint // the message is the library's
 
-func (b *logAdapter) Error(msg string, args ...any) {
+func (a *logAdapter) Error(msg string, args ...any) {
 	noise := []string{
 		"failed to make requestVote RPC",
 		"failed to appendEntries to",
@@ -40,18 +40,18 @@ func (b *logAdapter) Error(msg string, args ...any) {
 		"peer has newer term, stopping replication",
 	}
 	if slices.Contains(noise, msg) {
-		b.Debug(msg, args...)
+		a.Debug(msg, args...)
 		return
 	}
 
-	b.log.Warn(msg, formatHclogArgs(args)...) //nolint:sloglint // the message is the library's
+	a.log.Warn(msg, formatHclogArgs(args)...) //nolint:sloglint // the message is the library's
 }
 
-func (b *logAdapter) With(args ...any) hclog.Logger {
-	return &logAdapter{Logger: b.Logger, log: b.log.With(formatHclogArgs(args)...)}
+func (a *logAdapter) With(args ...any) hclog.Logger {
+	return &logAdapter{Logger: a.Logger, log: a.log.With(formatHclogArgs(args)...)}
 }
 
-func (b *logAdapter) Named(string) hclog.Logger { return b }
+func (a *logAdapter) Named(string) hclog.Logger { return a }
 
 // formatHclogArgs evaluates hclog.Format arguments, which slog does not support.
 func formatHclogArgs(args []any) []any {

@@ -111,28 +111,28 @@ func dialNode(ctx context.Context, cfg Config, address string) (net.Conn, error)
 }
 
 // acceptLoop accepts connections until the mux is closed.
-func (w *mux) acceptLoop() {
+func (m *mux) acceptLoop() {
 	slots := make(chan struct{}, maxHandshakes)
 	for {
-		conn, err := w.listener.Accept()
+		conn, err := m.listener.Accept()
 		if err != nil {
 			select {
-			case <-w.done:
+			case <-m.done:
 				return
 			case <-time.After(redialAfter): // out of file descriptors, most likely
 				continue
 			}
 		}
 
-		if !w.trackConn(conn, false) {
+		if !m.trackConn(conn, false) {
 			continue
 		}
 		slots <- struct{}{}
-		w.group.Go(func() {
+		m.group.Go(func() {
 			defer func() { <-slots }()
-			if err := w.handleConn(conn); err != nil {
-				w.cfg.Logger.Debug("rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
-				w.closeConn(conn)
+			if err := m.handleConn(conn); err != nil {
+				m.cfg.Logger.Debug("rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
+				m.closeConn(conn)
 			}
 		})
 	}
@@ -140,11 +140,11 @@ func (w *mux) acceptLoop() {
 
 // handleConn does the handshake of a connection, and passes the connection to the Raft library or
 // answers its request.
-func (w *mux) handleConn(raw net.Conn) error {
+func (m *mux) handleConn(raw net.Conn) error {
 	conn := raw
-	if w.cfg.TLS != nil {
+	if m.cfg.TLS != nil {
 		var err error
-		if conn, err = w.cfg.TLS.wrapServerConn(raw); err != nil {
+		if conn, err = m.cfg.TLS.wrapServerConn(raw); err != nil {
 			return err
 		}
 	}
@@ -158,8 +158,8 @@ func (w *mux) handleConn(raw net.Conn) error {
 	}
 
 	if connType == forPeer {
-		w.serveRequest(conn)
-		w.closeConn(raw)
+		m.serveRequest(conn)
+		m.closeConn(raw)
 		return nil
 	}
 
@@ -171,20 +171,20 @@ func (w *mux) handleConn(raw net.Conn) error {
 	if err != nil {
 		return fmt.Errorf("reading the handshake: %w", err)
 	}
-	if err := w.checkHandshake(h); err != nil {
+	if err := m.checkHandshake(h); err != nil {
 		return err
 	}
 
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return fmt.Errorf("accepting a connection: %w", err)
 	}
-	if !w.trackConn(raw, true) {
+	if !m.trackConn(raw, true) {
 		return nil
 	}
 	select {
-	case w.accepted <- inboundConn{trackedConn{conn, func() { w.closeConn(raw) }}}:
+	case m.accepted <- inboundConn{trackedConn{conn, func() { m.closeConn(raw) }}}:
 		return nil
-	case <-w.cutOff:
+	case <-m.cutOff:
 		return errors.New("this node is disconnected from the cluster")
 	}
 }
@@ -217,41 +217,41 @@ func (c inboundConn) Read(b []byte) (int, error) {
 // trackConn registers a connection, so that closing the mux closes it. If the mux is already
 // closed, trackConn closes the connection and returns false. The same happens to a Raft connection
 // once closeRaftConns has been called, at shutdown or after a disk failure.
-func (w *mux) trackConn(conn net.Conn, forRaft bool) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.closed || w.isCutOff && forRaft {
-		delete(w.conns, conn)
+func (m *mux) trackConn(conn net.Conn, forRaft bool) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed || m.isCutOff && forRaft {
+		delete(m.conns, conn)
 		_ = conn.Close() // nothing was sent on it
 		return false
 	}
-	w.conns[conn] = forRaft
+	m.conns[conn] = forRaft
 	return true
 }
 
-func (w *mux) closeConn(conn net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.conns, conn)
+func (m *mux) closeConn(conn net.Conn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.conns, conn)
 	_ = conn.Close() // its request was answered, or never will be
 }
 
 // closeRaftConns closes all Raft connections and rejects new ones. Peer requests are still served.
 // It does nothing on a nil mux.
-func (w *mux) closeRaftConns() {
-	if w == nil {
+func (m *mux) closeRaftConns() {
+	if m == nil {
 		return
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.isCutOff {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isCutOff {
 		return
 	}
 
-	w.isCutOff = true
-	close(w.cutOff)
-	for conn, raft := range w.conns {
+	m.isCutOff = true
+	close(m.cutOff)
+	for conn, raft := range m.conns {
 		if raft {
 			_ = conn.Close()
 		}
@@ -259,22 +259,22 @@ func (w *mux) closeRaftConns() {
 }
 
 // close closes the listener and all connections, and waits for the goroutines that use them.
-func (w *mux) close() error {
-	if w == nil {
+func (m *mux) close() error {
+	if m == nil {
 		return nil
 	}
-	w.closeRaftConns()
+	m.closeRaftConns()
 
-	w.mu.Lock()
-	w.closed = true
-	close(w.done)
-	for conn := range w.conns {
+	m.mu.Lock()
+	m.closed = true
+	close(m.done)
+	for conn := range m.conns {
 		_ = conn.Close()
 	}
-	w.mu.Unlock()
+	m.mu.Unlock()
 
-	err := w.listener.Close()
-	w.group.Wait()
+	err := m.listener.Close()
+	m.group.Wait()
 	if err != nil {
 		return fmt.Errorf("closing the listener: %w", err)
 	}

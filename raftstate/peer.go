@@ -54,9 +54,9 @@ type request struct {
 	body    []byte
 }
 
-func (q request) encode() []byte {
-	b := codec.PutString([]byte{byte(q.kind)}, q.cluster)
-	return append(codec.PutInt(b, q.wait.Milliseconds()), q.body...)
+func (r request) encode() []byte {
+	b := codec.PutString([]byte{byte(r.kind)}, r.cluster)
+	return append(codec.PutInt(b, r.wait.Milliseconds()), r.body...)
 }
 
 func decodeRequest(data []byte) (request, error) {

@@ -101,9 +101,9 @@ func (d *dialError) Is(target error) bool { return target == ErrNotSent }
 // keeps happening, the TLS settings of the two nodes do not match.
 type hangUpError struct{ err error }
 
-func (r *hangUpError) Error() string        { return r.err.Error() }
-func (r *hangUpError) Unwrap() error        { return r.err }
-func (r *hangUpError) Is(target error) bool { return target == ErrNoResponse }
+func (e *hangUpError) Error() string        { return e.err.Error() }
+func (e *hangUpError) Unwrap() error        { return e.err }
+func (e *hangUpError) Is(target error) bool { return target == ErrNoResponse }
 
 // newHangUpError strips from err the details that vary between attempts. Nodes log every change of
 // the error text, so one cause must always produce the same text.

@@ -22,16 +22,16 @@ type positionHistory struct {
 
 // recordPosition records the pipeline's new position, and returns its position of 5 to 10 minutes
 // ago, or the oldest one known if the history is shorter.
-func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minutesAgo source.Position) {
-	if t.next == "" || now.Sub(t.since) >= historyInterval {
-		t.earlier = t.next
-		t.next = p
-		t.since = now
+func (h *positionHistory) recordPosition(p source.Position, now time.Time) (minutesAgo source.Position) {
+	if h.next == "" || now.Sub(h.since) >= historyInterval {
+		h.earlier = h.next
+		h.next = p
+		h.since = now
 	}
-	if t.earlier == "" {
-		t.earlier = p
+	if h.earlier == "" {
+		h.earlier = p
 	}
-	return t.earlier
+	return h.earlier
 }
 
 // joinStateAndOldPosition joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a

@@ -79,11 +79,11 @@ type rejectingFollower struct {
 	refused   atomic.Int64
 }
 
-func (v *rejectingFollower) answer(ctx context.Context) {
+func (f *rejectingFollower) answer(ctx context.Context) {
 	for batches := 0; ; {
 		var rpc raft.RPC
 		select {
-		case rpc = <-v.transport.Consumer():
+		case rpc = <-f.transport.Consumer():
 		case <-ctx.Done():
 			return
 		}
@@ -95,7 +95,7 @@ func (v *rejectingFollower) answer(ctx context.Context) {
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: req.RPCHeader, Term: req.Term, Granted: true}, nil)
 		case *raft.AppendEntriesRequest:
 			resp := &raft.AppendEntriesResponse{
-				RPCHeader: req.RPCHeader, Term: req.Term, LastLog: v.last, Success: req.PrevLogEntry <= v.last,
+				RPCHeader: req.RPCHeader, Term: req.Term, LastLog: f.last, Success: req.PrevLogEntry <= f.last,
 			}
 			if len(req.Entries) > 0 {
 				batches++
@@ -103,9 +103,9 @@ func (v *rejectingFollower) answer(ctx context.Context) {
 					resp.Success = false
 				}
 				if !resp.Success {
-					v.refused.Add(1)
+					f.refused.Add(1)
 				} else {
-					v.last = req.Entries[len(req.Entries)-1].Index
+					f.last = req.Entries[len(req.Entries)-1].Index
 				}
 			}
 			rpc.Respond(resp, nil)

@@ -115,54 +115,54 @@ type BatchLinger struct {
 }
 
 // IsBatchReady reports whether the batch can be returned now.
-func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
+func (l *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 	if len(b.Changes) == 0 && b.Pos == "" { // also after a rollback has emptied the batch
-		g.until = time.Time{}
-		g.busy = nil
+		l.until = time.Time{}
+		l.busy = nil
 		return false
 	}
 
-	if !g.IsWaiting() {
-		g.until = now.Add(lingerDuration)
-		g.busy = b.Busy
+	if !l.IsWaiting() {
+		l.until = now.Add(lingerDuration)
+		l.busy = b.Busy
 	}
 
 	select {
-	case <-g.busy:
-		g.busy = nil
+	case <-l.busy:
+		l.busy = nil
 	default:
 	}
 
 	if b.IsFull() {
 		return true
 	}
-	if g.busy != nil {
+	if l.busy != nil {
 		return false
 	}
 
-	more := g.InTx || b.Behind >= lingerMinLagBytes
-	return !more || len(b.Changes) == 0 || len(b.Changes) >= lingerMaxChanges || !now.Before(g.until)
+	more := l.InTx || b.Behind >= lingerMinLagBytes
+	return !more || len(b.Changes) == 0 || len(b.Changes) >= lingerMaxChanges || !now.Before(l.until)
 }
 
 // IsWaiting reports whether the batch has changes or a position, and waits for more. The stream
 // must return such a batch before it reports an error.
-func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
+func (l *BatchLinger) IsWaiting() bool { return !l.until.IsZero() }
 
 // Busy returns the batch's Busy channel while the batch waits for the caller, and otherwise nil.
-func (g *BatchLinger) Busy() <-chan struct{} { return g.busy }
+func (l *BatchLinger) Busy() <-chan struct{} { return l.busy }
 
 // HeldBytes returns the size of a batch that waits for the caller, which counts as lag.
-func (g *BatchLinger) HeldBytes(b *Batch) int64 {
-	if g.busy == nil {
+func (l *BatchLinger) HeldBytes(b *Batch) int64 {
+	if l.busy == nil {
 		return 0
 	}
 	return int64(b.size)
 }
 
 // Deadline returns when the stream stops waiting for more changes, or zero if no time limits that.
-func (g *BatchLinger) Deadline() time.Time {
-	if g.busy != nil {
+func (l *BatchLinger) Deadline() time.Time {
+	if l.busy != nil {
 		return time.Time{}
 	}
-	return g.until
+	return l.until
 }

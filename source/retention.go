@@ -46,9 +46,9 @@ type RetainedLog struct {
 
 // Risk describes what can go wrong while the pipeline is not reading. If a problem is imminent
 // (Danger), its description is appended.
-func (k RetainedLog) Risk() string {
-	if k.Danger == "" {
-		return k.Data
+func (l RetainedLog) Risk() string {
+	if l.Danger == "" {
+		return l.Data
 	}
-	return fmt.Sprintf("%s; note that %s", k.Data, k.Danger)
+	return fmt.Sprintf("%s; note that %s", l.Data, l.Danger)
 }

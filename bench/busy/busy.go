@@ -55,15 +55,15 @@ func (o *Options) Validate() error {
 type Cases struct{ *Options }
 
 // Measure returns a table, and below it the cases that have a single figure.
-func (b Cases) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+func (c Cases) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	var table, singles strings.Builder
-	fmt.Fprintf(&table, "\nA store of %d products beside a busy application, for %s each.\n\n", r.Products, b.Lasts)
+	fmt.Fprintf(&table, "\nA store of %d products beside a busy application, for %s each.\n\n", r.Products, c.Lasts)
 	table.WriteString(report.Header("case", "initial load, s", "transactions/s", "documents written", "database CPU, % of a core",
 		"stalest document, s", "an edit, p50 ms", "p99 ms", "through a small seller, p50 ms", "worst ms",
 		"current after, s", "then a seller of 10% renamed, s", "then half of all rows updated, s"))
 
 	runs := 0
-	for _, name := range b.cases {
+	for _, name := range c.cases {
 		for _, side := range []struct{ binary, suffix string }{{r.Binary, ""}, {r.Before, ", before"}} {
 			if side.binary == "" {
 				continue
@@ -73,7 +73,7 @@ func (b Cases) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 			t := &trial{
 				Shop:        shop.New(r, fmt.Sprintf("busy%03d", runs)),
 				application: applications(r.Products)[name],
-				options:     b.Options,
+				options:     c.Options,
 				binary:      side.binary,
 				soak:        name == soakCase,
 			}

@@ -30,7 +30,7 @@ const (
 type Reindex struct{ *Options }
 
 // Measure reindexes from the primary, and then from a replica.
-func (b Reindex) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
+func (re Reindex) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
 	primary, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Settings: map[string]string{
 		"autovacuum":                        "off",
 		"shared_preload_libraries":          "pg_stat_statements",
@@ -63,7 +63,7 @@ func (b Reindex) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) 
 		t := &trial{
 			Shop:        shop.New(r, fmt.Sprint("reindex", i)),
 			application: application{tables: []string{"products"}},
-			options:     b.Options,
+			options:     re.Options,
 			binary:      r.Binary,
 			replica:     from.replica,
 		}

@@ -117,14 +117,14 @@ type receiver struct {
 	edited                  atomic.Bool  // see timeEdit
 }
 
-func (h *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	var body struct {
 		Write []struct{ Document document }
 	}
 	text, err := io.ReadAll(request.Body)
 	err = cmp.Or(err, json.Unmarshal(text, &body))
 
-	work := time.Duration(h.perRequest.Load() + int64(len(body.Write))*h.perDocument.Load())
+	work := time.Duration(r.perRequest.Load() + int64(len(body.Write))*r.perDocument.Load())
 	if err := cmp.Or(err, poll.Sleep(request.Context(), work)); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -132,7 +132,7 @@ func (h *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 
 	for _, d := range body.Write {
 		if d.Document.Name == "edit" {
-			h.edited.Store(true)
+			r.edited.Store(true)
 		}
 	}
 }

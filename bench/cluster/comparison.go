@@ -23,8 +23,8 @@ import (
 type Comparison struct{ *Options }
 
 // Measure runs the cases.
-func (b Comparison) Measure(ctx context.Context, r *rig.Rig) (string, error) {
-	return b.deploy(ctx, r, (*deployment).compare)
+func (c Comparison) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+	return c.deploy(ctx, r, (*deployment).compare)
 }
 
 // stages returns the cases, grouped by what one start of a connector can run. Topics stay, so the

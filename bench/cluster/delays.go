@@ -30,8 +30,8 @@ const (
 type Delays struct{ *Options }
 
 // Measure runs the cases for each delay, and then drains a backlog.
-func (b Delays) Measure(ctx context.Context, r *rig.Rig) (string, error) {
-	return b.deploy(ctx, r, (*deployment).measureDelays)
+func (d Delays) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+	return d.deploy(ctx, r, (*deployment).measureDelays)
 }
 
 func (d *deployment) measureDelays(ctx context.Context) (string, error) {

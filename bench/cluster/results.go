@@ -24,15 +24,15 @@ type result struct {
 // results holds the rounds of each contender and case.
 type results map[[2]string][]result
 
-func (all results) add(contender string, w workload, r result) {
+func (rs results) add(contender string, w workload, r result) {
 	key := [2]string{contender, w.name}
-	all[key] = append(all[key], r)
+	rs[key] = append(rs[key], r)
 }
 
 // median returns the median of each figure, and the earliest delay message of all rounds. It
 // returns false if the contender was not measured.
-func (all results) median(contender string, w workload) (result, bool) {
-	rounds := all[[2]string{contender, w.name}]
+func (rs results) median(contender string, w workload) (result, bool) {
+	rounds := rs[[2]string{contender, w.name}]
 	if len(rounds) == 0 {
 		return result{}, false
 	}
@@ -55,7 +55,7 @@ func (all results) median(contender string, w workload) (result, bool) {
 }
 
 // markdown returns three tables, each with a row for each case.
-func (all results) markdown(o *Options, cases []workload) string {
+func (rs results) markdown(o *Options, cases []workload) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nThree brokers, TLS to the database, SASL_SSL to Kafka: %t. Medians of the rounds.\n", o.secure)
 	columns := fmt.Sprintf(" `delay: %s` | `delay: 0` | the same through the library | tuned Debezium | the writer publishes |\n", o.delay)
@@ -63,13 +63,13 @@ func (all results) markdown(o *Options, cases []workload) string {
 	text.WriteString("\nFrom COMMIT to the consumer, p50 / p99:\n\n")
 	text.WriteString("| case | tables | changes/s | round trip |" + columns + "|---|---|---|---|---|---|---|---|---|\n")
 	for _, w := range cases {
-		fmt.Fprintf(&text, "| `%s` | %d | %.0d | %s | %s |\n", w.name, w.tables, w.rate*w.width, w.roundTrip, all.cells(w, w.formatSpeed))
+		fmt.Fprintf(&text, "| `%s` | %d | %.0d | %s | %s |\n", w.name, w.tables, w.rate*w.width, w.roundTrip, rs.cells(w, w.formatSpeed))
 	}
 
 	text.WriteString("\nCPU in percent of a core, and peak memory:\n\n")
 	text.WriteString("| case |" + columns + "|---|---|---|---|---|---|\n")
 	for _, w := range cases {
-		fmt.Fprintf(&text, "| `%s` | %s |\n", w.name, all.cells(w, result.formatCost))
+		fmt.Fprintf(&text, "| `%s` | %s |\n", w.name, rs.cells(w, result.formatCost))
 	}
 
 	text.WriteString("\nRatios:\n\n")
@@ -77,21 +77,21 @@ func (all results) markdown(o *Options, cases []workload) string {
 		"the same for the brokers' CPU", "library / franz-go", "with delay / the writer"))
 	for _, w := range cases {
 		fmt.Fprintf(&text, "| `%s` | %s | %s | %s | %s | %s | %s |\n", w.name,
-			all.ratio(w, withDelay, program.Debezium, w.speedRatio),
-			all.ratio(w, withoutDelay, program.Debezium, w.speedRatio),
-			all.ratio(w, withDelay, withoutDelay, w.speedRatio),
-			all.ratio(w, withDelay, withoutDelay, brokerCPURatio),
-			all.ratio(w, withLibrary, withoutDelay, w.speedRatio),
-			all.ratio(w, withDelay, ownWriter, w.speedRatio))
+			rs.ratio(w, withDelay, program.Debezium, w.speedRatio),
+			rs.ratio(w, withoutDelay, program.Debezium, w.speedRatio),
+			rs.ratio(w, withDelay, withoutDelay, w.speedRatio),
+			rs.ratio(w, withDelay, withoutDelay, brokerCPURatio),
+			rs.ratio(w, withLibrary, withoutDelay, w.speedRatio),
+			rs.ratio(w, withDelay, ownWriter, w.speedRatio))
 	}
 	return text.String()
 }
 
 // cells returns one cell for each contender, which is empty if it was not measured.
-func (all results) cells(w workload, format func(result) string) string {
+func (rs results) cells(w workload, format func(result) string) string {
 	cells := make([]string, len(contenderNames()))
 	for i, contender := range contenderNames() {
-		if m, ok := all.median(contender, w); ok {
+		if m, ok := rs.median(contender, w); ok {
 			cells[i] = format(m)
 		}
 	}
@@ -99,9 +99,9 @@ func (all results) cells(w workload, format func(result) string) string {
 }
 
 // ratio compares two contenders. It returns "" unless both were measured.
-func (all results) ratio(w workload, first, second string, format func(a, b result) string) string {
-	a, hasFirst := all.median(first, w)
-	b, hasSecond := all.median(second, w)
+func (rs results) ratio(w workload, first, second string, format func(a, b result) string) string {
+	a, hasFirst := rs.median(first, w)
+	b, hasSecond := rs.median(second, w)
 	if !hasFirst || !hasSecond {
 		return ""
 	}

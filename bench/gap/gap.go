@@ -46,22 +46,22 @@ type Repair struct {
 }
 
 // AddFlags declares the flags.
-func (b *Repair) AddFlags(flags *flag.FlagSet) {
-	flags.IntVar(&b.rows, "gap-rows", 20_000_000, "`rows` of all tables in the part gap, which runs only if -only names it")
-	flags.IntVar(&b.missed, "missed", 10_000, "`changes` that are missed in the part gap")
+func (rp *Repair) AddFlags(flags *flag.FlagSet) {
+	flags.IntVar(&rp.rows, "gap-rows", 20_000_000, "`rows` of all tables in the part gap, which runs only if -only names it")
+	flags.IntVar(&rp.missed, "missed", 10_000, "`changes` that are missed in the part gap")
 }
 
 // Validate checks the flags of a run with this part.
-func (b *Repair) Validate(o *rig.Options) error {
-	if b.missed < 2 || b.missed > o.Products || b.rows < max(b.missed, tables) || o.LatencyUpdates() < 1 {
-		return fmt.Errorf("-missed is %d: want at least 2, at most -gap-rows and -products, and a -latency above 0", b.missed)
+func (rp *Repair) Validate(o *rig.Options) error {
+	if rp.missed < 2 || rp.missed > o.Products || rp.rows < max(rp.missed, tables) || o.LatencyUpdates() < 1 {
+		return fmt.Errorf("-missed is %d: want at least 2, at most -gap-rows and -products, and a -latency above 0", rp.missed)
 	}
 	return nil
 }
 
 // Measure causes a gap in many tables, and then one in a store.
-func (b *Repair) Measure(ctx context.Context, r *rig.Rig) (string, error) {
-	t := &tablesRun{Rig: r, rows: b.rows / tables, missed: max(2, b.missed/tables&^1)}
+func (rp *Repair) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+	t := &tablesRun{Rig: r, rows: rp.rows / tables, missed: max(2, rp.missed/tables&^1)}
 	if err := t.measure(ctx); err != nil {
 		return "", fmt.Errorf("the gap of %d tables: %w", tables, err)
 	}
@@ -69,17 +69,17 @@ func (b *Repair) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	var stored time.Duration
 	s := shop.New(r, "gapstore")
 	err := s.WithProducts(ctx, func() (err error) {
-		stored, err = b.measureStore(ctx, s)
+		stored, err = rp.measureStore(ctx, s)
 		return err
 	})
 
 	recent, whole := t.recent.Seconds(), t.whole.Seconds()
-	return fmt.Sprintf(reportText, b.rows, tables, t.missed*tables, recent, whole, recent/whole, t.live,
-		r.Products, b.missed&^1, stored.Seconds()), err
+	return fmt.Sprintf(reportText, rp.rows, tables, t.missed*tables, recent, whole, recent/whole, t.live,
+		r.Products, rp.missed&^1, stored.Seconds()), err
 }
 
 // measureStore returns when a store has the missed inserts of products and updates of variants.
-func (b *Repair) measureStore(ctx context.Context, s *shop.Shop) (_ time.Duration, err error) {
+func (rp *Repair) measureStore(ctx context.Context, s *shop.Shop) (_ time.Duration, err error) {
 	p, err := shop.Store{Table: true, BackfillRate: "20000"}.Start(ctx, s) // the default rate
 	if err != nil {
 		return 0, err
@@ -90,7 +90,7 @@ func (b *Repair) measureStore(ctx context.Context, s *shop.Shop) (_ time.Duratio
 		return 0, fmt.Errorf("waiting for the initial load: %w", err)
 	}
 
-	missed := missedSQL("UPDATE variants SET sku = 'missed'", "INSERT INTO products SELECT n, 'missed', 1, 1", s.Products, b.missed)
+	missed := missedSQL("UPDATE variants SET sku = 'missed'", "INSERT INTO products SELECT n, 'missed', 1, 1", s.Products, rp.missed)
 	resumed, err := loseSlot(ctx, s.Node, s.PostgresSession, s.Name, missed)
 	if err != nil {
 		return 0, err
@@ -98,7 +98,7 @@ func (b *Repair) measureStore(ctx context.Context, s *shop.Shop) (_ time.Duratio
 
 	const hasAll = `SELECT count(*) = 2 * %d FROM stored WHERE strpos(name || coalesce(skus::text, ''), 'missed') > 0
 		AND id = ANY (ARRAY (SELECT unnest(ARRAY[n * %d %% %d + 1, %[3]d + n]) FROM generate_series(1, %[1]d) n))`
-	half := b.missed / 2
+	half := rp.missed / 2
 	err = s.AwaitTrue(ctx, 250*time.Millisecond, fmt.Sprintf(hasAll, half, s.Products/half, s.Products))
 	return time.Since(resumed), err
 }

@@ -63,23 +63,23 @@ type Events struct {
 }
 
 // AddFlags declares the flags.
-func (b *Events) AddFlags(flags *flag.FlagSet) {
-	flags.IntVar(&b.Products, "large", 1_000_000, "`documents` of the store in the part large; 0: leave this part out")
-	flags.StringVar(&b.cases, "large-cases", "", "measure these `cases` of the part large alone, with commas between")
+func (ev *Events) AddFlags(flags *flag.FlagSet) {
+	flags.IntVar(&ev.Products, "large", 1_000_000, "`documents` of the store in the part large; 0: leave this part out")
+	flags.StringVar(&ev.cases, "large-cases", "", "measure these `cases` of the part large alone, with commas between")
 }
 
 // Validate checks the flags.
-func (b *Events) Validate() error {
-	if b.Products != 0 && b.Products < minProducts {
-		return fmt.Errorf("-large is %d: want 0, or at least %d", b.Products, minProducts)
+func (ev *Events) Validate() error {
+	if ev.Products != 0 && ev.Products < minProducts {
+		return fmt.Errorf("-large is %d: want 0, or at least %d", ev.Products, minProducts)
 	}
-	return rig.CheckNames("-large-cases", b.cases, slicesx.Map(events(), func(e event) string { return e.name }))
+	return rig.CheckNames("-large-cases", ev.cases, slicesx.Map(events(), func(e event) string { return e.name }))
 }
 
 // Measure runs the selected cases on a new database, once. Every other case needs the load.
-func (b *Events) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
-	r.Progressf("large: filling the tables with %d products", b.Products)
-	s, err := newStore(ctx, r, b.Products)
+func (ev *Events) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
+	r.Progressf("large: filling the tables with %d products", ev.Products)
+	s, err := newStore(ctx, r, ev.Products)
 	if err != nil {
 		return "", err
 	}
@@ -88,13 +88,13 @@ func (b *Events) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) 
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch, with the default settings. "+
 		"In brackets, the load's time is divided by the script's, "+
-		"any other time by the load's, and the database's CPU time by that of the query alone.\n\n", b.Products)
+		"any other time by the load's, and the database's CPU time by that of the query alone.\n\n", ev.Products)
 	text.WriteString(report.Header("", "seconds", "database CPU s", "engine CPU s", "kafkasync CPU s", "products read",
 		"an edit meanwhile, p50 s", "peak memory MB"))
 
 	costs := map[string]cost{}
 	for _, e := range events() {
-		if e.name != caseLoad && !rig.IsListed(b.cases, e.name) {
+		if e.name != caseLoad && !rig.IsListed(ev.cases, e.name) {
 			continue
 		}
 
@@ -105,7 +105,7 @@ func (b *Events) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) 
 			return "", fmt.Errorf("the case %s: %w", e.name, err)
 		}
 
-		row := e.formatRow(costs, b.Products)
+		row := e.formatRow(costs, ev.Products)
 		r.Progressf("large: %s", row)
 		text.WriteString(row + "\n")
 	}

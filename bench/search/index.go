@@ -30,14 +30,14 @@ type Index struct {
 }
 
 // Named returns another index of the same writer.
-func (x Index) Named(name string) Index {
-	x.Name = name
-	return x
+func (ix Index) Named(name string) Index {
+	ix.Name = name
+	return ix
 }
 
 // Send sends a request to a path below the index.
-func (x Index) Send(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, x.URL+"/"+x.Name+path, bytes.NewReader(body))
+func (ix Index) Send(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, ix.URL+"/"+ix.Name+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("asking OpenSearch: %w", err)
 	}
@@ -60,12 +60,12 @@ func (x Index) Send(ctx context.Context, method, path string, body []byte) ([]by
 	default:
 		return resp, nil
 	}
-	return nil, fmt.Errorf("asking OpenSearch for %s %s%s: %w", method, x.Name, path, err)
+	return nil, fmt.Errorf("asking OpenSearch for %s %s%s: %w", method, ix.Name, path, err)
 }
 
 // Get decodes the response to a GET request.
-func (x Index) Get(ctx context.Context, path string, resp any) error {
-	body, err := x.Send(ctx, http.MethodGet, path, nil)
+func (ix Index) Get(ctx context.Context, path string, resp any) error {
+	body, err := ix.Send(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return err
 	}
@@ -73,41 +73,41 @@ func (x Index) Get(ctx context.Context, path string, resp any) error {
 }
 
 // Post sends a POST request, and returns the response.
-func (x Index) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	return x.Send(ctx, http.MethodPost, path, body)
+func (ix Index) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	return ix.Send(ctx, http.MethodPost, path, body)
 }
 
 // CreateWithoutRefresh creates an index that is refreshed only on request.
-func (x Index) CreateWithoutRefresh(ctx context.Context) error {
-	_, err := x.Send(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`))
+func (ix Index) CreateWithoutRefresh(ctx context.Context) error {
+	_, err := ix.Send(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`))
 	return err
 }
 
 // Bulk sends a request to _bulk. A rejected document shows only in a later count.
-func (x Index) Bulk(ctx context.Context, body []byte) error {
-	_, err := x.Post(ctx, "/_bulk?filter_path=errors", body)
+func (ix Index) Bulk(ctx context.Context, body []byte) error {
+	_, err := ix.Post(ctx, "/_bulk?filter_path=errors", body)
 	return err
 }
 
-// Remove deletes all indexes whose names begin with x.Name.
-func (x Index) Remove(ctx context.Context) error {
-	_, err := x.Send(ctx, http.MethodDelete, "*", nil)
+// Remove deletes all indexes whose names begin with ix.Name.
+func (ix Index) Remove(ctx context.Context) error {
+	_, err := ix.Send(ctx, http.MethodDelete, "*", nil)
 
 	// Retry once: after a reindex, the store may delete the old index just after OpenSearch has
 	// matched it with the wildcard.
 	if errors.Is(err, ErrNotFound) {
-		_, err = x.Send(ctx, http.MethodDelete, "*", nil)
+		_, err = ix.Send(ctx, http.MethodDelete, "*", nil)
 	}
 	return err
 }
 
 // Count refreshes the index and returns how many documents match a query. It returns 0 if there is
 // no index.
-func (x Index) Count(ctx context.Context, query string) (int, error) {
+func (ix Index) Count(ctx context.Context, query string) (int, error) {
 	var found struct{ Count int }
-	_, err := x.Post(ctx, "/_refresh", nil)
+	_, err := ix.Post(ctx, "/_refresh", nil)
 	if err == nil {
-		err = x.Get(ctx, "/_count?q="+url.QueryEscape(query), &found)
+		err = ix.Get(ctx, "/_count?q="+url.QueryEscape(query), &found)
 	}
 
 	if errors.Is(err, ErrNotFound) {
@@ -117,8 +117,8 @@ func (x Index) Count(ctx context.Context, query string) (int, error) {
 }
 
 // CheckCount returns an error unless the wanted number of documents match a query.
-func (x Index) CheckCount(ctx context.Context, query string, want int) error {
-	got, err := x.Count(ctx, query)
+func (ix Index) CheckCount(ctx context.Context, query string, want int) error {
+	got, err := ix.Count(ctx, query)
 	if err == nil && got != want {
 		return fmt.Errorf("got %d documents with %s, want %d", got, query, want)
 	}
@@ -126,7 +126,7 @@ func (x Index) CheckCount(ctx context.Context, query string, want int) error {
 }
 
 // Writes returns how many documents the engine has written to the index so far.
-func (x Index) Writes(ctx context.Context) (int, error) {
+func (ix Index) Writes(ctx context.Context) (int, error) {
 	var stats struct {
 		All struct {
 			Primaries struct {
@@ -136,18 +136,18 @@ func (x Index) Writes(ctx context.Context) (int, error) {
 			}
 		} `json:"_all"`
 	}
-	err := x.Get(ctx, "/_stats/indexing", &stats)
+	err := ix.Get(ctx, "/_stats/indexing", &stats)
 	return stats.All.Primaries.Indexing.Total, err
 }
 
 // Await calls done until it reports true. Polling competes for CPU with the measured program, so
 // each pause is 5% of the elapsed time.
-func (x Index) Await(ctx context.Context, minPause time.Duration, done func() (bool, error)) error {
+func (ix Index) Await(ctx context.Context, minPause time.Duration, done func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < Timeout; {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		if err := x.Alive(); err != nil {
+		if err := ix.Alive(); err != nil {
 			return err
 		}
 
@@ -155,13 +155,13 @@ func (x Index) Await(ctx context.Context, minPause time.Duration, done func() (b
 			return err
 		}
 	}
-	return fmt.Errorf("waiting for %s: no result within %s", x.Name, Timeout)
+	return fmt.Errorf("waiting for %s: no result within %s", ix.Name, Timeout)
 }
 
 // AwaitCount waits until the wanted number of documents match a query.
-func (x Index) AwaitCount(ctx context.Context, query string, want int) error {
-	return x.Await(ctx, 20*time.Millisecond, func() (bool, error) {
-		got, err := x.Count(ctx, query)
+func (ix Index) AwaitCount(ctx context.Context, query string, want int) error {
+	return ix.Await(ctx, 20*time.Millisecond, func() (bool, error) {
+		got, err := ix.Count(ctx, query)
 		if err == nil && got > want {
 			err = fmt.Errorf("got %d documents with %s, want %d", got, query, want)
 		}
@@ -170,11 +170,11 @@ func (x Index) AwaitCount(ctx context.Context, query string, want int) error {
 }
 
 // AwaitText polls a document by its ID, a number or a string, until it contains text.
-func (x Index) AwaitText(ctx context.Context, id any, text string) error {
+func (ix Index) AwaitText(ctx context.Context, id any, text string) error {
 	path := "/_source/" + url.PathEscape(fmt.Sprint(id))
 
-	return x.Await(ctx, 2*time.Millisecond, func() (bool, error) {
-		body, err := x.Send(ctx, http.MethodGet, path, nil)
+	return ix.Await(ctx, 2*time.Millisecond, func() (bool, error) {
+		body, err := ix.Send(ctx, http.MethodGet, path, nil)
 		if errors.Is(err, ErrNotFound) { // the row is new
 			return false, nil
 		}

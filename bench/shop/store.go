@@ -52,26 +52,26 @@ type Store struct {
 }
 
 // Start starts a node and its store process on an idle machine.
-func (c Store) Start(ctx context.Context, s *Shop) (*Indexer, error) {
-	if err := s.Configure(ctx, c.config(s)); err != nil {
+func (st Store) Start(ctx context.Context, s *Shop) (*Indexer, error) {
+	if err := s.Configure(ctx, st.config(s)); err != nil {
 		return nil, err
 	}
-	if c.Earlier {
+	if st.Earlier {
 		s.Node.Path = s.Before
 	}
 
-	if err := s.Exec(ctx, c.migration(s.Products)); err != nil {
+	if err := s.Exec(ctx, st.migration(s.Products)); err != nil {
 		return nil, err
 	}
 	if err := s.AwaitIdle(ctx); err != nil {
 		return nil, err
 	}
 
-	if err := s.Node.Start(ctx, "run", fmt.Sprint("--stores=", c.Embedded)); err != nil {
+	if err := s.Node.Start(ctx, "run", fmt.Sprint("--stores=", st.Embedded)); err != nil {
 		return nil, err
 	}
 	p := &Indexer{Began: s.Node.Began, End: s.Node.Stop, HelperPID: s.Node.PID()}
-	if c.Embedded {
+	if st.Embedded {
 		return p, nil
 	}
 
@@ -83,41 +83,41 @@ func (c Store) Start(ctx context.Context, s *Shop) (*Indexer, error) {
 	return p, nil
 }
 
-func (c Store) config(s *Shop) program.Config {
+func (st Store) config(s *Shop) program.Config {
 	store := program.Keys{"name": "search", "table": "public.products", "query": Query}
-	if c.Stock {
+	if st.Stock {
 		store["query"] = stockQuery
 	}
-	if c.EmbedURL != "" {
-		store["embed"] = []program.Keys{{"from": "name", "to": "embedding", "url": c.EmbedURL, "model": "bench"}}
+	if st.EmbedURL != "" {
+		store["embed"] = []program.Keys{{"from": "name", "to": "embedding", "url": st.EmbedURL, "model": "bench"}}
 	}
-	if c.Table {
+	if st.Table {
 		store["postgres"] = program.Keys{"url": s.DatabaseURL(), "table": "public.stored"}
 	} else {
 		store["opensearch"] = program.Keys{"url": s.URL, "index": s.Name}
 	}
 
-	delay := cmp.Or(c.Delay, program.LongDelay)
+	delay := cmp.Or(st.Delay, program.LongDelay)
 	config := program.Config{
 		Pipeline: program.Keys{
-			"backfill_rate":    cmp.Or(c.BackfillRate, "max"),
-			"background_share": cmp.Or(c.BackgroundShare, "1%"),
+			"backfill_rate":    cmp.Or(st.BackfillRate, "max"),
+			"background_share": cmp.Or(st.BackgroundShare, "1%"),
 			"tables":           []program.Keys{{"match": "public.products", "topic": s.Name, "delay": delay.String()}},
 		},
 		Stores: []program.Keys{store},
 	}
-	if c.Embedded {
+	if st.Embedded {
 		config.Kafka = program.Embedded
 	}
 	return config
 }
 
-func (c Store) migration(products int) string {
+func (st Store) migration(products int) string {
 	sql := "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL;"
-	if c.Stock {
+	if st.Stock {
 		sql += fmt.Sprintf(stockTable, products) + ";"
 	}
-	if c.Table {
+	if st.Table {
 		sql += fmt.Sprintf(CopyTable, "stored")
 	}
 	return sql

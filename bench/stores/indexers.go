@@ -51,8 +51,8 @@ type scenario struct {
 }
 
 // Measure runs all scenarios in each round. Round 0 only warms up the JVMs of Kafka and OpenSearch.
-func (b Indexers) Measure(ctx context.Context, r *rig.Rig) (string, error) {
-	scenarios := b.scenarios(r)
+func (ix Indexers) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+	scenarios := ix.scenarios(r)
 	columns := slicesx.Map(scenarios, func(s scenario) column { return column{title: s.name} })
 
 	for round := range r.Rounds + 1 {
@@ -89,10 +89,10 @@ func runTrial(ctx context.Context, r *rig.Rig, name string, round int, got value
 }
 
 // scenarios returns the scenarios of the selected parts.
-func (b Indexers) scenarios(r *rig.Rig) (all []scenario) {
+func (ix Indexers) scenarios(r *rig.Rig) (all []scenario) {
 	switch {
 	case r.Runs(PartBackground):
-		return backgroundScenarios(b.shares)
+		return backgroundScenarios(ix.shares)
 	case r.Runs(PartEmbeddings):
 		return embeddingScenarios()
 	}

@@ -27,7 +27,7 @@ const (
 type Many struct{ *Options }
 
 // Measure measures the resources of idle stores, and then the latency of single-row changes.
-func (b Many) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+func (m Many) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	return fleetPart{
 		name:    "many",
 		caption: "Many stores on one node:",
@@ -43,8 +43,8 @@ func (b Many) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 			{manyFirstShared, 0},
 			{manyWait, 0},
 		},
-		sizes:   b.manySizes,
-		brokers: b.brokers,
+		sizes:   m.manySizes,
+		brokers: m.brokers,
 		measure: (*fleet).measureSteadyState,
 	}.run(ctx, r)
 }

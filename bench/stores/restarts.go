@@ -23,7 +23,7 @@ const (
 type Restarts struct{ *Options }
 
 // Measure measures a restart after SIGTERM, and one after SIGKILL.
-func (b Restarts) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+func (rs Restarts) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	rows := []row{{loadTime, 1}}
 	for _, name := range []string{"SIGTERM", "SIGKILL"} {
 		rows = append(rows,
@@ -38,8 +38,8 @@ func (b Restarts) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 		name:         "restarts",
 		caption:      "Restarts, with `backfill_rate: max`:",
 		rows:         rows,
-		sizes:        b.restartSizes,
-		brokers:      b.brokers,
+		sizes:        rs.restartSizes,
+		brokers:      rs.brokers,
 		backfillRate: "max",
 		measure:      (*fleet).measureRestarts,
 	}.run(ctx, r)

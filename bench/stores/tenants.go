@@ -35,19 +35,19 @@ const tenantTables, tenantRows = 20, 50
 type Tenants struct{ *Options }
 
 // Measure measures each number of tenants once, and then the rows of the last in one schema.
-func (b Tenants) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+func (tn Tenants) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	var columns []column
-	for i := range len(b.tenants) + 1 {
+	for i := range len(tn.tenants) + 1 {
 		t := &tenancy{
 			Shop:    shop.New(r, fmt.Sprintf("tenants%dx", i)),
-			tenants: b.tenants[min(i, len(b.tenants)-1)],
+			tenants: tn.tenants[min(i, len(tn.tenants)-1)],
 			groups:  1,
-			merged:  i == len(b.tenants),
+			merged:  i == len(tn.tenants),
 			got:     values{},
 		}
 
 		title := fmt.Sprint(t.tenants, " tenants")
-		if b.tenantsDiffer {
+		if tn.tenantsDiffer {
 			t.groups = tenantGroups
 			title += fmt.Sprintf(" in %d groups", t.groups)
 		}

@@ -18,52 +18,52 @@ const defaultBackfillRate = 20000
 // and producing the same records without a database.
 type backfills struct{ *pipeline }
 
-func (p backfills) measure(ctx context.Context, r round) error {
+func (b backfills) measure(ctx context.Context, r round) error {
 	// Skip the WAL or binlog that was written while other programs were measured, so that the node
 	// does not spend time reading it.
-	if err := p.skipToLogEnd(ctx); err != nil {
+	if err := b.skipToLogEnd(ctx); err != nil {
 		return err
 	}
 
-	workload := fmt.Sprintf("all %d rows that exist", p.Rows)
+	workload := fmt.Sprintf("all %d rows that exist", b.Rows)
 	err := r.measureSample(ctx, workload, idScanLabel, func() (sample, error) {
-		return measureBaseline(p.Rows, func() error { return p.DB.ScanIDs(ctx) })
+		return measureBaseline(b.Rows, func() error { return b.DB.ScanIDs(ctx) })
 	})
 	if err != nil {
 		return err
 	}
 
-	err = r.measureSample(ctx, workload, backfillLabel, func() (sample, error) { return p.measureOne(ctx) })
-	if err != nil || p.Latency == 0 {
+	err = r.measureSample(ctx, workload, backfillLabel, func() (sample, error) { return b.measureOne(ctx) })
+	if err != nil || b.Latency == 0 {
 		return err
 	}
 
-	node := contender{ours, p.startCaughtUp}
-	if err := r.measureLatency(ctx, node, duringBackfills, p.probeBeside(defaultBackfillRate)); err != nil {
+	node := contender{ours, b.startCaughtUp}
+	if err := r.measureLatency(ctx, node, duringBackfills, b.probeBeside(defaultBackfillRate)); err != nil {
 		return err
 	}
-	return r.measureLatency(ctx, node, duringUnlimitedBackfills, p.probeBeside(0))
+	return r.measureLatency(ctx, node, duringUnlimitedBackfills, b.probeBeside(0))
 }
 
 // measureOne makes the node publish the whole table, and measures from the first row to the
 // end-of-backfill message that follows the last row.
-func (p backfills) measureOne(ctx context.Context) (s sample, err error) {
-	err = p.run(ctx, func(running *Publisher) error {
+func (b backfills) measureOne(ctx context.Context) (s sample, err error) {
+	err = b.run(ctx, func(running *Publisher) error {
 		if _, err := running.awaitSender(ctx); err != nil {
 			return err
 		}
 
 		var done api.Backfill
-		s, err = meter{pid: running.PID()}.measure(p.Rows, func() (err error) {
-			done, err = p.backfill(ctx, 0)
+		s, err = meter{pid: running.PID()}.measure(b.Rows, func() (err error) {
+			done, err = b.backfill(ctx, 0)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 
-		if done.Rows < int64(p.Rows) {
-			return fmt.Errorf("%d rows were published, want %d", done.Rows, p.Rows)
+		if done.Rows < int64(b.Rows) {
+			return fmt.Errorf("%d rows were published, want %d", done.Rows, b.Rows)
 		}
 		s.took = done.Ended.Sub(*done.Began)
 		return nil
@@ -72,10 +72,10 @@ func (p backfills) measureOne(ctx context.Context) (s sample, err error) {
 }
 
 // probeBeside returns a probe during which one backfill follows the other.
-func (p backfills) probeBeside(rate int) Probe {
+func (b backfills) probeBeside(rate int) Probe {
 	return Probe{Load: func(ctx context.Context) (err error) {
 		for err == nil && ctx.Err() == nil {
-			_, err = p.backfill(ctx, rate)
+			_, err = b.backfill(ctx, rate)
 		}
 		return err
 	}}
@@ -83,12 +83,12 @@ func (p backfills) probeBeside(rate int) Probe {
 
 // backfill runs a backfill at up to rate rows per second (0 means unlimited), and returns its final
 // status.
-func (p backfills) backfill(ctx context.Context, rate int) (done api.Backfill, err error) {
+func (b backfills) backfill(ctx context.Context, rate int) (done api.Backfill, err error) {
 	// Retry until the node knows the table.
 	var started api.Result
-	request := api.StartBackfill{Pipeline: p.name, Table: productsTable(p.Rig), Rate: rate}
-	err = p.node.Await(ctx, 100*time.Millisecond, func() (bool, error) {
-		code, err := p.node.Call(ctx, http.MethodPost, "/api/backfills", request, &started)
+	request := api.StartBackfill{Pipeline: b.name, Table: productsTable(b.Rig), Rate: rate}
+	err = b.node.Await(ctx, 100*time.Millisecond, func() (bool, error) {
+		code, err := b.node.Call(ctx, http.MethodPost, "/api/backfills", request, &started)
 		return code == http.StatusOK, err
 	})
 	if err != nil || len(started.Backfills) != 1 {
@@ -96,9 +96,9 @@ func (p backfills) backfill(ctx context.Context, rate int) (done api.Backfill, e
 	}
 
 	id := started.Backfills[0].ID
-	err = p.node.Await(ctx, 100*time.Millisecond, func() (bool, error) {
+	err = b.node.Await(ctx, 100*time.Millisecond, func() (bool, error) {
 		var all []api.Backfill
-		if _, err := p.node.Call(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
+		if _, err := b.node.Call(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
 			return false, err
 		}
 
@@ -111,7 +111,7 @@ func (p backfills) backfill(ctx context.Context, rate int) (done api.Backfill, e
 	})
 
 	if ctx.Err() != nil { // cancel the backfill, or it would resume in the next measurement
-		_, cancelErr := p.node.Call(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
+		_, cancelErr := b.node.Call(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
 		err = errors.Join(err, cancelErr)
 	}
 	return done, err

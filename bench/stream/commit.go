@@ -11,8 +11,8 @@ import (
 // until its last message is in Kafka. The program is already streaming when the UPDATE starts.
 type commit struct{ contenders }
 
-func (b commit) measure(ctx context.Context, r round) error {
-	return b.takeTurns(r, func(c contender) error {
+func (cm commit) measure(ctx context.Context, r round) error {
+	return cm.takeTurns(r, func(c contender) error {
 		return c.run(ctx, func(p *Publisher) error {
 			return r.measureSample(ctx, commitLabel, c.name, func() (sample, error) {
 				return p.measureUpdate(ctx, r.Rows, database.UpdateProducts)

@@ -14,12 +14,12 @@ import (
 // latencies is the part that measures how soon a single change reaches a consumer.
 type latencies struct{ contenders }
 
-func (b latencies) measure(ctx context.Context, r round) error {
-	if err := b.measureTouches(ctx, r); err != nil {
+func (l latencies) measure(ctx context.Context, r round) error {
+	if err := l.measureTouches(ctx, r); err != nil {
 		return err
 	}
 
-	return b.takeTurns(r, func(c contender) error {
+	return l.takeTurns(r, func(c contender) error {
 		if err := r.measureLatency(ctx, c, quiet, Probe{}); err != nil {
 			return err
 		}

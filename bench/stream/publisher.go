@@ -47,9 +47,9 @@ func newContenders(p *pipeline) contenders {
 }
 
 // takeTurns calls measure with each contender, and rotates their order from round to round.
-func (all contenders) takeTurns(r round, measure func(contender) error) error {
-	for i := range all {
-		c := all[(i+r.number)%len(all)]
+func (cn contenders) takeTurns(r round, measure func(contender) error) error {
+	for i := range cn {
+		c := cn[(i+r.number)%len(cn)]
 		if err := measure(c); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}

@@ -28,21 +28,21 @@ type workload struct {
 
 // measure writes each workload once, and measures kafkasync on it. On Postgres, pg_recvlogical
 // reads the same WAL, and the two alternate in going first.
-func (p readers) measure(ctx context.Context, r round) error {
-	workloads := []workload{{fmt.Sprintf("one UPDATE of %d rows", p.Rows), p.Rows, database.UpdateProducts}}
-	if p.txs > 0 {
-		name := fmt.Sprint(p.txs, " transactions of one row")
-		workloads = append(workloads, workload{name, p.txs, fmt.Sprintf("CALL one_by_one(%d)", p.txs)})
+func (rd readers) measure(ctx context.Context, r round) error {
+	workloads := []workload{{fmt.Sprintf("one UPDATE of %d rows", rd.Rows), rd.Rows, database.UpdateProducts}}
+	if rd.txs > 0 {
+		name := fmt.Sprint(rd.txs, " transactions of one row")
+		workloads = append(workloads, workload{name, rd.txs, fmt.Sprintf("CALL one_by_one(%d)", rd.txs)})
 	}
 
 	names := []string{ours}
-	pg, isPostgres := p.DB.(*database.Postgres)
+	pg, isPostgres := rd.DB.(*database.Postgres)
 	if isPostgres {
 		names = slices.Insert(names, r.number%2, recvlogicalLabel)
 	}
 
 	for _, w := range workloads {
-		end, err := p.write(ctx, w)
+		end, err := rd.write(ctx, w)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func (p readers) measure(ctx context.Context, r round) error {
 		for _, name := range names {
 			err := r.measureSample(ctx, w.name, name, func() (sample, error) {
 				if name == ours {
-					return p.measureCatchUp(ctx, w.rows, end)
+					return rd.measureCatchUp(ctx, w.rows, end)
 				}
 				return measureRecvlogical(ctx, pg, w.rows, end)
 			})
@@ -64,40 +64,40 @@ func (p readers) measure(ctx context.Context, r round) error {
 
 // write makes a workload the whole backlog, and returns its end. It adds a transaction after that
 // position, because a reader may notice that it has reached the end only at the next transaction.
-func (p readers) write(ctx context.Context, w workload) (database.Position, error) {
-	if err := p.skipToLogEnd(ctx); err != nil {
+func (rd readers) write(ctx context.Context, w workload) (database.Position, error) {
+	if err := rd.skipToLogEnd(ctx); err != nil {
 		return 0, err
 	}
 
 	began := time.Now()
-	if err := p.DB.Exec(ctx, w.sql); err != nil {
+	if err := rd.DB.Exec(ctx, w.sql); err != nil {
 		return 0, err
 	}
-	p.Progressf("%s written in %.1f s", w.name, time.Since(began).Seconds())
+	rd.Progressf("%s written in %.1f s", w.name, time.Since(began).Seconds())
 
-	end, err := p.DB.LogEnd(ctx)
+	end, err := rd.DB.LogEnd(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return end, p.DB.CommitDummyUpdate(ctx)
+	return end, rd.DB.CommitDummyUpdate(ctx)
 }
 
 // measureCatchUp starts the node, and measures it from the moment it connects until its checkpoint
 // reaches end. The checkpoint lags up to 200 ms behind Kafka's acknowledgements.
-func (p readers) measureCatchUp(ctx context.Context, rows int, end database.Position) (s sample, err error) {
-	before, err := p.Admin.Count(ctx, p.topic)
+func (rd readers) measureCatchUp(ctx context.Context, rows int, end database.Position) (s sample, err error) {
+	before, err := rd.Admin.Count(ctx, rd.topic)
 	if err != nil {
 		return s, err
 	}
 
-	err = p.run(ctx, func(running *Publisher) error {
+	err = rd.run(ctx, func(running *Publisher) error {
 		sender, err := running.awaitSender(ctx)
 		if err != nil {
 			return err
 		}
 
 		s, err = meter{running.PID(), sender}.measure(rows, func() error {
-			return running.Await(ctx, 10*time.Millisecond, func() (bool, error) { return p.hasReached(ctx, end) })
+			return running.Await(ctx, 10*time.Millisecond, func() (bool, error) { return rd.hasReached(ctx, end) })
 		})
 		return err
 	})
@@ -105,7 +105,7 @@ func (p readers) measureCatchUp(ctx context.Context, rows int, end database.Posi
 		return s, err
 	}
 
-	after, err := p.Admin.Count(ctx, p.topic)
+	after, err := rd.Admin.Count(ctx, rd.topic)
 	if err == nil && after-before < rows {
 		err = fmt.Errorf("kafka has %d more records of %d changed rows", after-before, rows)
 	}

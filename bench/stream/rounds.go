@@ -28,19 +28,19 @@ type Rounds struct {
 }
 
 // AddFlags declares the flags.
-func (b *Rounds) AddFlags(flags *flag.FlagSet) {
-	flags.IntVar(&b.txs, "txs", 200_000, "`transactions` of one row each; 0: leave this part out")
+func (rs *Rounds) AddFlags(flags *flag.FlagSet) {
+	flags.IntVar(&rs.txs, "txs", 200_000, "`transactions` of one row each; 0: leave this part out")
 }
 
 // Validate checks the flags.
-func (b *Rounds) Validate(o *rig.Options) error {
-	if b.txs < 0 {
+func (rs *Rounds) Validate(o *rig.Options) error {
+	if rs.txs < 0 {
 		return errors.New("sizes must be positive")
 	}
 
 	updates := o.LatencyUpdates()
-	if o.Runs(PartReaders) && b.txs > o.Rows || (o.Runs(PartLatency) || o.Runs(PartBackfill)) && updates >= o.Rows {
-		return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", b.txs, updates, o.Rows)
+	if o.Runs(PartReaders) && rs.txs > o.Rows || (o.Runs(PartLatency) || o.Runs(PartBackfill)) && updates >= o.Rows {
+		return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", rs.txs, updates, o.Rows)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ type part struct {
 
 // Measure runs the selected parts once per round. Each round first measures the baseline: a Kafka
 // producer without a database.
-func (b *Rounds) Measure(ctx context.Context, r *rig.Rig) (string, error) {
+func (rs *Rounds) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	products, err := newPipeline(ctx, r, database.Name, rig.Topic)
 	if err != nil {
 		return "", err
@@ -62,7 +62,7 @@ func (b *Rounds) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	rivals := newContenders(products)
 	baseline := bareProducer{r}
 	parts := slicesx.Filter([]part{
-		{PartReaders, readers{products, b.txs}.measure},
+		{PartReaders, readers{products, rs.txs}.measure},
 		{PartCommit, commit{rivals}.measure},
 		{PartBackfill, backfills{products}.measure},
 		{PartLatency, latencies{rivals}.measure},

@@ -17,8 +17,8 @@ import (
 // writerFunc is an io.Writer that passes each write to a function.
 type writerFunc func(text string)
 
-func (h writerFunc) Write(text []byte) (int, error) {
-	h(string(text))
+func (f writerFunc) Write(text []byte) (int, error) {
+	f(string(text))
 	return len(text), nil
 }
 

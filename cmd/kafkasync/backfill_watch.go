@@ -58,45 +58,45 @@ type backfillWatcher struct {
 }
 
 // showStatus prints the watched backfills in s, and reports whether they have all ended.
-func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
+func (w *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know the backfills yet
-		return false, f.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
+		return false, w.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
 
 	all := s.Backfills
 	rest := formatUnstartedBackfills(s)
-	if f.ids != nil {
-		watched := slicesx.Set(f.ids)
+	if w.ids != nil {
+		watched := slicesx.Set(w.ids)
 		all = slices.DeleteFunc(all, func(b api.Backfill) bool { return !watched[b.ID] })
 		rest = ""
 	}
 
-	ended = f.seen.recordPoll(all) && rest == ""
-	return ended, f.printProgress(all, rest)
+	ended = w.seen.recordPoll(all) && rest == ""
+	return ended, w.printProgress(all, rest)
 }
 
 // printProgress prints the backfills, followed by footer.
-func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error {
+func (w *backfillWatcher) printProgress(all []api.Backfill, footer string) error {
 	const footerKey = 0 // the key of footer in f.printed; no backfill has this id
 	var text strings.Builder
 
-	redrawn := isTerminal(f.out)
-	if redrawn && f.drawn > 0 {
-		if _, err := fmt.Fprintf(unescapedWriter(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
+	redrawn := isTerminal(w.out)
+	if redrawn && w.drawn > 0 {
+		if _, err := fmt.Fprintf(unescapedWriter(w.out), "\x1b[%dA\x1b[J", w.drawn); err != nil {
 			return err
 		}
 	}
 
-	f.drawn = len(all)
+	w.drawn = len(all)
 	for i := range all {
 		b := &all[i]
 		now := fmt.Sprint(b.State, b.Rows, b.Error)
-		if !redrawn && f.printed[b.ID] == now {
+		if !redrawn && w.printed[b.ID] == now {
 			continue
 		}
-		f.printed[b.ID] = now
+		w.printed[b.ID] = now
 
-		if f.asJSON {
+		if w.asJSON {
 			line, err := json.Marshal(b)
 			if err != nil {
 				return err
@@ -108,13 +108,13 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 		}
 	}
 
-	if !f.asJSON && (redrawn || f.printed[footerKey] != footer) {
+	if !w.asJSON && (redrawn || w.printed[footerKey] != footer) {
 		text.WriteString(footer)
-		f.drawn += strings.Count(footer, "\n")
+		w.drawn += strings.Count(footer, "\n")
 	}
-	f.printed[footerKey] = footer
+	w.printed[footerKey] = footer
 
-	_, err := io.WriteString(f.out, text.String())
+	_, err := io.WriteString(w.out, text.String())
 	return err
 }
 

@@ -27,35 +27,35 @@ type dlqFlags struct {
 	limit                   int
 }
 
-func (l *dlqFlags) addFlags(cmd *cobra.Command) {
-	l.addKafkaFlags(cmd)
+func (f *dlqFlags) addFlags(cmd *cobra.Command) {
+	f.addKafkaFlags(cmd)
 	flags := cmd.Flags()
-	flags.BoolVar(&l.asJSON, "json", false, "print JSON objects, one per line")
-	flags.StringVar(&l.source, "topic", "", "select only messages whose original topic is `TOPIC`")
-	flags.StringVar(&l.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
-	flags.StringVar(&l.since, "since", "", "select only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
-	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
+	flags.BoolVar(&f.asJSON, "json", false, "print JSON objects, one per line")
+	flags.StringVar(&f.source, "topic", "", "select only messages whose original topic is `TOPIC`")
+	flags.StringVar(&f.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
+	flags.StringVar(&f.since, "since", "", "select only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
+	flags.IntVar(&f.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
 // forEachDeadLetter calls do for each dead letter in topic that matches the flags. It returns the
 // number of records that it skipped because they are not dead letters.
-func (l *dlqFlags) forEachDeadLetter(
+func (f *dlqFlags) forEachDeadLetter(
 	ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error,
 ) (skipped int, err error) {
 	var since time.Time
-	if l.since != "" {
-		if since, err = time.Parse(time.RFC3339, l.since); err != nil {
-			return 0, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", l.since)
+	if f.since != "" {
+		if since, err = time.Parse(time.RFC3339, f.since); err != nil {
+			return 0, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", f.since)
 		}
 	}
-	if l.limit < 0 {
-		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", l.limit)
+	if f.limit < 0 {
+		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", f.limit)
 	}
 
 	seen := 0
 	return consumer.DeadLetters(ctx, c, topic, func(d *consumer.DeadLetter) error {
-		filtered := l.source != "" && d.Topic != l.source || l.consumer != "" && d.Consumer != l.consumer || d.At.Before(since)
-		if filtered || l.limit > 0 && seen == l.limit {
+		filtered := f.source != "" && d.Topic != f.source || f.consumer != "" && d.Consumer != f.consumer || d.At.Before(since)
+		if filtered || f.limit > 0 && seen == f.limit {
 			return nil
 		}
 		seen++
@@ -163,8 +163,8 @@ added since the last redrive. Without --yes, the command only lists the messages
 }
 
 // writeDeadLetter prints a dead letter as one line.
-func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
-	if l.asJSON {
+func (f *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
+	if f.asJSON {
 		return writeDeadLetterJSON(w, d)
 	}
 

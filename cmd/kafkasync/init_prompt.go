@@ -29,17 +29,17 @@ func newPrompter(in io.Reader, out io.Writer) prompter {
 
 // Text prompts for a line. An empty line selects defaultValue; if there is none, the prompt is
 // repeated.
-func (q *prompter) Text(ctx context.Context, question, defaultValue string) (string, error) {
+func (p *prompter) Text(ctx context.Context, question, defaultValue string) (string, error) {
 	if defaultValue != "" {
 		question += " [" + defaultValue + "]"
 	}
 
 	for {
-		if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
+		if _, err := fmt.Fprintf(p.out, "%s: ", question); err != nil {
 			return "", fmt.Errorf("prompting: %w", err)
 		}
 
-		line, err := readInterruptibly(ctx, func() (string, error) { return q.in.ReadString('\n') })
+		line, err := readInterruptibly(ctx, func() (string, error) { return p.in.ReadString('\n') })
 		if line = strings.TrimSpace(line); line != "" {
 			return line, nil
 		}
@@ -53,12 +53,12 @@ func (q *prompter) Text(ctx context.Context, question, defaultValue string) (str
 }
 
 // Secret prompts for a line with echo turned off. The line may be empty.
-func (q *prompter) Secret(ctx context.Context, question string) (string, error) {
-	if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
+func (p *prompter) Secret(ctx context.Context, question string) (string, error) {
+	if _, err := fmt.Fprintf(p.out, "%s: ", question); err != nil {
 		return "", fmt.Errorf("prompting: %w", err)
 	}
 
-	terminal := int(q.terminal.Fd())
+	terminal := int(p.terminal.Fd())
 	shown, err := term.GetState(terminal)
 	if err != nil {
 		return "", fmt.Errorf("prompting: %w", err)
@@ -69,7 +69,7 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 		err = errors.Join(err, term.Restore(terminal, shown))
 	}
 
-	_, end := fmt.Fprintln(q.out) // the terminal did not echo the newline
+	_, end := fmt.Fprintln(p.out) // the terminal did not echo the newline
 	if err := errors.Join(err, end); err != nil {
 		return "", fmt.Errorf("reading the password: %w", err)
 	}
@@ -77,8 +77,8 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 }
 
 // Reject prints what is wrong with the last answer.
-func (q *prompter) Reject(problem error) {
-	_, _ = fmt.Fprintln(q.out, formatError(problem)) // the next prompt reports a broken terminal
+func (p *prompter) Reject(problem error) {
+	_, _ = fmt.Fprintln(p.out, formatError(problem)) // the next prompt reports a broken terminal
 }
 
 // readInterruptibly returns the result of read, or an error if ctx ends first, for example on

@@ -50,8 +50,8 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 }
 
 // reloadAllNodes sends a reload to every node in the config file, even if some of them fail.
-func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
-	path, err := findConfigFile(cmd, r.file)
+func (f *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
+	path, err := findConfigFile(cmd, f.file)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		return r.writeReloadResults(cmd, []string{text}, true)
+		return f.writeReloadResults(cmd, []string{text}, true)
 	}
 
 	var texts []string
@@ -79,7 +79,7 @@ func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 			texts = append(texts, "Node "+n.ID+": "+text)
 		}
 	}
-	return errors.Join(r.writeReloadResults(cmd, texts, failed == nil), failed)
+	return errors.Join(f.writeReloadResults(cmd, texts, failed == nil), failed)
 }
 
 func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, address ...string) (string, error) {
@@ -91,8 +91,8 @@ func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, addres
 	return result.Text, err
 }
 
-func (r *nodeClientFlags) writeReloadResults(cmd *cobra.Command, texts []string, done bool) error {
-	if r.asJSON {
+func (f *nodeClientFlags) writeReloadResults(cmd *cobra.Command, texts []string, done bool) error {
+	if f.asJSON {
 		result := api.Result{Done: done, Text: strings.Join(texts, "\n"), Gaps: []api.Gap{}, Left: []string{}}
 		return writeJSON(cmd.OutOrStdout(), result)
 	}

@@ -20,24 +20,24 @@ type nodeClientFlags struct {
 	asJSON        bool
 }
 
-func (r *nodeClientFlags) addFlags(cmd *cobra.Command) {
-	addConfigFlagWithDefaultPaths(cmd, &r.file)
-	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
-	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
+func (f *nodeClientFlags) addFlags(cmd *cobra.Command) {
+	addConfigFlagWithDefaultPaths(cmd, &f.file)
+	cmd.Flags().StringVar(&f.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print JSON")
 }
 
 // newClient returns an HTTP client for the node that the flags select. keys lists additional
 // settings to load from the config file. For example, admin commands pass "http.token".
-func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
-	return newNodeClient(cmd, r.file, r.address, keys...)
+func (f *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
+	return newNodeClient(cmd, f.file, f.address, keys...)
 }
 
 // withNodeClient returns a cobra RunE function that creates a node client and passes it to run.
-func (r *nodeClientFlags) withNodeClient(
+func (f *nodeClientFlags) withNodeClient(
 	run func(*cobra.Command, []string, *client.Client) error, keys ...string,
 ) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		node, err := r.newClient(cmd, keys...)
+		node, err := f.newClient(cmd, keys...)
 		if err != nil {
 			return err
 		}
@@ -46,11 +46,11 @@ func (r *nodeClientFlags) withNodeClient(
 }
 
 // completePipelineNames completes the first argument with the pipeline names in the config file.
-func (r *nodeClientFlags) completePipelineNames(
+func (f *nodeClientFlags) completePipelineNames(
 	cmd *cobra.Command, args []string, _ string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
-	if cfg, err := loadPartialConfig(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
+	if cfg, err := loadPartialConfig(cmd, f.file, "pipelines.name"); err == nil && len(args) == 0 {
 		for _, p := range cfg.Pipelines {
 			names = append(names, p.Name)
 		}
@@ -59,9 +59,9 @@ func (r *nodeClientFlags) completePipelineNames(
 }
 
 // completeNodeIDs completes the first argument with the node IDs in the config file.
-func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (f *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var ids []string
-	if cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes"); err == nil && len(args) == 0 {
+	if cfg, err := loadPartialConfig(cmd, f.file, "cluster.nodes"); err == nil && len(args) == 0 {
 		for _, n := range cfg.Cluster.Nodes {
 			ids = append(ids, n.ID)
 		}
@@ -106,8 +106,8 @@ func asDestructiveAdminCommand(
 
 // sendRequestAndPrintResult sends a request to the node and prints the result. After a dry run it
 // returns an error, because the request has not been carried out.
-func (r *nodeClientFlags) sendRequestAndPrintResult(cmd *cobra.Command, path string, request any) error {
-	node, err := r.newClient(cmd, "http.token")
+func (f *nodeClientFlags) sendRequestAndPrintResult(cmd *cobra.Command, path string, request any) error {
+	node, err := f.newClient(cmd, "http.token")
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (r *nodeClientFlags) sendRequestAndPrintResult(cmd *cobra.Command, path str
 		return err
 	}
 
-	if r.asJSON {
+	if f.asJSON {
 		err = writeJSON(cmd.OutOrStdout(), result)
 	} else {
 		err = writeResult(cmd.OutOrStdout(), result)

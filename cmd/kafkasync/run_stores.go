@@ -27,32 +27,32 @@ type storesSupervisor struct {
 
 // reload asks the supervisor to send SIGHUP to the 'kafkasync stores' child process. If the child
 // is not running because the config had no stores, the supervisor starts it instead.
-func (c *storesSupervisor) reload() {
-	wait.Notify(c.reloads)
+func (s *storesSupervisor) reload() {
+	wait.Notify(s.reloads)
 }
 
 // run restarts the 'kafkasync stores' process whenever it exits, until ctx ends. If no stores are
 // configured, it first waits for a config reload.
-func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
+func (s *storesSupervisor) run(ctx context.Context, hasStores bool) {
 	if !hasStores {
 		select {
-		case <-c.reloads:
+		case <-s.reloads:
 		case <-ctx.Done():
 		}
 	}
 
 	program, err := os.Executable()
 	if err != nil {
-		c.log.ErrorContext(ctx, "the store process cannot be started, because the kafkasync executable was not found", "err", err)
+		s.log.ErrorContext(ctx, "the store process cannot be started, because the kafkasync executable was not found", "err", err)
 		return
 	}
 
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := c.runChildRetryingOnSIGHUP(ctx, program)
+		err := s.runChildRetryingOnSIGHUP(ctx, program)
 		if ctx.Err() == nil {
-			c.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
+			s.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
 		}
 		pause, _ := attempts.RecordFailure(err, began)
 		wait.For(ctx, pause)
@@ -62,9 +62,9 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 // runChildRetryingOnSIGHUP runs the child process 'kafkasync stores' and returns its exit error. If
 // SIGHUP killed the child, it starts a new one instead. That happens when a config reload arrives
 // before the child has installed its signal handler. The new child reads the new config file.
-func (c *storesSupervisor) runChildRetryingOnSIGHUP(ctx context.Context, program string) error {
+func (s *storesSupervisor) runChildRetryingOnSIGHUP(ctx context.Context, program string) error {
 	for {
-		err := c.runChildForwardingReloads(ctx, program)
+		err := s.runChildForwardingReloads(ctx, program)
 		exit, ok := errors.AsType[*exec.ExitError](err)
 		if !ok || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGHUP {
 			return err
@@ -74,9 +74,9 @@ func (c *storesSupervisor) runChildRetryingOnSIGHUP(ctx context.Context, program
 
 // runChildForwardingReloads starts the child process 'kafkasync stores' and waits for it to exit.
 // Meanwhile it sends the child a SIGHUP for each config reload.
-func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, program string) error {
-	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
-	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
+func (s *storesSupervisor) runChildForwardingReloads(ctx context.Context, program string) error {
+	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, s.args...)...)
+	cmd.Stdout, cmd.Stderr = s.stderr, s.stderr
 	release, err := attachParentPipe(cmd)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 	defer release()
 
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	if c.drains {
+	if s.drains {
 		stdin, err := cmd.StdinPipe()
 		if err != nil {
 			return err
@@ -103,7 +103,7 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 		select {
 		case err := <-ended:
 			return err
-		case <-c.reloads:
+		case <-s.reloads:
 			// if the child has exited, its replacement will read the new config file
 			_ = cmd.Process.Signal(syscall.SIGHUP)
 		}

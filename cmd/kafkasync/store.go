@@ -74,9 +74,9 @@ func storeAPIPath(name, action string) string {
 }
 
 // completeStoreNames completes the first argument with the names of the stores that a node knows.
-func (r *nodeClientFlags) completeStoreNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (f *nodeClientFlags) completeStoreNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
-	if node, err := r.newClient(cmd); err == nil && len(args) == 0 {
+	if node, err := f.newClient(cmd); err == nil && len(args) == 0 {
 		status, _ := node.LeaderStatus(cmd.Context()) // without an answer, nothing is completed
 		for i := range status.Stores {
 			names = append(names, status.Stores[i].Name)

@@ -70,19 +70,19 @@ and does not read the target. Use this to work on a query before indexing anythi
 	return cmd
 }
 
-func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
-	node, err := r.newClient(cmd, "http.token")
+func (f *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
+	node, err := f.newClient(cmd, "http.token")
 	if err != nil {
 		return record.Explanation{}, err
 	}
 
 	status, err := node.Status(cmd.Context())
-	if !request.Repair && r.address == "" && kafkasync.Unreachable(err) {
+	if !request.Repair && f.address == "" && kafkasync.Unreachable(err) {
 		_, fault := kafkasync.FaultOf(err)
 		cmd.PrintErrln("This is a preview, because " + fault.What + ".")
-		return r.previewDocument(cmd, request)
+		return f.previewDocument(cmd, request)
 	}
-	r.reportIfQueryDiffers(cmd, status.Status.Stores, request.Store)
+	f.reportIfQueryDiffers(cmd, status.Status.Stores, request.Store)
 
 	result, err := node.Execute(cmd.Context(), storeAPIPath(request.Store, "explain"), request)
 	switch {
@@ -95,9 +95,9 @@ func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.Explai
 }
 
 // reportIfQueryDiffers tells the user who has edited a query that the explanation ignores the edit.
-func (r *nodeClientFlags) reportIfQueryDiffers(cmd *cobra.Command, stores []api.Store, name string) {
-	cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes", "http.listen", "stores.query", "stores.query_file")
-	if err != nil || r.address != "" && !isConfiguredNodeAddress(cfg, r.address) {
+func (f *nodeClientFlags) reportIfQueryDiffers(cmd *cobra.Command, stores []api.Store, name string) {
+	cfg, err := loadPartialConfig(cmd, f.file, "cluster.nodes", "http.listen", "stores.query", "stores.query_file")
+	if err != nil || f.address != "" && !isConfiguredNodeAddress(cfg, f.address) {
 		return // an unlisted node gets no token for its status, and hides its queries
 	}
 
@@ -128,8 +128,8 @@ func reportIfOnlyOrderDiffers(cmd *cobra.Command, node *client.Client, s *api.St
 	}
 }
 
-func (r *nodeClientFlags) previewDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
-	path, err := findConfigFile(cmd, r.file)
+func (f *nodeClientFlags) previewDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
+	path, err := findConfigFile(cmd, f.file)
 	if err != nil {
 		return record.Explanation{}, err
 	}

@@ -78,15 +78,15 @@ type raceSafeHandler struct {
 }
 
 // Handle implements consumer.Handler.
-func (f *raceSafeHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	establishHappensBefore(f.order)
-	defer establishHappensBefore(f.order)
-	return f.Handler.Handle(ctx, batch)
+func (h *raceSafeHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	establishHappensBefore(h.order)
+	defer establishHappensBefore(h.order)
+	return h.Handler.Handle(ctx, batch)
 }
 
 // Validate calls Validate of the handler, if it has one.
-func (f *raceSafeHandler) Validate() error {
-	if v, ok := f.Handler.(interface{ Validate() error }); ok {
+func (h *raceSafeHandler) Validate() error {
+	if v, ok := h.Handler.(interface{ Validate() error }); ok {
 		return v.Validate()
 	}
 	return nil

@@ -23,9 +23,9 @@ type slowLeavingBroker struct {
 	pollErrs chan error
 }
 
-func (r *slowLeavingBroker) Join(ctx context.Context) (group.Client, []string, error) {
-	joined, missing, err := r.inMemoryBroker.Join(ctx)
-	return &slowLeavingMember{joined, r.pollErrs}, missing, err
+func (b *slowLeavingBroker) Join(ctx context.Context) (group.Client, []string, error) {
+	joined, missing, err := b.inMemoryBroker.Join(ctx)
+	return &slowLeavingMember{joined, b.pollErrs}, missing, err
 }
 
 type slowLeavingMember struct {

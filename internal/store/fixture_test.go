@@ -46,8 +46,8 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 }
 
 // run calls a task of the generation once, with the leader's response to a new report.
-func (r *fixture) run(ctx context.Context, do step) error {
-	answer, err := r.generation.store.leader.Poll(ctx)
+func (f *fixture) run(ctx context.Context, do step) error {
+	answer, err := f.generation.store.leader.Poll(ctx)
 	if err != nil {
 		return err
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 // nextReport sends a report, and returns the report that would follow.
-func (r *fixture) nextReport() (report record.Report) {
-	r.t.Helper()
-	if _, err := r.generation.store.leader.report(r.t.Context(), record.Report{}); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) nextReport() (report record.Report) {
+	f.t.Helper()
+	if _, err := f.generation.store.leader.report(f.t.Context(), record.Report{}); err != nil {
+		f.t.Fatal(err)
 	}
-	r.generation.store.populateStatusReport(&report)
+	f.generation.store.populateStatusReport(&report)
 	return report
 }
 

@@ -125,13 +125,13 @@ type pendingIndex struct {
 	live   time.Time
 }
 
-func (x *pendingIndex) Count(ctx context.Context, generation string) (int64, error) {
-	x.counts++
-	return x.pendingVectors.Count(ctx, generation)
+func (p *pendingIndex) Count(ctx context.Context, generation string) (int64, error) {
+	p.counts++
+	return p.pendingVectors.Count(ctx, generation)
 }
 
-func (x *pendingIndex) MakeLive(context.Context, string, bool) error {
-	x.live = time.Now()
+func (p *pendingIndex) MakeLive(context.Context, string, bool) error {
+	p.live = time.Now()
 	return nil
 }
 

@@ -67,16 +67,16 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	return s
 }
 
-func (s *writeFixture) AwaitVisible(_ context.Context, commits []source.Commit) error {
-	s.awaited = append(s.awaited, commits...)
+func (f *writeFixture) AwaitVisible(_ context.Context, commits []source.Commit) error {
+	f.awaited = append(f.awaited, commits...)
 	return nil
 }
 
-func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
-	wait.For(ctx, s.loading)
+func (f *writeFixture) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	wait.For(ctx, f.loading)
 	slow := 0
 	for i, key := range keys {
-		row, exists := s.rows[key]
+		row, exists := f.rows[key]
 		if !exists {
 			continue
 		}
@@ -110,15 +110,15 @@ func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, [
 	return nil
 }
 
-func (s *writeFixture) KeysOnly() source.Documents { return s }
+func (f *writeFixture) KeysOnly() source.Documents { return f }
 
-func (s *writeFixture) Keys(context.Context, string, int) ([]string, string, error) {
+func (f *writeFixture) Keys(context.Context, string, int) ([]string, string, error) {
 	return nil, "", nil
 }
 
-func (s *writeFixture) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
-	if s.failing != nil {
-		return nil, s.failing
+func (f *writeFixture) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
+	if f.failing != nil {
+		return nil, f.failing
 	}
 
 	rejected, size := map[string]error{}, 0
@@ -128,36 +128,36 @@ func (s *writeFixture) Write(_ context.Context, _ string, docs []target.Document
 		case strings.Contains(string(d.Body), "ugly"):
 			rejected[d.ID] = errors.New("ugly")
 		case d.Body == nil:
-			delete(s.docs, d.ID)
+			delete(f.docs, d.ID)
 		default:
-			s.docs[d.ID] = d
+			f.docs[d.ID] = d
 		}
 	}
 
-	s.largest = max(s.largest, size)
+	f.largest = max(f.largest, size)
 	return rejected, nil
 }
 
-func (s *writeFixture) DeleteBelowVersion(_ context.Context, _ string, version int64) error {
-	maps.DeleteFunc(s.docs, func(_ string, d target.Document) bool { return d.Version < version })
+func (f *writeFixture) DeleteBelowVersion(_ context.Context, _ string, version int64) error {
+	maps.DeleteFunc(f.docs, func(_ string, d target.Document) bool { return d.Version < version })
 	return nil
 }
 
-func (s *writeFixture) TryWrite(context.Context, target.Document) error { return nil }
+func (f *writeFixture) TryWrite(context.Context, target.Document) error { return nil }
 
-func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
+func (f *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
-	if err := s.generation.handleAlone(t.Context(), batch); err != nil {
+	if err := f.generation.handleAlone(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (s *writeFixture) requireDocuments(t *testing.T, want string) {
+func (f *writeFixture) requireDocuments(t *testing.T, want string) {
 	t.Helper()
 
 	var all []string
-	for _, id := range slices.Sorted(maps.Keys(s.docs)) {
-		all = append(all, fmt.Sprintf("%s=%s@%d", id, s.docs[id].Body, s.docs[id].Version))
+	for _, id := range slices.Sorted(maps.Keys(f.docs)) {
+		all = append(all, fmt.Sprintf("%s=%s@%d", id, f.docs[id].Body, f.docs[id].Version))
 	}
 
 	if got := strings.Join(all, " "); got != want {

@@ -50,11 +50,11 @@ type SaveBackfill struct {
 
 func (SaveBackfill) commandKind() kind { return kindBackfill }
 
-func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	b = codec.PutUint(b, c.ID)
-	b = codec.PutUint(b, c.Revision)
-	return appendEncodedGaps(codec.PutString(b, c.Data), c.Closed)
+func (s SaveBackfill) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, s.Pipeline)
+	b = codec.PutUint(b, s.ID)
+	b = codec.PutUint(b, s.Revision)
+	return appendEncodedGaps(codec.PutString(b, s.Data), s.Closed)
 }
 
 func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
@@ -92,7 +92,7 @@ func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 }
 
 // CreatedBackfill returns the backfill that a SaveBackfill created, given that command's result.
-func (r *PipelineState) CreatedBackfill() Backfill { return r.backfills[len(r.backfills)-1] }
+func (s *PipelineState) CreatedBackfill() Backfill { return s.backfills[len(s.backfills)-1] }
 
 func appendBackfills(b []byte, backfills []Backfill) []byte {
 	return codec.PutList(b, backfills, func(b []byte, f Backfill) []byte {

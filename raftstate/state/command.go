@@ -140,10 +140,10 @@ func (UnregisterDelayedTopic) commandKind() kind   { return kindUnregisterTopic 
 
 func (c SetClusterID) appendEncodedFields(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
 
-func (c GrantLease) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	b = codec.PutString(b, c.Holder)
-	return codec.PutInt(b, c.Micros)
+func (l GrantLease) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, l.Pipeline)
+	b = codec.PutString(b, l.Holder)
+	return codec.PutInt(b, l.Micros)
 }
 
 func (c Commit) appendEncodedFields(b []byte) []byte {
@@ -154,15 +154,15 @@ func (c Commit) appendEncodedFields(b []byte) []byte {
 	return codec.PutString(b, string(c.Intact))
 }
 
-func (c ReserveSequenceNumbers) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	b = codec.PutUint(b, c.Epoch)
-	return codec.PutInt(b, c.Ceiling)
+func (n ReserveSequenceNumbers) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, n.Pipeline)
+	b = codec.PutUint(b, n.Epoch)
+	return codec.PutInt(b, n.Ceiling)
 }
 
-func (c MarkDatabaseSetupStarted) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	return codec.PutUint(b, c.Epoch)
+func (s MarkDatabaseSetupStarted) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, s.Pipeline)
+	return codec.PutUint(b, s.Epoch)
 }
 
 func (c SetCapturedTables) appendEncodedFields(b []byte) []byte {
@@ -179,25 +179,25 @@ func (c SkipChanges) appendEncodedFields(b []byte) []byte {
 	return codec.PutString(b, c.Cause)
 }
 
-func (c DropPipeline) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	return codec.PutUint(b, c.Epoch)
+func (p DropPipeline) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, p.Pipeline)
+	return codec.PutUint(b, p.Epoch)
 }
 
-func (c RegisterDelayedTopic) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Pipeline)
-	b = codec.PutUint(b, c.Epoch)
-	return appendDelayedTopic(b, c.Pair)
+func (t RegisterDelayedTopic) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, t.Pipeline)
+	b = codec.PutUint(b, t.Epoch)
+	return appendDelayedTopic(b, t.Pair)
 }
 
-func (c SetDelayRules) appendEncodedFields(b []byte) []byte {
-	return appendDelayRules(codec.PutString(b, c.Member), c.DelayRules)
+func (r SetDelayRules) appendEncodedFields(b []byte) []byte {
+	return appendDelayRules(codec.PutString(b, r.Member), r.DelayRules)
 }
 
-func (c UnregisterDelayedTopic) appendEncodedFields(b []byte) []byte {
-	b = codec.PutString(b, c.Topic)
-	b = codec.PutInt(b, int64(c.Delay))
-	return codec.PutUint(b, c.Revision)
+func (t UnregisterDelayedTopic) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, t.Topic)
+	b = codec.PutInt(b, int64(t.Delay))
+	return codec.PutUint(b, t.Revision)
 }
 
 // Encode returns the bytes of a command. The first is its kind, the second its version.

@@ -63,9 +63,9 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 // changes). A renamed table, recognized by its ID, keeps its gaps under the new name. The gaps of a
 // removed table are deleted: if the table is captured again, a single new gap covers all its
 // earlier changes.
-func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
-	before := make(map[string]bool, len(r.Covered))
-	for _, was := range r.Covered {
+func (s *PipelineState) replaceCapturedTables(covered []source.Coverage) {
+	before := make(map[string]bool, len(s.Covered))
+	for _, was := range s.Covered {
 		before[was.Table] = true
 	}
 
@@ -82,16 +82,16 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	// names maps each table name that is no longer captured to the table's new name, or to "" if
 	// the table is not captured under any name.
 	names := map[string]string{}
-	for _, was := range r.Covered {
+	for _, was := range s.Covered {
 		if !now[was.Table] {
 			names[was.Table] = renamed[was.ID]
 		}
 	}
 
-	r.Covered = covered
+	s.Covered = covered
 
 	var gaps []source.Gap
-	for _, g := range r.gaps {
+	for _, g := range s.gaps {
 		name, gone := names[g.Table]
 		switch {
 		case !gone:
@@ -101,35 +101,35 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 			gaps = append(gaps, g)
 		}
 	}
-	r.gaps = gaps
+	s.gaps = gaps
 }
 
 // recordGapsForSkippedChanges completes an earlier SkipChanges command. It records the skipped
 // range of the WAL or binlog as a gap (missed changes) for each captured table. A table whose
 // capture is interrupted gets its gap later, when capture resumes. If the list of captured tables
 // is still empty, the function does nothing, and a later commit tries again.
-func (r *PipelineState) recordGapsForSkippedChanges() {
-	if r.skipped == nil || len(r.Covered) == 0 {
+func (s *PipelineState) recordGapsForSkippedChanges() {
+	if s.skipped == nil || len(s.Covered) == 0 {
 		return
 	}
 
-	if r.skipped.from != r.Position { // else no changes were lost
+	if s.skipped.from != s.Position { // else no changes were lost
 		var skipped []source.Gap
-		for _, c := range r.Covered {
+		for _, c := range s.Covered {
 			if c.Until == "" {
-				skipped = append(skipped, source.Gap{Table: c.Table, From: r.skipped.from, To: r.Position, Cause: r.skipped.cause})
+				skipped = append(skipped, source.Gap{Table: c.Table, From: s.skipped.from, To: s.Position, Cause: s.skipped.cause})
 			}
 		}
-		r.mergeEdits()
-		r.gaps = addGaps(r.gaps, skipped...)
+		s.mergeEdits()
+		s.gaps = addGaps(s.gaps, skipped...)
 	}
 
-	r.skipped = nil
+	s.skipped = nil
 }
 
 // HasSkippedChanges reports whether a range of the WAL or binlog was skipped, and is not yet
 // recorded as a gap (missed changes) for each table.
-func (r *PipelineState) HasSkippedChanges() bool { return r.skipped != nil }
+func (s *PipelineState) HasSkippedChanges() bool { return s.skipped != nil }
 
 func isTableDropped(c source.Coverage) bool {
 	_, dropped := c.DroppedAt()
@@ -147,16 +147,16 @@ func droppedShadowTables(covered []source.Coverage) (tables []string) {
 
 // gapsOfExistingTables returns all ranges of missed changes, including those whose end is
 // not known yet. It omits those of dropped tables, which no backfill can repair.
-func (r *PipelineState) gapsOfExistingTables() []source.Gap {
+func (s *PipelineState) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
-	for _, c := range r.Covered {
+	for _, c := range s.Covered {
 		if isTableDropped(c) {
 			dropped[c.Table] = true
 		}
 	}
 
-	gaps := r.currentGaps()
-	open := r.gapsWithUnknownEnd()
+	gaps := s.currentGaps()
+	open := s.gapsWithUnknownEnd()
 	if len(dropped) == 0 && len(open) == 0 {
 		return gaps
 	}
@@ -164,14 +164,14 @@ func (r *PipelineState) gapsOfExistingTables() []source.Gap {
 }
 
 // gapsWithUnknownEnd returns the ranges of missed changes whose end is not known yet.
-func (r *PipelineState) gapsWithUnknownEnd() []source.Gap {
+func (s *PipelineState) gapsWithUnknownEnd() []source.Gap {
 	var open []source.Gap
-	for _, c := range r.Covered {
+	for _, c := range s.Covered {
 		switch {
 		case c.Until != "":
 			open = append(open, source.Gap{Table: c.Table, From: c.Until, Cause: "the table is no longer captured"})
-		case r.skipped != nil:
-			open = append(open, source.Gap{Table: c.Table, From: r.skipped.from, Cause: r.skipped.cause})
+		case s.skipped != nil:
+			open = append(open, source.Gap{Table: c.Table, From: s.skipped.from, Cause: s.skipped.cause})
 		}
 	}
 	return open

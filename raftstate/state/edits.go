@@ -30,50 +30,50 @@ func (e *pendingEdits) size() int {
 }
 
 // newEdit counts an edit, which the caller adds to the result.
-func (r *PipelineState) newEdit() *pendingEdits {
-	if r.edits == nil {
-		r.edits = &pendingEdits{backfills: map[uint64]Backfill{}, closed: map[source.Gap]bool{}}
+func (s *PipelineState) newEdit() *pendingEdits {
+	if s.edits == nil {
+		s.edits = &pendingEdits{backfills: map[uint64]Backfill{}, closed: map[source.Gap]bool{}}
 	}
 
-	r.edits.count++
-	return r.edits
+	s.edits.count++
+	return s.edits
 }
 
-func (r *PipelineState) mergeEditsIfMany() {
-	if r.edits.size()*entriesPerEdit >= len(r.backfills)+len(r.gaps) {
-		r.mergeEdits()
+func (s *PipelineState) mergeEditsIfMany() {
+	if s.edits.size()*entriesPerEdit >= len(s.backfills)+len(s.gaps) {
+		s.mergeEdits()
 	}
 }
 
-// mergeEdits replaces the lists with their current versions. It affects no other copy of r.
-func (r *PipelineState) mergeEdits() {
-	r.backfills = r.currentBackfills()
-	r.gaps = r.currentGaps()
-	r.edits = nil
+// mergeEdits replaces the lists with their current versions. It affects no other copy of s.
+func (s *PipelineState) mergeEdits() {
+	s.backfills = s.currentBackfills()
+	s.gaps = s.currentGaps()
+	s.edits = nil
 }
 
-func (r *PipelineState) findBackfill(id uint64) (_ Backfill, exists bool) {
-	if r.edits != nil {
-		if edited, ok := r.edits.backfills[id]; ok {
+func (s *PipelineState) findBackfill(id uint64) (_ Backfill, exists bool) {
+	if s.edits != nil {
+		if edited, ok := s.edits.backfills[id]; ok {
 			return edited, edited.Data != ""
 		}
 	}
 
-	at, exists := slices.BinarySearchFunc(r.backfills, id, func(f Backfill, id uint64) int { return cmp.Compare(f.ID, id) })
+	at, exists := slices.BinarySearchFunc(s.backfills, id, func(f Backfill, id uint64) int { return cmp.Compare(f.ID, id) })
 	if !exists {
 		return Backfill{}, false
 	}
-	return r.backfills[at], true
+	return s.backfills[at], true
 }
 
-func (r *PipelineState) currentBackfills() []Backfill {
-	if r.edits == nil || len(r.edits.backfills) == 0 {
-		return r.backfills
+func (s *PipelineState) currentBackfills() []Backfill {
+	if s.edits == nil || len(s.edits.backfills) == 0 {
+		return s.backfills
 	}
 
-	current := make([]Backfill, 0, len(r.backfills))
-	for _, f := range r.backfills {
-		if edited, ok := r.edits.backfills[f.ID]; !ok {
+	current := make([]Backfill, 0, len(s.backfills))
+	for _, f := range s.backfills {
+		if edited, ok := s.edits.backfills[f.ID]; !ok {
 			current = append(current, f)
 		} else if edited.Data != "" {
 			current = append(current, edited)
@@ -82,11 +82,11 @@ func (r *PipelineState) currentBackfills() []Backfill {
 	return nilIfEmpty(current)
 }
 
-func (r *PipelineState) currentGaps() []source.Gap {
-	if r.edits == nil || len(r.edits.closed) == 0 {
-		return r.gaps
+func (s *PipelineState) currentGaps() []source.Gap {
+	if s.edits == nil || len(s.edits.closed) == 0 {
+		return s.gaps
 	}
-	return nilIfEmpty(slices.DeleteFunc(slices.Clone(r.gaps), func(g source.Gap) bool { return r.edits.closed[g] }))
+	return nilIfEmpty(slices.DeleteFunc(slices.Clone(s.gaps), func(g source.Gap) bool { return s.edits.closed[g] }))
 }
 
 // nilIfEmpty returns a list as a restored snapshot has it.

@@ -185,11 +185,11 @@ func (c Commit) applyTo(r *PipelineState) error {
 	return nil
 }
 
-func (c ReserveSequenceNumbers) applyTo(r *PipelineState) error {
-	if c.Ceiling > seqLimit {
-		return fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRejected)
+func (n ReserveSequenceNumbers) applyTo(r *PipelineState) error {
+	if n.Ceiling > seqLimit {
+		return fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", n.Ceiling, errRejected)
 	}
-	r.Ceiling = max(r.Ceiling, c.Ceiling)
+	r.Ceiling = max(r.Ceiling, n.Ceiling)
 	return nil
 }
 

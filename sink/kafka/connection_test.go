@@ -38,9 +38,9 @@ type gateConn struct {
 	dead atomic.Bool // drops all traffic silently
 }
 
-func (l *gateConn) Read(b []byte) (int, error) {
+func (c *gateConn) Read(b []byte) (int, error) {
 	for {
-		if n, err := l.Conn.Read(b); err != nil || !l.dead.Load() {
+		if n, err := c.Conn.Read(b); err != nil || !c.dead.Load() {
 			return n, err
 		}
 	}

@@ -159,20 +159,20 @@ func inspectGroups(ctx context.Context, admin *rdkafka.GroupAdmin, inspections [
 	}
 }
 
-func (one *inspection) fetchOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, topics map[string]bool) {
-	one.asked = true
-	all, err := admin.CommittedWithMetadata(ctx, one.Name)
+func (i *inspection) fetchOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, topics map[string]bool) {
+	i.asked = true
+	all, err := admin.CommittedWithMetadata(ctx, i.Name)
 	if err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
-		one.err = fmt.Errorf("fetching the offsets of group %s: %w", one.Name, err)
+		i.err = fmt.Errorf("fetching the offsets of group %s: %w", i.Name, err)
 		return
 	}
 
-	one.committed = map[string][]rdkafka.Position{}
+	i.committed = map[string][]rdkafka.Position{}
 	for _, at := range all {
 		if topics[at.Topic] {
-			one.committed[at.Topic] = append(one.committed[at.Topic], at)
+			i.committed[at.Topic] = append(i.committed[at.Topic], at)
 		} else {
-			one.readsOthers = true
+			i.readsOthers = true
 		}
 	}
 }

@@ -85,18 +85,18 @@ type logForwarder struct {
 
 // forward logs one line. librdkafka's errors become warnings, because those that need an operator
 // are returned by Publish or passed to Notify.
-func (j *logForwarder) forward(line ck.LogEvent) {
+func (f *logForwarder) forward(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {
-	case line.Tag == cacheTag, line.Tag == pidTag && j.shouldIgnoreProducerIDWarning(line.Timestamp):
-		j.log.Debug(message, args...)
+	case line.Tag == cacheTag, line.Tag == pidTag && f.shouldIgnoreProducerIDWarning(line.Timestamp):
+		f.log.Debug(message, args...)
 	case line.Level <= 4: // syslog's warning, error, ...
-		j.log.Warn(message, args...)
+		f.log.Warn(message, args...)
 	case line.Level <= 6:
-		j.log.Info(message, args...)
+		f.log.Info(message, args...)
 	default:
-		j.log.Debug(message, args...)
+		f.log.Debug(message, args...)
 	}
 }
 
@@ -109,10 +109,10 @@ func (j *logForwarder) forward(line ck.LogEvent) {
 // drops that connection once it knows the broker by ID, and warns "Broker handle destroyed without
 // termination: retrying". If the broker has just started too, librdkafka warns "Coordinator load in
 // progress".
-func (j *logForwarder) shouldIgnoreProducerIDWarning(at time.Time) bool {
-	if at.Sub(j.pidLatest) > pidGrace {
-		j.pidFirst = at
+func (f *logForwarder) shouldIgnoreProducerIDWarning(at time.Time) bool {
+	if at.Sub(f.pidLatest) > pidGrace {
+		f.pidFirst = at
 	}
-	j.pidLatest = at
-	return at.Sub(j.pidFirst) < pidGrace
+	f.pidLatest = at
+	return at.Sub(f.pidFirst) < pidGrace
 }

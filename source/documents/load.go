@@ -354,8 +354,8 @@ func (l *load[C]) parseKeys(k *pooledConn[C], statement Statement, from, to int)
 // The documents are loaded by a separate query, which may see a different snapshot. That is safe:
 // if a row is inserted or deleted in between, its change message causes the document to be loaded
 // again.
-func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int, guard []source.Commit) ([]Key, []int, error) {
-	statement, err := k.cachedStatement(ctx, q)
+func (c *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int, guard []source.Commit) ([]Key, []int, error) {
+	statement, err := c.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -385,13 +385,13 @@ func (l *load[C]) emitDocument(i int, fields []source.Field, rejected error) {
 
 // freshStatement prepares a query again. A cached statement notices a schema change only when it
 // runs.
-func (k *pooledConn[C]) freshStatement(ctx context.Context, q source.Query) (Statement, error) {
-	delete(k.statements, cacheKey(q))
-	return k.cachedStatement(ctx, q)
+func (c *pooledConn[C]) freshStatement(ctx context.Context, q source.Query) (Statement, error) {
+	delete(c.statements, cacheKey(q))
+	return c.cachedStatement(ctx, q)
 }
 
-func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
-	known, ok := k.statements[cacheKey(q)]
+func (c *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
+	known, ok := c.statements[cacheKey(q)]
 	fresh := ok && time.Since(known.preparedAt) < statementLifetime
 
 	if fresh && known.query == q {
@@ -403,7 +403,7 @@ func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 		}
 	}
 
-	delete(k.statements, cacheKey(q))
+	delete(c.statements, cacheKey(q))
 
 	statement := known.Statement
 	err := ErrOutdated
@@ -411,10 +411,10 @@ func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 		err = statement.Renew(ctx)
 	}
 	if errors.Is(err, ErrOutdated) {
-		statement, err = k.conn.Prepare(ctx, q)
+		statement, err = c.conn.Prepare(ctx, q)
 	}
 	if err == nil {
-		k.statements[cacheKey(q)] = prepared{statement, q, time.Now()}
+		c.statements[cacheKey(q)] = prepared{statement, q, time.Now()}
 	}
 	return statement, err
 }

@@ -139,7 +139,7 @@ func (l *Loader[C]) isClosed() bool {
 	return l.closed
 }
 
-func (k *pooledConn[C]) Close() error { return k.conn.Close() }
+func (c *pooledConn[C]) Close() error { return c.conn.Close() }
 
 // WithConn calls the function with a connection. If the function fails on a reused connection,
 // WithConn retries once on a new connection.

@@ -28,27 +28,27 @@ type fakeDatabase struct {
 	open   atomic.Int32
 }
 
-func (s *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
-func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return s, nil }
-func (s *fakeDatabase) Renew(context.Context) error                                 { return nil }
-func (s *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
-func (s *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
+func (d *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
+func (d *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return d, nil }
+func (d *fakeDatabase) Renew(context.Context) error                                 { return nil }
+func (d *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
+func (d *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
 
-func (s *fakeDatabase) Close() error {
-	s.open.Add(-1)
+func (d *fakeDatabase) Close() error {
+	d.open.Add(-1)
 	return nil
 }
 
-func (s *fakeDatabase) Columns() []source.ResultColumn { return nil }
-func (s *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting, error) {
+func (d *fakeDatabase) Columns() []source.ResultColumn { return nil }
+func (d *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting, error) {
 	return nil, nil
 }
-func (s *fakeDatabase) Set(context.Context, string, string) error          { return nil }
-func (s *fakeDatabase) IsCloneOf(string) bool                              { return false }
-func (s *fakeDatabase) QueryValue(context.Context, string) (string, error) { return "", nil }
+func (d *fakeDatabase) Set(context.Context, string, string) error          { return nil }
+func (d *fakeDatabase) IsCloneOf(string) bool                              { return false }
+func (d *fakeDatabase) QueryValue(context.Context, string) (string, error) { return "", nil }
 
-func (s *fakeDatabase) Run(ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field)) error {
-	if err := s.run(ctx, keys); err != nil {
+func (d *fakeDatabase) Run(ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field)) error {
+	if err := d.run(ctx, keys); err != nil {
 		return err
 	}
 	for n := range keys {
@@ -57,7 +57,7 @@ func (s *fakeDatabase) Run(ctx context.Context, keys []Key, _ []source.Commit, f
 	return nil
 }
 
-func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
+func (d *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 	t.Helper()
 	router, err := route.New("shop", nil, route.Encoding{})
 	if err != nil {
@@ -65,11 +65,11 @@ func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 	}
 	return New(Database[*fakeDatabase]{
 		Connect: func(context.Context, source.Position) (*fakeDatabase, error) {
-			s.open.Add(1)
-			return s, nil
+			d.open.Add(1)
+			return d, nil
 		},
 		Watch: func(commits []source.Commit) VisibilityCheck[*fakeDatabase] {
-			return func(context.Context, *fakeDatabase) (Visibility, error) { return s.answer(commits), nil }
+			return func(context.Context, *fakeDatabase) (Visibility, error) { return d.answer(commits), nil }
 		},
 		Explain: func(err error) error { return err }, Selector: router,
 	}, func() source.Position { return "" })

@@ -80,31 +80,31 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 type replicated[C Conn] struct{ *documents[C] }
 
 // ReaderOnReplica implements source.Replicated.
-func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
-	mark, err := Ask(ctx, d.Loader, func(ctx context.Context, primary C) (source.Position, error) {
-		return d.db.Replica.Mark(primary, ctx)
+func (r replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
+	mark, err := Ask(ctx, r.Loader, func(ctx context.Context, primary C) (source.Position, error) {
+		return r.db.Replica.Mark(primary, ctx)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
 	}
 
-	admit := func(ctx context.Context, replica C) error { return d.awaitReplicaCaughtUp(ctx, replica, mark) }
-	if err := d.awaitAdmittedReplica(ctx, timeout, admit); err != nil {
+	admit := func(ctx context.Context, replica C) error { return r.awaitReplicaCaughtUp(ctx, replica, mark) }
+	if err := r.awaitAdmittedReplica(ctx, timeout, admit); err != nil {
 		return nil, err
 	}
 	return &documents[C]{
-		Loader:        d.replica,
-		query:         d.query,
+		Loader:        r.replica,
+		query:         r.query,
 		maxBatch:      pace.NewSize(maxKeys),
-		cost:          d.cost,
-		plans:         d.plans,
+		cost:          r.cost,
+		plans:         r.plans,
 		checkCaughtUp: admit,
 	}, nil
 }
 
 // awaitAdmittedReplica tries connections to the replica until admit accepts one, or refuses one
 // after the timeout.
-func (d replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Duration, admit func(context.Context, C) error) error {
+func (r replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Duration, admit func(context.Context, C) error) error {
 	deadline := time.Now().Add(timeout)
 
 	limit := max(timeout, minReplicaTimeout)
@@ -114,7 +114,7 @@ func (d replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Du
 
 	var refusal error // reported instead of the timeout, because it is more specific
 	for {
-		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
+		err := r.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)
 			if isReplicaBehindOrDiverged(err) {
 				refusal = err
@@ -126,7 +126,7 @@ func (d replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Du
 		case isReplicaBehindOrDiverged(err) && time.Now().Before(deadline):
 		case err != nil && refusal != nil:
 			// A dial reports the deadline itself, possibly before limited ends.
-			return d.replica.db.Explain(refusal)
+			return r.replica.db.Explain(refusal)
 		default:
 			return err
 		}

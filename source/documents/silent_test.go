@@ -20,11 +20,11 @@ type droppingConn struct {
 	silent *atomic.Bool
 }
 
-func (m droppingConn) Write(p []byte) (int, error) {
-	if m.silent.Load() {
+func (c droppingConn) Write(p []byte) (int, error) {
+	if c.silent.Load() {
 		return len(p), nil
 	}
-	return m.to.Write(p)
+	return c.to.Write(p)
 }
 
 // startProxy starts a proxy to the server and returns its address. The proxy drops the server's

@@ -27,13 +27,13 @@ func cacheKey(q source.Query) source.Query {
 	return source.Query{Shape: q.Shape, Exact: q.Exact}
 }
 
-func (k *pooledConn[C]) hasTooManyShapes() bool {
-	if len(k.statements) < maxShapes {
+func (c *pooledConn[C]) hasTooManyShapes() bool {
+	if len(c.statements) < maxShapes {
 		return false
 	}
 
 	shapes := 0
-	for q := range k.statements {
+	for q := range c.statements {
 		if q.Shape != "" {
 			shapes++
 		}

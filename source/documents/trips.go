@@ -55,11 +55,11 @@ func (c *meteredConn) Read(p []byte) (int, error) {
 
 // startStopwatch returns a function that gives the time since this call, split into the round trips
 // of the connection and the rest.
-func (k *pooledConn[C]) startStopwatch() func() (work, network time.Duration) {
+func (c *pooledConn[C]) startStopwatch() func() (work, network time.Duration) {
 	began := time.Now()
-	before := k.network.Load()
+	before := c.network.Load()
 	return func() (work, network time.Duration) {
-		network = time.Duration(k.network.Load() - before)
+		network = time.Duration(c.network.Load() - before)
 		return max(0, time.Since(began)-network), network
 	}
 }

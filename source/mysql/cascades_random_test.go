@@ -186,27 +186,27 @@ func (db *database) write(ctx context.Context, w *cascadetest.Writer, transactio
 }
 
 // readUntilDone passes on the changes, until the position is past a change of the table done.
-func (p *streamReader) readUntilDone(t *testing.T, each func(*source.Change)) {
+func (r *streamReader) readUntilDone(t *testing.T, each func(*source.Change)) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
 	var b source.Batch
 	for done := ""; done == "" || b.Pos == "" || isAhead(t, done, b.Pos); {
-		if err := p.stream.Next(ctx, &b); err != nil {
+		if err := r.stream.Next(ctx, &b); err != nil {
 			t.Fatal(err)
 		}
 
 		for i := range b.Changes {
-			if c := &b.Changes[i]; c.Table.Name == p.prefix+"done" {
+			if c := &b.Changes[i]; c.Table.Name == r.prefix+"done" {
 				done = c.Place
 			} else {
 				each(c)
 			}
 		}
-		p.altered = append(p.altered, b.Altered...)
+		r.altered = append(r.altered, b.Altered...)
 	}
-	p.pos = b.Pos
+	r.pos = b.Pos
 }
 
 func (db *database) workloadRows(t *testing.T) map[string]bool {

@@ -144,36 +144,36 @@ func newCheckTarget(t *testing.T, server *devstack.MySQL) *checkTarget {
 	return p
 }
 
-func (p *checkTarget) table(name string) string { return p.database + "." + name }
+func (ct *checkTarget) table(name string) string { return ct.database + "." + name }
 
 // execAsRoot runs SQL as root.
-func (p *checkTarget) execAsRoot(t testing.TB, sql string) {
+func (ct *checkTarget) execAsRoot(t testing.TB, sql string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
 	defer cancel()
 
-	if err := p.server.Exec(ctx, p.database, sql); err != nil {
+	if err := ct.server.Exec(ctx, ct.database, sql); err != nil {
 		t.Fatalf("running %q: %v", sql, err)
 	}
 }
 
-func (p *checkTarget) check(t testing.TB) []kafkasync.Finding {
+func (ct *checkTarget) check(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	return mysql.Check(ctx, p.cfg, p.rules, p.options)
+	return mysql.Check(ctx, ct.cfg, ct.rules, ct.options)
 }
 
 // problems returns the findings that are not ok.
-func (p *checkTarget) problems(t testing.TB) []kafkasync.Finding {
+func (ct *checkTarget) problems(t testing.TB) []kafkasync.Finding {
 	t.Helper()
-	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+	return slices.DeleteFunc(ct.check(t), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
 // wantProblem returns the problem with that id whose text contains what.
-func (p *checkTarget) wantProblem(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
+func (ct *checkTarget) wantProblem(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
 	t.Helper()
-	return requireFinding(t, p.problems(t), severity, id, what)
+	return requireFinding(t, ct.problems(t), severity, id, what)
 }
 
 func requireFinding(
@@ -616,28 +616,28 @@ func TestCheck_IgnoresKeyCollationOfUnpublishedTable(t *testing.T) {
 }
 
 // wantProblemFixed causes a problem, expects its finding, and applies the fix.
-func (p *checkTarget) wantProblemFixed(t *testing.T, c problemCase) {
+func (ct *checkTarget) wantProblemFixed(t *testing.T, c problemCase) {
 	t.Helper()
 	if c.cause != "" {
-		p.execAsRoot(t, p.expand(c.cause))
+		ct.execAsRoot(t, ct.expand(c.cause))
 	}
 	if c.rules != nil {
-		c.rules(p)
+		c.rules(ct)
 	}
 
-	found := p.wantProblem(t, c.severity, c.id, c.what)
-	p.execAsRoot(t, sqlOfFix(found.Fix))
+	found := ct.wantProblem(t, c.severity, c.id, c.what)
+	ct.execAsRoot(t, sqlOfFix(found.Fix))
 
 	// The server also counts the XA transactions of other tests.
-	left := slices.DeleteFunc(p.problems(t), func(f kafkasync.Finding) bool { return f.ID == "M31" })
+	left := slices.DeleteFunc(ct.problems(t), func(f kafkasync.Finding) bool { return f.ID == "M31" })
 	if len(left) > 0 {
 		t.Fatalf("after %q: got %+v, want no problem", found.Fix, left)
 	}
 }
 
 // expand replaces %[1]s with the user, and %[2]s with the database.
-func (p *checkTarget) expand(sql string) string {
-	return strings.NewReplacer("%[1]s", p.user, "%[2]s", p.database).Replace(sql)
+func (ct *checkTarget) expand(sql string) string {
+	return strings.NewReplacer("%[1]s", ct.user, "%[2]s", ct.database).Replace(sql)
 }
 
 func TestCheck_SuggestedSQLCorrectsServerSetting(t *testing.T) {
@@ -1047,9 +1047,9 @@ func TestCheck_ReportsServerIDConflict(t *testing.T) {
 }
 
 // startBinlogReader starts a binlog reader with a server id and name. It runs until the test ends.
-func (p *checkTarget) startBinlogReader(t *testing.T, id uint32, name string) *replication.BinlogSyncer {
+func (ct *checkTarget) startBinlogReader(t *testing.T, id uint32, name string) *replication.BinlogSyncer {
 	t.Helper()
-	host, port, err := net.SplitHostPort(p.server.Addr())
+	host, port, err := net.SplitHostPort(ct.server.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -1059,8 +1059,8 @@ func (p *checkTarget) startBinlogReader(t *testing.T, id uint32, name string) *r
 	}
 
 	reader := replication.NewBinlogSyncer(replication.BinlogSyncerConfig{
-		ServerID: id, Flavor: p.server.Flavour(), Host: host,
-		Port: uint16(number), User: p.user, Password: "secret", Localhost: name,
+		ServerID: id, Flavor: ct.server.Flavour(), Host: host,
+		Port: uint16(number), User: ct.user, Password: "secret", Localhost: name,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 
@@ -1073,9 +1073,9 @@ func (p *checkTarget) startBinlogReader(t *testing.T, id uint32, name string) *r
 
 // wantNoProblem fails if there is a problem, except for XA transactions of other tests on the
 // server.
-func (p *checkTarget) wantNoProblem(t *testing.T) {
+func (ct *checkTarget) wantNoProblem(t *testing.T) {
 	t.Helper()
-	left := slices.DeleteFunc(p.problems(t), func(f kafkasync.Finding) bool { return f.ID == "M31" })
+	left := slices.DeleteFunc(ct.problems(t), func(f kafkasync.Finding) bool { return f.ID == "M31" })
 	if len(left) > 0 {
 		t.Errorf("got %+v, want no problem", left)
 	}

@@ -128,7 +128,7 @@ type delaySelector struct {
 	delayed string
 }
 
-func (o delaySelector) HasDelay(table string) bool { return table == o.delayed }
+func (s delaySelector) HasDelay(table string) bool { return table == s.delayed }
 
 func TestFailover_SkipsLostTransactions(t *testing.T) {
 	tier.Set(t, tier.MySQL)

@@ -101,7 +101,7 @@ func TestCapture_WaitsForCreateTableToFinishCommitting(t *testing.T) {
 }
 
 // readUntil keeps reading until done returns true, even if no changes arrive.
-func (p *streamReader) readUntil(t *testing.T, done func() bool) {
+func (r *streamReader) readUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var reads sync.WaitGroup
@@ -111,7 +111,7 @@ func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 	failed := make(chan error, 1)
 	reads.Go(func() {
 		for ctx.Err() == nil {
-			if err := p.stream.Next(ctx, new(source.Batch)); err != nil {
+			if err := r.stream.Next(ctx, new(source.Batch)); err != nil {
 				failed <- err
 				return
 			}

@@ -34,22 +34,22 @@ func (db *database) allTablesRouter(t *testing.T) *route.Router {
 }
 
 // wantOmitted checks the omitted tables. want has a substring of each reason.
-func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[string]string) {
+func (r *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[string]string) {
 	t.Helper()
 	got := s.CaptureProblems()
 	if len(got) != len(want) {
 		t.Errorf("got %q omitted, want %q", got, want)
 	}
 	for table, why := range want {
-		if !strings.Contains(fmt.Sprint(got[p.prefix+table]), why) {
-			t.Errorf("got %q for %s, want %q", got[p.prefix+table], table, why)
+		if !strings.Contains(fmt.Sprint(got[r.prefix+table]), why) {
+			t.Errorf("got %q for %s, want %q", got[r.prefix+table], table, why)
 		}
 	}
-	for _, c := range p.memory.CapturedTables() {
+	for _, c := range r.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); dropped {
 			continue
 		}
-		if _, out := want[strings.TrimPrefix(c.Table, p.prefix)]; out != (c.Until != "") {
+		if _, out := want[strings.TrimPrefix(c.Table, r.prefix)]; out != (c.Until != "") {
 			t.Errorf("got %+v registered, want an open gap only if the table is omitted", c)
 		}
 	}

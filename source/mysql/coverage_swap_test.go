@@ -136,10 +136,10 @@ func TestSwap_ResendsTableUnlessBinlogShowedOnlineSchemaChange(t *testing.T) {
 }
 
 // wantOnlyShadowsDropped checks that the status has no abandoned topic to warn of.
-func (p *streamReader) wantOnlyShadowsDropped(t *testing.T) {
+func (r *streamReader) wantOnlyShadowsDropped(t *testing.T) {
 	t.Helper()
 
-	for _, c := range p.memory.CapturedTables() {
+	for _, c := range r.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); dropped && !c.IsDroppedShadow() {
 			t.Errorf("got %s dropped, want only shadow tables", c.Table)
 		}

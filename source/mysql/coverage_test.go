@@ -15,39 +15,39 @@ import (
 )
 
 // covered returns the names of the registered tables, without the database.
-func (p *streamReader) covered() []string {
+func (r *streamReader) covered() []string {
 	var names []string
-	for _, c := range p.memory.CapturedTables() {
+	for _, c := range r.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); !dropped {
-			names = append(names, strings.TrimPrefix(c.Table, p.prefix))
+			names = append(names, strings.TrimPrefix(c.Table, r.prefix))
 		}
 	}
 	slices.Sort(names)
 	return names
 }
 
-func (p *streamReader) wantCovered(t *testing.T, want ...string) {
+func (r *streamReader) wantCovered(t *testing.T, want ...string) {
 	t.Helper()
-	if got := p.covered(); !slices.Equal(got, want) {
+	if got := r.covered(); !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
 }
 
 // wantGaps checks the tables of the gaps in any order, because gaps queued within a second are
 // stored together.
-func (p *streamReader) wantGaps(t *testing.T, want ...string) {
+func (r *streamReader) wantGaps(t *testing.T, want ...string) {
 	t.Helper()
 	var got []string
-	for _, g := range p.memory.Gaps() {
+	for _, g := range r.memory.Gaps() {
 		if g.From != "" || g.To == "" || g.Cause == "" {
 			t.Errorf("got the gap %+v, want only an end position, and a cause", g)
 		}
-		got = append(got, strings.TrimPrefix(g.Table, p.prefix))
+		got = append(got, strings.TrimPrefix(g.Table, r.prefix))
 	}
 
 	slices.Sort(got)
 	if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
-		t.Errorf("got the gaps %q, want %q: %+v", got, want, p.memory.Gaps())
+		t.Errorf("got the gaps %q, want %q: %+v", got, want, r.memory.Gaps())
 	}
 }
 

@@ -17,7 +17,7 @@ type schemaSelector struct {
 	prefix string
 }
 
-func (w schemaSelector) Captures(table string) bool { return strings.HasPrefix(table, w.prefix) }
+func (s schemaSelector) Captures(table string) bool { return strings.HasPrefix(table, s.prefix) }
 
 // The session has binlog_format=STATEMENT, and changes no captured table.
 func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {

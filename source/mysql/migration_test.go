@@ -106,12 +106,12 @@ func (db *database) catchUp(t *testing.T, p *streamReader) {
 }
 
 // wantResent checks which tables have gaps, however many.
-func (p *streamReader) wantResent(t *testing.T, want ...string) {
+func (r *streamReader) wantResent(t *testing.T, want ...string) {
 	t.Helper()
 
 	causes := map[string]string{}
-	for _, g := range p.memory.Gaps() {
-		causes[strings.TrimPrefix(g.Table, p.prefix)] = g.Cause
+	for _, g := range r.memory.Gaps() {
+		causes[strings.TrimPrefix(g.Table, r.prefix)] = g.Cause
 	}
 
 	if got := slices.Sorted(maps.Keys(causes)); !slices.Equal(got, slices.Sorted(slices.Values(want))) {

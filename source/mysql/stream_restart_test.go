@@ -492,19 +492,19 @@ func newProxy(t *testing.T, to ...string) *proxy {
 	return w
 }
 
-func (w *proxy) addr() string { return w.listener.Addr().String() }
+func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-func (w *proxy) cut() { close(w.dead) }
+func (p *proxy) cut() { close(p.dead) }
 
 // pass copies data until the proxy is cut, and drops it from then on.
-func (w *proxy) pass(number int, from, to net.Conn) {
+func (p *proxy) pass(number int, from, to net.Conn) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
-		if number == int(w.slow.Load()) {
+		if number == int(p.slow.Load()) {
 			select {
-			case <-w.since:
-				<-w.until
+			case <-p.since:
+				<-p.until
 			default:
 			}
 		}
@@ -514,12 +514,12 @@ func (w *proxy) pass(number int, from, to net.Conn) {
 		}
 
 		const dump, dumpGTID = 0x12, 0x1e // commands, which follow the sequence number 0
-		if w.dropDumpRequest.Load() && number == 0 && n > 4 && buf[3] == 0 && (buf[4] == dump || buf[4] == dumpGTID) {
+		if p.dropDumpRequest.Load() && number == 0 && n > 4 && buf[3] == 0 && (buf[4] == dump || buf[4] == dumpGTID) {
 			continue
 		}
 
 		select {
-		case <-w.dead:
+		case <-p.dead:
 		default:
 			_, _ = to.Write(buf[:n])
 		}

@@ -108,30 +108,30 @@ func (db *database) openStream(
 	return p
 }
 
-func (p *streamReader) close(t *testing.T) {
+func (r *streamReader) close(t *testing.T) {
 	t.Helper()
-	if err := p.stream.Close(); err != nil {
+	if err := r.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // next reads one batch, and reports whether its position is past its changes.
-func (p *streamReader) next(t *testing.T) (moved bool, err error) {
+func (r *streamReader) next(t *testing.T) (moved bool, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 
 	var b source.Batch
-	if err := p.stream.Next(ctx, &b); err != nil {
+	if err := r.stream.Next(ctx, &b); err != nil {
 		return false, err
 	}
 
 	for i := range b.Changes {
-		p.lines = append(p.lines, strings.TrimPrefix(formatChange(&b.Changes[i]), p.prefix))
-		p.txPositions = append(p.txPositions, b.Changes[i].Place)
+		r.lines = append(r.lines, strings.TrimPrefix(formatChange(&b.Changes[i]), r.prefix))
+		r.txPositions = append(r.txPositions, b.Changes[i].Place)
 	}
 	if b.Pos != "" {
-		p.pos = b.Pos
+		r.pos = b.Pos
 	}
 
 	return b.Pos != "" && (len(b.Changes) == 0 || !isAhead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)), nil
@@ -171,41 +171,41 @@ func isBefore(a, b string) bool {
 }
 
 // readLines reads until there are n lines and a position past them.
-func (p *streamReader) readLines(t *testing.T, n int) []string {
+func (r *streamReader) readLines(t *testing.T, n int) []string {
 	t.Helper()
-	for committed := false; len(p.lines) < n || !committed; {
-		moved, err := p.next(t)
+	for committed := false; len(r.lines) < n || !committed; {
+		moved, err := r.next(t)
 		if err != nil {
-			t.Fatalf("Next after %q: %v", p.lines, err)
+			t.Fatalf("Next after %q: %v", r.lines, err)
 		}
 		committed = moved
 	}
-	return p.lines
+	return r.lines
 }
 
 // wantLines reads and compares the next lines, and then discards them.
-func (p *streamReader) wantLines(t *testing.T, want ...string) {
+func (r *streamReader) wantLines(t *testing.T, want ...string) {
 	t.Helper()
-	if got := p.readLines(t, len(want)); !slices.Equal(got, want) {
+	if got := r.readLines(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
-	p.lines, p.txPositions = nil, nil
+	r.lines, r.txPositions = nil, nil
 }
 
 // wantMoreLines compares the lines that follow those that were read, and keeps them all.
-func (p *streamReader) wantMoreLines(t *testing.T, want ...string) {
+func (r *streamReader) wantMoreLines(t *testing.T, want ...string) {
 	t.Helper()
-	seen := len(p.lines)
-	if got := p.readLines(t, seen+len(want))[seen:]; !slices.Equal(got, want) {
+	seen := len(r.lines)
+	if got := r.readLines(t, seen+len(want))[seen:]; !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
 }
 
 // readUntilError reads until the stream ends, and returns the error.
-func (p *streamReader) readUntilError(t *testing.T) error {
+func (r *streamReader) readUntilError(t *testing.T) error {
 	t.Helper()
 	for {
-		if _, err := p.next(t); err != nil {
+		if _, err := r.next(t); err != nil {
 			return err
 		}
 	}

@@ -16,16 +16,16 @@ import (
 )
 
 // findingsWithFix returns the findings with this id that have a fix: problems and hints.
-func (p *checkFixture) findingsWithFix(t *testing.T, id string) []kafkasync.Finding {
+func (c *checkFixture) findingsWithFix(t *testing.T, id string) []kafkasync.Finding {
 	t.Helper()
-	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.ID != id || f.Fix == "" })
+	return slices.DeleteFunc(c.check(t), func(f kafkasync.Finding) bool { return f.ID != id || f.Fix == "" })
 }
 
 // backfill reads a table in pages of one row, and returns the number of rows that meet the
 // condition.
-func (p *checkFixture) backfill(t *testing.T, table, where string) (int, error) {
+func (c *checkFixture) backfill(t *testing.T, table, where string) (int, error) {
 	t.Helper()
-	s, err := postgres.New(p.cfg, postgres.Options{Selector: p.rules, Logger: slog.New(slog.DiscardHandler)})
+	s, err := postgres.New(c.cfg, postgres.Options{Selector: c.rules, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,9 +22,9 @@ import (
 
 // setCheckpoints sets the checkpoints that a running node returns, one for each call. It repeats
 // the last one.
-func (p *checkFixture) setCheckpoints(positions ...string) {
-	p.options.Pipeline = "shop"
-	p.options.Checkpoint = func(context.Context) (source.Position, error) {
+func (c *checkFixture) setCheckpoints(positions ...string) {
+	c.options.Pipeline = "shop"
+	c.options.Checkpoint = func(context.Context) (source.Position, error) {
 		at := positions[0]
 		if len(positions) > 1 {
 			positions = positions[1:]
@@ -34,15 +34,15 @@ func (p *checkFixture) setCheckpoints(positions ...string) {
 }
 
 // slotPosition returns the slot's confirmed position, with timeline added to the server's timeline.
-func (p *checkFixture) slotPosition(t *testing.T, timeline int) string {
+func (c *checkFixture) slotPosition(t *testing.T, timeline int) string {
 	t.Helper()
-	return query(t, p.adminURL, fmt.Sprintf(`SELECT system_identifier || ':' || timeline_id + %d || ':' || confirmed_flush_lsn
-		FROM pg_control_system(), pg_control_checkpoint(), pg_replication_slots WHERE slot_name = '%s'`, timeline, p.cfg.Slot))
+	return query(t, c.adminURL, fmt.Sprintf(`SELECT system_identifier || ':' || timeline_id + %d || ':' || confirmed_flush_lsn
+		FROM pg_control_system(), pg_control_checkpoint(), pg_replication_slots WHERE slot_name = '%s'`, timeline, c.cfg.Slot))
 }
 
-func (p *checkFixture) passedCheckText(t *testing.T, id string) string {
+func (c *checkFixture) passedCheckText(t *testing.T, id string) string {
 	t.Helper()
-	for _, f := range p.check(t) {
+	for _, f := range c.check(t) {
 		if f.ID == id && f.Severity == kafkasync.SeverityOK {
 			return f.What
 		}

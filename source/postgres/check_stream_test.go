@@ -17,10 +17,10 @@ import (
 )
 
 // createSlot creates the publication and the slot, as the first start does.
-func (p *checkFixture) createSlot(t *testing.T) {
+func (c *checkFixture) createSlot(t *testing.T) {
 	t.Helper()
-	p.runSQL(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
-		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
+	c.runSQL(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
+		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, c.cfg.Slot))
 }
 
 // walsenderSetting returns the value of a setting in a walsender's session.
@@ -122,9 +122,9 @@ func TestCheck_WarnsIfPipelineDoesNotConfirmHeartbeat(t *testing.T) {
 }
 
 // startSlotReader reads the slot like a node, and confirms either everything or nothing.
-func (p *checkFixture) startSlotReader(t *testing.T, confirms bool) (stop func()) {
+func (c *checkFixture) startSlotReader(t *testing.T, confirms bool) (stop func()) {
 	t.Helper()
-	cfg, err := pgconn.ParseConfig(p.cfg.URL)
+	cfg, err := pgconn.ParseConfig(c.cfg.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func (p *checkFixture) startSlotReader(t *testing.T, confirms bool) (stop func()
 		t.Fatal(err)
 	}
 
-	err = pglogrepl.StartReplication(t.Context(), conn, p.cfg.Slot, 0, pglogrepl.StartReplicationOptions{
+	err = pglogrepl.StartReplication(t.Context(), conn, c.cfg.Slot, 0, pglogrepl.StartReplicationOptions{
 		PluginArgs: []string{"proto_version '1'", "publication_names 'shop'", "messages 'true'"},
 	})
 	if err != nil {
@@ -152,7 +152,7 @@ func (p *checkFixture) startSlotReader(t *testing.T, confirms bool) (stop func()
 			t.Errorf("reading the slot: %v", err)
 		}
 		_ = conn.Close(context.WithoutCancel(t.Context()))
-		p.awaitSlotReleased(t)
+		c.awaitSlotReleased(t)
 	}
 }
 

@@ -124,16 +124,16 @@ func newCheckFixture(t *testing.T, adminURL string) *checkFixture {
 }
 
 // runSQL runs SQL as a superuser, with psql, like an operator.
-func (p *checkFixture) runSQL(t testing.TB, sql string) {
+func (c *checkFixture) runSQL(t testing.TB, sql string) {
 	t.Helper()
-	if out, err := p.trySQL(t, sql); err != nil {
+	if out, err := c.trySQL(t, sql); err != nil {
 		t.Fatalf("running %q: %v\n%s", sql, err, out)
 	}
 }
 
-func (p *checkFixture) trySQL(t testing.TB, sql string) (string, error) {
+func (c *checkFixture) trySQL(t testing.TB, sql string) (string, error) {
 	// Cleanup functions call this after the test's context has ended.
-	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), p.psql, "-X", "-q", "-v", "ON_ERROR_STOP=1", p.adminURL)
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), c.psql, "-X", "-q", "-v", "ON_ERROR_STOP=1", c.adminURL)
 	cmd.Stdin = strings.NewReader(sql)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -141,11 +141,11 @@ func (p *checkFixture) trySQL(t testing.TB, sql string) (string, error) {
 
 // awaitSlotReleased waits until no walsender holds the slot. Check itself waits only five seconds
 // after reading its heartbeat.
-func (p *checkFixture) awaitSlotReleased(t *testing.T) {
+func (c *checkFixture) awaitSlotReleased(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
-		out, err := p.trySQL(t,
-			fmt.Sprintf("SELECT 'still held' FROM pg_replication_slots WHERE slot_name = '%s' AND active;", p.cfg.Slot))
+		out, err := c.trySQL(t,
+			fmt.Sprintf("SELECT 'still held' FROM pg_replication_slots WHERE slot_name = '%s' AND active;", c.cfg.Slot))
 		if err != nil {
 			t.Fatalf("querying the slot: %v\n%s", err, out)
 		}
@@ -153,23 +153,23 @@ func (p *checkFixture) awaitSlotReleased(t *testing.T) {
 	})
 }
 
-func (p *checkFixture) check(t testing.TB) []kafkasync.Finding {
+func (c *checkFixture) check(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	return postgres.Check(ctx, p.cfg, p.rules, p.options)
+	return postgres.Check(ctx, c.cfg, c.rules, c.options)
 }
 
 // problems returns the errors and warnings.
-func (p *checkFixture) problems(t testing.TB) []kafkasync.Finding {
+func (c *checkFixture) problems(t testing.TB) []kafkasync.Finding {
 	t.Helper()
-	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+	return slices.DeleteFunc(c.check(t), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
 // requireProblem returns the problem with this severity and id whose text contains what.
-func (p *checkFixture) requireProblem(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
+func (c *checkFixture) requireProblem(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
 	t.Helper()
-	all := p.problems(t)
+	all := c.problems(t)
 	for _, f := range all {
 		if f.ID == id && f.Severity == severity && strings.Contains(f.What, what) {
 			if f.Fix == "" || f.Why == "" {
@@ -183,9 +183,9 @@ func (p *checkFixture) requireProblem(t testing.TB, severity kafkasync.Severity,
 }
 
 // requireNoProblems fails the test if there are problems left.
-func (p *checkFixture) requireNoProblems(t testing.TB) {
+func (c *checkFixture) requireNoProblems(t testing.TB) {
 	t.Helper()
-	if left := p.problems(t); len(left) > 0 {
+	if left := c.problems(t); len(left) > 0 {
 		t.Fatalf("after the fix: got %+v, want no problem", left)
 	}
 }

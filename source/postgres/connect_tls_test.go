@@ -30,19 +30,19 @@ type connectCase struct {
 
 // connectAndRead runs PrepareFirstStart, opens a stream and reads a change, which uses all kinds of
 // connections.
-func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
+func (c connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 	t.Helper()
-	s, err := postgres.New(e.config(p), postgres.Options{
+	s, err := postgres.New(c.config(p), postgres.Options{
 		Application: "kafkasync test", Selector: p.rules, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err
 	}
-	return e.readFrom(t, p, s)
+	return c.readFrom(t, p, s)
 }
 
 // readFrom is connectAndRead for an existing source.
-func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
+func (c connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
 	t.Helper()
 	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if err != nil {
@@ -67,11 +67,11 @@ func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source)
 	return nil
 }
 
-func (e connectCase) config(p *checkFixture) postgres.Config {
+func (c connectCase) config(p *checkFixture) postgres.Config {
 	cfg := p.cfg
-	host, query, _ := strings.Cut(e.url, "?")
+	host, query, _ := strings.Cut(c.url, "?")
 	cfg.URL = fmt.Sprintf("postgres://%s@%s/%s?%s", p.role, host, p.database, query)
-	cfg.Password = e.password
+	cfg.Password = c.password
 	return cfg
 }
 

@@ -200,9 +200,9 @@ func TestPublication_DDLIsNotAttemptedWithoutPrivileges(t *testing.T) {
 // rulesSelector is a selector that implements findings.Rules. A rule skips public.skipped.
 type rulesSelector struct{ columns }
 
-func (d rulesSelector) MissingNamedTables([]string) []string { return nil }
-func (d rulesSelector) AnyRuleMatches(table string) bool {
-	return d.Captures(table) || table == "public.skipped"
+func (s rulesSelector) MissingNamedTables([]string) []string { return nil }
+func (s rulesSelector) AnyRuleMatches(table string) bool {
+	return s.Captures(table) || table == "public.skipped"
 }
 
 func TestOpen_FailsIfCapturedTableWasRemovedFromConfigFile(t *testing.T) {

@@ -98,19 +98,19 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 }
 
 // send sends all messages in a single write.
-func (s *fakeWalsender) send(bodies ...[]byte) {
+func (w *fakeWalsender) send(bodies ...[]byte) {
 	var all []byte
 	for _, body := range bodies {
 		all = append(all, pgoutputtest.Message('d', uint32(len(body)+4), body)...)
 	}
-	s.out <- all
+	w.out <- all
 }
 
 // expectBatch reads one batch and checks its number of changes and its position.
-func (s *fakeWalsender) expectBatch(t *testing.T, changes int, pos source.Position) {
+func (w *fakeWalsender) expectBatch(t *testing.T, changes int, pos source.Position) {
 	t.Helper()
 	var b source.Batch
-	if err := s.stream.Next(t.Context(), &b); err != nil {
+	if err := w.stream.Next(t.Context(), &b); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.Changes) != changes || b.Pos != pos {

@@ -26,16 +26,16 @@ type logBuffer struct {
 	text bytes.Buffer
 }
 
-func (j *logBuffer) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.Write(p)
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
 }
 
-func (j *logBuffer) String() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.String()
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
 }
 
 // sourceWithLog returns a source and a buffer of the warnings and errors that it logs.
@@ -209,9 +209,9 @@ func newStallingProxy(t *testing.T, server string) *stallingProxy {
 	return n
 }
 
-func (n *stallingProxy) forward(ctx context.Context, number int, client net.Conn, server string) {
+func (p *stallingProxy) forward(ctx context.Context, number int, client net.Conn, server string) {
 	defer client.Close()
-	n.awaitUnstalled(number)
+	p.awaitUnstalled(number)
 
 	backend, err := new(net.Dialer).DialContext(ctx, "tcp", server)
 	if err != nil {
@@ -219,16 +219,16 @@ func (n *stallingProxy) forward(ctx context.Context, number int, client net.Conn
 	}
 	go func() {
 		defer backend.Close()
-		n.pump(number, backend, client)
+		p.pump(number, backend, client)
 	}()
-	n.pump(number, client, backend)
+	p.pump(number, client, backend)
 }
 
-func (n *stallingProxy) pump(number int, to, from net.Conn) {
+func (p *stallingProxy) pump(number int, to, from net.Conn) {
 	some := make([]byte, 8192)
 	for {
 		read, err := from.Read(some)
-		n.awaitUnstalled(number)
+		p.awaitUnstalled(number)
 		if _, failed := to.Write(some[:read]); err != nil || failed != nil {
 			return
 		}
@@ -236,26 +236,26 @@ func (n *stallingProxy) pump(number int, to, from net.Conn) {
 }
 
 // awaitUnstalled waits until the connection with that number is not stalled.
-func (n *stallingProxy) awaitUnstalled(number int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for number <= n.lost {
-		n.changed.Wait()
+func (p *stallingProxy) awaitUnstalled(number int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for number <= p.lost {
+		p.changed.Wait()
 	}
 }
 
 // stallUpTo stalls the connections up to that number, and resumes all others.
-func (n *stallingProxy) stallUpTo(first int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.lost = first
-	n.changed.Broadcast()
+func (p *stallingProxy) stallUpTo(first int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lost = first
+	p.changed.Broadcast()
 }
 
-func (n *stallingProxy) connections() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.count
+func (p *stallingProxy) connections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.count
 }
 
 // streamThroughProxy starts streaming a table through a stallingProxy.

@@ -98,33 +98,33 @@ func (db *database) awaitSlotReleased(t *testing.T) {
 }
 
 // readLines reads until there are n lines and a position after the last of them.
-func (p *streamRecorder) readLines(t *testing.T, n int) []string {
+func (r *streamRecorder) readLines(t *testing.T, n int) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 
 	var b source.Batch
-	for committed := false; len(p.lines) < n || !committed; {
-		if err := p.stream.Next(ctx, &b); err != nil {
-			t.Fatalf("Next after %q: %v", p.lines, err)
+	for committed := false; len(r.lines) < n || !committed; {
+		if err := r.stream.Next(ctx, &b); err != nil {
+			t.Fatalf("Next after %q: %v", r.lines, err)
 		}
 		for i := range b.Changes {
-			p.lines = append(p.lines, formatChange(&b.Changes[i]))
+			r.lines = append(r.lines, formatChange(&b.Changes[i]))
 		}
 
 		committed = b.Pos != "" && (len(b.Changes) == 0 || !isAhead(t, b.Changes[len(b.Changes)-1].Place, b.Pos))
 		if b.Pos != "" {
-			p.pos = b.Pos
+			r.pos = b.Pos
 		}
 	}
-	return p.lines
+	return r.lines
 }
 
 // readUntilError discards the changes until the stream ends, and returns the error.
-func (p *streamRecorder) readUntilError(t *testing.T) error {
+func (r *streamRecorder) readUntilError(t *testing.T) error {
 	var b source.Batch
 	for {
-		if err := p.stream.Next(t.Context(), &b); err != nil {
+		if err := r.stream.Next(t.Context(), &b); err != nil {
 			return err
 		}
 	}
@@ -142,9 +142,9 @@ func isAhead(t *testing.T, place string, pos source.Position) bool {
 }
 
 // wantLines reads until there are as many lines as in want, and compares all lines so far.
-func (p *streamRecorder) wantLines(t *testing.T, want ...string) {
+func (r *streamRecorder) wantLines(t *testing.T, want ...string) {
 	t.Helper()
-	if got := p.readLines(t, len(want)); !slices.Equal(got, want) {
+	if got := r.readLines(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
 }

@@ -131,13 +131,13 @@ func (db *database) newSlotReader(t *testing.T, name, setting string) *slotReade
 	return f
 }
 
-func (f *slotReader) read(ctx context.Context) error {
+func (r *slotReader) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
-	for at := f.head; ; f.restarted++ {
-		f.memory = f.memory.AfterPipelineRestart()
-		stream, err := f.source.Open(ctx, at, f.memory)
+	for at := r.head; ; r.restarted++ {
+		r.memory = r.memory.AfterPipelineRestart()
+		stream, err := r.source.Open(ctx, at, r.memory)
 		if kafkasync.ClassOf(err) == kafkasync.Wait && ctx.Err() == nil {
 			// The server has not released the slot yet.
 			continue
@@ -146,7 +146,7 @@ func (f *slotReader) read(ctx context.Context) error {
 			return err
 		}
 
-		ended, err := f.run(ctx, stream, &at)
+		ended, err := r.run(ctx, stream, &at)
 		if err := errors.Join(err, stream.Close()); ended || err != nil {
 			return err
 		}
@@ -155,17 +155,17 @@ func (f *slotReader) read(ctx context.Context) error {
 
 // run reads until the last row, or for a random number of batches. Then it forgets the changes
 // after the last position, since they come again.
-func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.Position) (ended bool, err error) {
+func (r *slotReader) run(ctx context.Context, stream source.Stream, at *source.Position) (ended bool, err error) {
 	batches := -1
-	if f.restarts != nil && f.restarted < 10 {
-		batches = f.restarts.IntN(4)
+	if r.restarts != nil && r.restarted < 10 {
+		batches = r.restarts.IntN(4)
 	}
 
 	var b source.Batch
 	for ; batches != 0; batches-- {
 		err := stream.Next(ctx, &b)
 		if err != nil && strings.Contains(err.Error(), "an in-progress transaction") {
-			f.refused++
+			r.refused++
 			break
 		}
 		if err != nil && strings.Contains(err.Error(), "to turn the pgoutput streaming option back on") {
@@ -181,8 +181,8 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 			if err != nil {
 				return false, err
 			}
-			f.seen = append(f.seen, seenChange{commit, c.Committed, formatChange(c)})
-			ended = ended || f.seen[len(f.seen)-1].line == "public.shared c id=-1"
+			r.seen = append(r.seen, seenChange{commit, c.Committed, formatChange(c)})
+			ended = ended || r.seen[len(r.seen)-1].line == "public.shared c id=-1"
 		}
 		if b.Pos != "" {
 			*at = b.Pos
@@ -194,7 +194,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 
 	text := string(*at)
 	from, err := pglogrepl.ParseLSN(text[strings.LastIndexByte(text, ':')+1:])
-	f.seen = slices.DeleteFunc(f.seen, func(c seenChange) bool { return c.commit >= from })
+	r.seen = slices.DeleteFunc(r.seen, func(c seenChange) bool { return c.commit >= from })
 	return false, err
 }
 

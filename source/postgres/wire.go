@@ -33,38 +33,38 @@ type messageReader struct {
 	left     int // bytes left of the message that Read is returning
 }
 
-// newFrontend is the BuildFrontend hook that makes pgx read the connection through w. It resets w,
+// newFrontend is the BuildFrontend hook that makes pgx read the connection through mr. It resets mr,
 // because pgx calls it again for each address that it tries.
-func (w *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
-	*w = messageReader{r: r, buf: make([]byte, readBufferSize)}
-	return pgproto3.NewFrontend(w, to)
+func (mr *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
+	*mr = messageReader{r: r, buf: make([]byte, readBufferSize)}
+	return pgproto3.NewFrontend(mr, to)
 }
 
 // Read returns at most the rest of one message.
-func (w *messageReader) Read(p []byte) (int, error) {
-	for w.left == 0 {
-		if w.to-w.from >= headerSize {
-			size, err := w.messageSize()
+func (mr *messageReader) Read(p []byte) (int, error) {
+	for mr.left == 0 {
+		if mr.to-mr.from >= headerSize {
+			size, err := mr.messageSize()
 			if err != nil {
 				return 0, err
 			}
-			w.left = size
+			mr.left = size
 			break
 		}
-		if err := w.fillBuffer(); err != nil {
+		if err := mr.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
 
-	if w.from == w.to {
-		if err := w.fillBuffer(); err != nil {
+	if mr.from == mr.to {
+		if err := mr.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
 
-	n := copy(p, w.buf[w.from:min(w.to, w.from+w.left)])
-	w.from += n
-	w.left -= n
+	n := copy(p, mr.buf[mr.from:min(mr.to, mr.from+mr.left)])
+	mr.from += n
+	mr.left -= n
 	return n, nil
 }
 
@@ -75,24 +75,24 @@ type wireMessage struct {
 }
 
 // nextMessage returns the next message if all of it has arrived.
-func (w *messageReader) nextMessage() (m wireMessage, ok bool, err error) {
-	if w.to-w.from < headerSize {
+func (mr *messageReader) nextMessage() (m wireMessage, ok bool, err error) {
+	if mr.to-mr.from < headerSize {
 		return m, false, nil
 	}
 
-	size, err := w.messageSize()
-	if err != nil || w.to-w.from < size {
+	size, err := mr.messageSize()
+	if err != nil || mr.to-mr.from < size {
 		return m, false, err
 	}
 
-	message := w.buf[w.from : w.from+size]
-	w.from += size
+	message := mr.buf[mr.from : mr.from+size]
+	mr.from += size
 	return wireMessage{message[0], message[headerSize:]}, true, nil
 }
 
-// messageSize returns the size of the message that starts at w.from, including its type byte.
-func (w *messageReader) messageSize() (int, error) {
-	size := int(binary.BigEndian.Uint32(w.buf[w.from+1:])) + 1
+// messageSize returns the size of the message that starts at mr.from, including its type byte.
+func (mr *messageReader) messageSize() (int, error) {
+	size := int(binary.BigEndian.Uint32(mr.buf[mr.from+1:])) + 1
 	if size < headerSize || size > maxFrame {
 		return 0, fmt.Errorf("reading from the server: a message of %d bytes is invalid", size)
 	}
@@ -100,31 +100,31 @@ func (w *messageReader) messageSize() (int, error) {
 }
 
 // pendingMessageSize returns the size of the next message if its beginning has arrived, else 0.
-func (w *messageReader) pendingMessageSize() (int, error) {
-	if w.to-w.from < headerSize || w.left > 0 {
+func (mr *messageReader) pendingMessageSize() (int, error) {
+	if mr.to-mr.from < headerSize || mr.left > 0 {
 		return 0, nil
 	}
-	return w.messageSize()
+	return mr.messageSize()
 }
 
 // fillBuffer reads once from the connection, after making room for the rest of the next message.
-func (w *messageReader) fillBuffer() error {
-	need, err := w.pendingMessageSize()
+func (mr *messageReader) fillBuffer() error {
+	need, err := mr.pendingMessageSize()
 	if err != nil {
 		return err
 	}
 
 	switch {
-	case need > len(w.buf): // one row larger than the buffer
-		w.moveUnreadTo(make([]byte, need))
-	case len(w.buf) > readBufferSize && need <= readBufferSize && w.to-w.from <= readBufferSize:
-		w.moveUnreadTo(make([]byte, readBufferSize))
-	case w.from > 0:
-		w.moveUnreadTo(w.buf)
+	case need > len(mr.buf): // one row larger than the buffer
+		mr.moveUnreadTo(make([]byte, need))
+	case len(mr.buf) > readBufferSize && need <= readBufferSize && mr.to-mr.from <= readBufferSize:
+		mr.moveUnreadTo(make([]byte, readBufferSize))
+	case mr.from > 0:
+		mr.moveUnreadTo(mr.buf)
 	}
 
-	n, err := w.r.Read(w.buf[w.to:])
-	w.to += n
+	n, err := mr.r.Read(mr.buf[mr.to:])
+	mr.to += n
 	if n > 0 {
 		return nil // any error recurs on the next read
 	}
@@ -132,10 +132,10 @@ func (w *messageReader) fillBuffer() error {
 }
 
 // moveUnreadTo makes buf the buffer, with the unread bytes at its beginning.
-func (w *messageReader) moveUnreadTo(buf []byte) {
-	w.to = copy(buf, w.buf[w.from:w.to])
-	w.from = 0
-	w.buf = buf
+func (mr *messageReader) moveUnreadTo(buf []byte) {
+	mr.to = copy(buf, mr.buf[mr.from:mr.to])
+	mr.from = 0
+	mr.buf = buf
 }
 
 // checkNoticeForSkippedChanges decodes a notice of the server, and returns an error if it means

@@ -45,146 +45,146 @@ func NewStateAfterCrashInSetup() *FakeState {
 
 // AfterPipelineRestart simulates a restart of the pipeline: the result has the same shared state
 // and the next epoch.
-func (n *FakeState) AfterPipelineRestart() *FakeState {
-	return &FakeState{epoch: n.epoch + 1, setupStartedEarlier: n.WasServerSetupEverStarted(), state: n.state}
+func (s *FakeState) AfterPipelineRestart() *FakeState {
+	return &FakeState{epoch: s.epoch + 1, setupStartedEarlier: s.WasServerSetupEverStarted(), state: s.state}
 }
 
 // ServerSetupStarted implements source.SetupRecord.
-func (n *FakeState) ServerSetupStarted() bool { return n.setupStartedEarlier }
+func (s *FakeState) ServerSetupStarted() bool { return s.setupStartedEarlier }
 
 // MarkServerSetupStarted implements source.SetupRecord.
-func (n *FakeState) MarkServerSetupStarted(context.Context) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.setupStarted = true
+func (s *FakeState) MarkServerSetupStarted(context.Context) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.setupStarted = true
 	return nil
 }
 
 // SlotClaim implements source.SetupRecord.
-func (n *FakeState) SlotClaim() source.SlotClaim {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.claim
+func (s *FakeState) SlotClaim() source.SlotClaim {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.claim
 }
 
 // SaveSlotClaim implements source.SetupRecord.
-func (n *FakeState) SaveSlotClaim(_ context.Context, claim source.SlotClaim) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.claim = claim
+func (s *FakeState) SaveSlotClaim(_ context.Context, claim source.SlotClaim) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.claim = claim
 	return nil
 }
 
 // WasServerSetupEverStarted reports whether this run or an earlier one has called
 // MarkServerSetupStarted.
-func (n *FakeState) WasServerSetupEverStarted() bool {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.setupStarted
+func (s *FakeState) WasServerSetupEverStarted() bool {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.setupStarted
 }
 
 // CapturedTables implements source.CaptureState.
-func (n *FakeState) CapturedTables() []source.Coverage {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return slices.Clone(n.state.covered)
+func (s *FakeState) CapturedTables() []source.Coverage {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return slices.Clone(s.state.covered)
 }
 
 // SaveCapturedTables implements source.CaptureState.
-func (n *FakeState) SaveCapturedTables(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.covered = slices.Clone(covered)
-	n.state.gaps = append(n.state.gaps, gaps...)
+func (s *FakeState) SaveCapturedTables(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.covered = slices.Clone(covered)
+	s.state.gaps = append(s.state.gaps, gaps...)
 	return nil
 }
 
 // SourceSpecificState implements source.CaptureState.
-func (n *FakeState) SourceSpecificState() source.Position {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.sourceState
+func (s *FakeState) SourceSpecificState() source.Position {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.sourceState
 }
 
 // PositionMinutesAgo implements source.CaptureState.
-func (n *FakeState) PositionMinutesAgo() source.Position {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.earlier
+func (s *FakeState) PositionMinutesAgo() source.Position {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.earlier
 }
 
 // SetPositionMinutesAgo sets the value that PositionMinutesAgo returns.
-func (n *FakeState) SetPositionMinutesAgo(p source.Position) {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.earlier = p
+func (s *FakeState) SetPositionMinutesAgo(p source.Position) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.earlier = p
 }
 
 // SetSourceSpecificState implements source.CaptureState. The real implementation persists the value
 // only with the next checkpoint. This fake persists it immediately.
-func (n *FakeState) SetSourceSpecificState(p source.Position) {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.sourceState = p
+func (s *FakeState) SetSourceSpecificState(p source.Position) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.sourceState = p
 }
 
 // Gaps returns the records of missed changes that were passed to SaveCapturedTables.
-func (n *FakeState) Gaps() []source.Gap {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return slices.Clone(n.state.gaps)
+func (s *FakeState) Gaps() []source.Gap {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return slices.Clone(s.state.gaps)
 }
 
 // Definitions implements source.MigrationState.
-func (n *FakeState) Definitions() string {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.definitions
+func (s *FakeState) Definitions() string {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.definitions
 }
 
 // SaveDefinitions implements source.MigrationState.
-func (n *FakeState) SaveDefinitions(_ context.Context, encoded string) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.definitions = encoded
+func (s *FakeState) SaveDefinitions(_ context.Context, encoded string) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.definitions = encoded
 	return nil
 }
 
 // DefinitionsHorizon implements source.MigrationState.
-func (n *FakeState) DefinitionsHorizon() source.Horizon {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return n.state.horizon
+func (s *FakeState) DefinitionsHorizon() source.Horizon {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.horizon
 }
 
 // SaveDefinitionsHorizon implements source.MigrationState.
-func (n *FakeState) SaveDefinitionsHorizon(_ context.Context, h source.Horizon) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.horizon = h
+func (s *FakeState) SaveDefinitionsHorizon(_ context.Context, h source.Horizon) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.horizon = h
 	return nil
 }
 
 // AddNotices implements source.MigrationState.
-func (n *FakeState) AddNotices(_ context.Context, notices []source.Notice) error {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	n.state.notices = append(n.state.notices, notices...)
+func (s *FakeState) AddNotices(_ context.Context, notices []source.Notice) error {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.notices = append(s.state.notices, notices...)
 	return nil
 }
 
 // Notices returns all notices that were passed to AddNotices.
-func (n *FakeState) Notices() []source.Notice {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
-	return slices.Clone(n.state.notices)
+func (s *FakeState) Notices() []source.Notice {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return slices.Clone(s.state.notices)
 }
 
 // ClusterID implements source.Lease.
-func (n *FakeState) ClusterID() string { return "5eed5eed-0000-4000-8000-000000000000" }
+func (s *FakeState) ClusterID() string { return "5eed5eed-0000-4000-8000-000000000000" }
 
 // LeaseEpoch implements source.Lease.
-func (n *FakeState) LeaseEpoch() uint64 { return n.epoch }
+func (s *FakeState) LeaseEpoch() uint64 { return s.epoch }
 
 // VerifyLease implements source.Lease.
-func (n *FakeState) VerifyLease(context.Context) error { return n.Lost }
+func (s *FakeState) VerifyLease(context.Context) error { return s.Lost }

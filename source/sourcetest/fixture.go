@@ -34,13 +34,13 @@ func newFixture(t *testing.T, h Harness) fixture {
 	return w
 }
 
-func (w *fixture) prepareFirstStart(t *testing.T, state *FakeState) source.Position {
+func (fx *fixture) prepareFirstStart(t *testing.T, state *FakeState) source.Position {
 	t.Helper()
-	w.memory = state
+	fx.memory = state
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 
-	head, err := w.db.Source(t).PrepareFirstStart(ctx, state)
+	head, err := fx.db.Source(t).PrepareFirstStart(ctx, state)
 	if err != nil {
 		t.Fatalf("PrepareFirstStart: %v", err)
 	}
@@ -53,17 +53,17 @@ func (w *fixture) prepareFirstStart(t *testing.T, state *FakeState) source.Posit
 	return head
 }
 
-func (w fixture) commitTransactions(t *testing.T, txs ...Tx) {
+func (fx fixture) commitTransactions(t *testing.T, txs ...Tx) {
 	t.Helper()
 	for _, tx := range txs {
-		w.db.Exec(t, tx)
+		fx.db.Exec(t, tx)
 	}
 }
 
 // commitAndExpect commits a transaction, and expects its changes next on an open stream.
-func (w fixture) commitAndExpect(t *testing.T, f *streamReader, tx Tx) {
+func (fx fixture) commitAndExpect(t *testing.T, f *streamReader, tx Tx) {
 	t.Helper()
-	w.db.Exec(t, tx)
+	fx.db.Exec(t, tx)
 	f.expectChanges(t, tx)
 }
 
@@ -79,16 +79,16 @@ type streamReader struct {
 
 // openStream opens a stream with a new source, as another process would. It tries again while
 // the server has not yet released the slot of a stream that was just closed.
-func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
+func (fx *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	w.memory = w.memory.AfterPipelineRestart()
+	fx.memory = fx.memory.AfterPipelineRestart()
 
 	for {
-		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
+		stream, err := fx.db.Source(t).Open(ctx, from, fx.memory)
 		if err == nil {
-			f := &streamReader{stream: stream, prefix: w.Prefix, ahead: w.Ahead}
+			f := &streamReader{stream: stream, prefix: fx.Prefix, ahead: fx.Ahead}
 			// Ignore the error: most tests have already closed the stream and checked the result.
 			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
@@ -103,42 +103,42 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 }
 
 // openAndReadOneChange returns an open stream that has a position.
-func (w *fixture) openAndReadOneChange(t *testing.T) *streamReader {
+func (fx *fixture) openAndReadOneChange(t *testing.T) *streamReader {
 	t.Helper()
-	f := w.openStream(t, w.startPosition)
-	w.commitAndExpect(t, f, Tx{insertItem(1, "first")})
+	f := fx.openStream(t, fx.startPosition)
+	fx.commitAndExpect(t, f, Tx{insertItem(1, "first")})
 	return f
 }
 
-func (f *streamReader) readBatch(t *testing.T) []changeText {
+func (r *streamReader) readBatch(t *testing.T) []changeText {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	if err := f.stream.Next(ctx, &f.batch); err != nil {
+	if err := r.stream.Next(ctx, &r.batch); err != nil {
 		t.Fatalf("Next: %v", err)
 	}
-	if len(f.batch.Changes) == 0 && f.batch.Pos == "" {
+	if len(r.batch.Changes) == 0 && r.batch.Pos == "" {
 		t.Fatal("Next: got an empty batch, want changes or a position")
 	}
 
 	var all []changeText
-	for i := range f.batch.Changes {
-		one, err := toChangeText(&f.batch.Changes[i], f.prefix)
+	for i := range r.batch.Changes {
+		one, err := toChangeText(&r.batch.Changes[i], r.prefix)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, one)
 	}
 
-	if f.batch.Pos != "" {
-		f.pos = f.batch.Pos
+	if r.batch.Pos != "" {
+		r.pos = r.batch.Pos
 	}
-	f.sizes = append(f.sizes, len(f.batch.Changes))
+	r.sizes = append(r.sizes, len(r.batch.Changes))
 	return all
 }
 
 // readChanges reads batches until it has at least n changes and a position after the last of them.
-func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
+func (r *streamReader) readChanges(t *testing.T, n int) []changeText {
 	t.Helper()
 	var all []changeText
 	settled := false
@@ -146,33 +146,33 @@ func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 	for len(all) < n || !settled {
 		if time.Since(began) > timeout {
 			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position",
-				len(all), timeout, f.pos, n)
+				len(all), timeout, r.pos, n)
 		}
-		got := f.readBatch(t)
+		got := r.readBatch(t)
 		all = append(all, got...)
-		settled = f.batch.Pos != "" &&
-			(f.ahead == nil || len(got) == 0 || !f.ahead(t, f.batch.Changes[len(got)-1].Place, f.pos))
+		settled = r.batch.Pos != "" &&
+			(r.ahead == nil || len(got) == 0 || !r.ahead(t, r.batch.Changes[len(got)-1].Place, r.pos))
 	}
 	return all
 }
 
 // expectChanges reads as many changes as the transactions have, and compares them.
-func (f *streamReader) expectChanges(t *testing.T, txs ...Tx) {
+func (r *streamReader) expectChanges(t *testing.T, txs ...Tx) {
 	t.Helper()
 	want := expectedChanges(txs...)
-	assertSameChanges(t, f.readChanges(t, len(want)), want)
+	assertSameChanges(t, r.readChanges(t, len(want)), want)
 }
 
-func (f *streamReader) close(t *testing.T) {
+func (r *streamReader) close(t *testing.T) {
 	t.Helper()
-	if err := f.stream.Close(); err != nil {
+	if err := r.stream.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
 }
 
-func (f *streamReader) confirm(t *testing.T, p source.Position) {
+func (r *streamReader) confirm(t *testing.T, p source.Position) {
 	t.Helper()
-	if err := f.stream.Confirm(t.Context(), p); err != nil {
+	if err := r.stream.Confirm(t.Context(), p); err != nil {
 		t.Fatalf("Confirm(%q): %v", p, err)
 	}
 }

@@ -22,7 +22,7 @@ type tableNameCollector struct {
 
 // collect records the table and CTE names in tokens, recursing into parentheses. inFrom is set if
 // the tokens are a parenthesized join.
-func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
+func (c *tableNameCollector) collect(tokens []Token, inFrom bool) {
 	p := &parser{rest: tokens}
 	inQuery := false // FROM also occurs in EXTRACT(... FROM ...)
 	atTable := inFrom
@@ -34,7 +34,7 @@ func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 
 		switch {
 		case t.Kind == Group:
-			w.collect(t.Inner, wasAtTable && !IsQuery(t.Inner))
+			c.collect(t.Inner, wasAtTable && !IsQuery(t.Inner))
 		case t.Is("select"):
 			inQuery = true
 			inFrom = false
@@ -49,11 +49,11 @@ func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 			atTable = wasAtTable
 		case t.Kind != Name:
 		case wasAtTable && !p.peek(0).IsParenGroup() && !t.Is("dual", "rows"):
-			if !slices.ContainsFunc(w.tables, func(known []string) bool { return slices.Equal(known, t.Path) }) {
-				w.tables = append(w.tables, t.Path)
+			if !slices.ContainsFunc(c.tables, func(known []string) bool { return slices.Equal(known, t.Path) }) {
+				c.tables = append(c.tables, t.Path)
 			}
 		case previous.Is("with", "recursive", ",") && !inQuery && len(t.Path) == 1 && isAfterCTEName(p):
-			w.ctes = append(w.ctes, strings.ToLower(t.Path[0]))
+			c.ctes = append(c.ctes, strings.ToLower(t.Path[0]))
 		}
 		previous = t
 	}

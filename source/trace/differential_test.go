@@ -32,23 +32,23 @@ type tally struct{ changed, loaded int }
 
 // follow handles a batch of changes. If late is set, the batch's lookups are delayed until after
 // those of the next batch, so they see rows that are newer than their changes.
-func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, late bool, counts *tally) {
-	before := f.current
-	f.current = w.documents(t, f.sql)
-	if w.needsPass(f.trace, changes) {
-		f.index, f.pending = maps.Clone(f.current), nil
+func (s *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, late bool, counts *tally) {
+	before := s.current
+	s.current = w.documents(t, s.sql)
+	if w.needsPass(s.trace, changes) {
+		s.index, s.pending = maps.Clone(s.current), nil
 		return
 	}
 
-	counts.changed += len(differing(before, f.current))
-	if late && len(f.pending) == 0 {
-		f.pending = append(f.pending, changes)
+	counts.changed += len(differing(before, s.current))
+	if late && len(s.pending) == 0 {
+		s.pending = append(s.pending, changes)
 		return
 	}
 
 	load := func(changes []change) {
-		for _, key := range w.affected(t, f.trace, changes) {
-			f.index[key] = f.current[key]
+		for _, key := range w.affected(t, s.trace, changes) {
+			s.index[key] = s.current[key]
 			counts.loaded++
 		}
 	}
@@ -57,14 +57,14 @@ func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, l
 		return
 	}
 
-	for _, earlier := range f.pending {
+	for _, earlier := range s.pending {
 		load(earlier)
 	}
-	f.pending = nil
-	if len(differing(f.index, f.current)) > 0 {
+	s.pending = nil
+	if len(differing(s.index, s.current)) > 0 {
 		t.Errorf("got the stale documents %v, want none\n%s\nrows: %v%s",
-			differing(f.index, f.current), f.sql, w.state, describe(f.trace))
-		f.index = maps.Clone(f.current)
+			differing(s.index, s.current), s.sql, w.state, describe(s.trace))
+		s.index = maps.Clone(s.current)
 	}
 }
 

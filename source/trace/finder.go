@@ -63,10 +63,10 @@ type LookupError struct {
 	Err  error
 }
 
-func (f *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLookupFailed, f.Err) }
+func (e *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLookupFailed, e.Err) }
 
 // Unwrap returns source.ErrLookupFailed and the cause.
-func (f *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, f.Err} }
+func (e *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, e.Err} }
 
 // session implements source.TraceSession.
 type session[C Conn] struct {

@@ -14,9 +14,9 @@ type obstacle struct {
 }
 
 // blockedBy returns the scope for the tables behind an obstacle, which may be zero.
-func (v conditionScope) blockedBy(o obstacle) conditionScope {
-	v.obstacle = cmp.Or(o, v.obstacle)
-	return v
+func (s conditionScope) blockedBy(o obstacle) conditionScope {
+	s.obstacle = cmp.Or(o, s.obstacle)
+	return s
 }
 
 func isLinkingCondition(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }

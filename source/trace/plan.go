@@ -37,12 +37,12 @@ type conditionScope struct {
 	obstacle obstacle
 }
 
-func (v conditionScope) excludingItems(items ...*fromItem) conditionScope {
-	v.excludedItems = slices.Concat(v.excludedItems, items)
-	return v
+func (s conditionScope) excludingItems(items ...*fromItem) conditionScope {
+	s.excludedItems = slices.Concat(s.excludedItems, items)
+	return s
 }
 
-func (v conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(v.excludedItems, it) }
+func (s conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(s.excludedItems, it) }
 
 // term is one of the conditions that AND combines.
 type term struct {

@@ -68,8 +68,8 @@ func newTestSchema(t *testing.T, db *database) *testSchema {
 
 // literal formats a value as SQL. For v, "1" and "1.0" stand for two equal values on every
 // database.
-func (w *testSchema) literal(r *row, column int) string {
-	if testColumns[column] == "v" && w.kind != pg && r[column] != "-" {
+func (s *testSchema) literal(r *row, column int) string {
+	if testColumns[column] == "v" && s.kind != pg && r[column] != "-" {
 		digit, variant := strings.CutSuffix(r[column], ".0")
 		return map[bool]string{false: "a", true: "A"}[variant] + digit
 	}
@@ -77,37 +77,37 @@ func (w *testSchema) literal(r *row, column int) string {
 }
 
 // move changes the tables to another state, and returns the changes.
-func (w *testSchema) move(t *testing.T, to state) (changes []change) {
-	places := slices.Concat(slices.Collect(maps.Keys(w.state)), slices.Collect(maps.Keys(to)))
+func (s *testSchema) move(t *testing.T, to state) (changes []change) {
+	places := slices.Concat(slices.Collect(maps.Keys(s.state)), slices.Collect(maps.Keys(to)))
 	slices.SortFunc(places, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
 
-	w.run(t, "BEGIN")
+	s.run(t, "BEGIN")
 	for _, place := range slices.Compact(places) {
 		c := change{table: place[0]}
-		if w.state[place] == to[place] {
+		if s.state[place] == to[place] {
 			continue
 		}
-		if old, ok := w.state[place]; ok {
+		if old, ok := s.state[place]; ok {
 			c.old = &old
-			w.run(t, fmt.Sprintf("DELETE FROM %s WHERE id = %s", c.table, old[0]))
+			s.run(t, fmt.Sprintf("DELETE FROM %s WHERE id = %s", c.table, old[0]))
 		}
 		if r, ok := to[place]; ok {
 			c.new = &r
-			values := texts(len(r), func(i int) (string, bool) { return "'" + w.literal(&r, i) + "'", r[i] == "-" })
-			w.run(t, fmt.Sprintf("INSERT INTO %s VALUES (%s)", c.table, strings.Join(values, ", ")))
+			values := texts(len(r), func(i int) (string, bool) { return "'" + s.literal(&r, i) + "'", r[i] == "-" })
+			s.run(t, fmt.Sprintf("INSERT INTO %s VALUES (%s)", c.table, strings.Join(values, ", ")))
 		}
 		changes = append(changes, c)
 	}
 
-	w.run(t, "COMMIT")
-	w.state = to
+	s.run(t, "COMMIT")
+	s.state = to
 	return changes
 }
 
 // documents returns the sorted rows of a query by their first column, for the keys that the root
 // table has.
-func (w *testSchema) documents(t *testing.T, sql string) map[string]string {
-	rows, err := w.query(sql)
+func (s *testSchema) documents(t *testing.T, sql string) map[string]string {
+	rows, err := s.query(sql)
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
@@ -115,7 +115,7 @@ func (w *testSchema) documents(t *testing.T, sql string) map[string]string {
 	slices.SortFunc(rows, slices.Compare)
 	documents := map[string]string{}
 	for _, r := range rows {
-		if _, ok := w.state[[2]string{"r", r[0]}]; ok {
+		if _, ok := s.state[[2]string{"r", r[0]}]; ok {
 			documents[r[0]] += fmt.Sprint(r)
 		}
 	}
@@ -136,20 +136,20 @@ func (c change) affects(reads source.Reads) bool {
 }
 
 // isFilteredOut reports whether a pipeline skips a change, because both of its rows fail a filter.
-func (w *testSchema) isFilteredOut(trace *source.Trace, c change) bool {
+func (s *testSchema) isFilteredOut(trace *source.Trace, c change) bool {
 	fails := func(r *row) bool {
-		return r == nil || slices.ContainsFunc(w.dependency(trace, c.table).Filters, func(f source.Filter) bool {
-			return f.Rejects(w.inputs(r, []string{f.Column})[0])
+		return r == nil || slices.ContainsFunc(s.dependency(trace, c.table).Filters, func(f source.Filter) bool {
+			return f.Rejects(s.inputs(r, []string{f.Column})[0])
 		})
 	}
 	return fails(c.old) && fails(c.new)
 }
 
 // needsPass reports whether the lookups of a trace do not cover some changes.
-func (w *testSchema) needsPass(trace *source.Trace, changes []change) bool {
+func (s *testSchema) needsPass(trace *source.Trace, changes []change) bool {
 	return slices.ContainsFunc(changes, func(c change) bool {
-		d := w.dependency(trace, c.table)
-		if w.isFilteredOut(trace, c) {
+		d := s.dependency(trace, c.table)
+		if s.isFilteredOut(trace, c) {
 			return false
 		}
 		return d.Untraced != "" && c.affects(d.Reads) ||
@@ -161,7 +161,7 @@ func (w *testSchema) needsPass(trace *source.Trace, changes []change) bool {
 
 // affected runs the lookups for changes as a pipeline does, and returns the keys of the documents
 // that would be reloaded.
-func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []change) (keys []string) {
+func (s *testSchema) affected(t *testing.T, trace *source.Trace, changes []change) (keys []string) {
 	for _, table := range testTables {
 		own := slices.DeleteFunc(slices.Clone(changes), func(c change) bool { return c.table != table })
 		for _, c := range own {
@@ -172,9 +172,9 @@ func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []chang
 			}
 		}
 
-		own = slices.DeleteFunc(own, func(c change) bool { return w.isFilteredOut(trace, c) })
-		for _, l := range w.dependency(trace, table).Lookups {
-			if w.kind == pg && table == "k" && !l.LacksOld && !slices.Equal(l.Inputs, []string{"id"}) {
+		own = slices.DeleteFunc(own, func(c change) bool { return s.isFilteredOut(trace, c) })
+		for _, l := range s.dependency(trace, table).Lookups {
+			if s.kind == pg && table == "k" && !l.LacksOld && !slices.Equal(l.Inputs, []string{"id"}) {
 				t.Fatalf("got a lookup by the old values of %v, want none that the log lacks: %s", l.Inputs, l.SQL)
 			}
 
@@ -182,21 +182,21 @@ func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []chang
 			for _, c := range own {
 				for _, r := range []*row{c.old, c.new} {
 					if r != nil && c.affects(l.Reads) && (r == c.new || !l.LacksOld) {
-						rows = append(rows, w.inputs(r, l.Inputs))
+						rows = append(rows, s.inputs(r, l.Inputs))
 					}
 				}
 			}
-			keys = append(keys, w.find(t, &l, rows)...)
+			keys = append(keys, s.find(t, &l, rows)...)
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(keys)))
 }
 
-func (w *testSchema) inputs(r *row, names []string) []source.Value {
+func (s *testSchema) inputs(r *row, names []string) []source.Value {
 	values := make([]source.Value, len(names))
 	for i, name := range names {
 		values[i].Kind = source.Null
-		if text := w.literal(r, slices.Index(testColumns, name)); text != "-" {
+		if text := s.literal(r, slices.Index(testColumns, name)); text != "-" {
 			values[i] = source.Value{Kind: source.Text, Bytes: []byte(text)}
 		}
 	}

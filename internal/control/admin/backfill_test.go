@@ -25,15 +25,15 @@ type rendezvousRaft struct {
 	both  chan struct{}
 }
 
-func (m *rendezvousRaft) SaveBackfill(
+func (r *rendezvousRaft) SaveBackfill(
 	ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap,
 ) (raftstate.Backfill, error) {
-	if m.first.Swap(true) {
-		close(m.both)
+	if r.first.Swap(true) {
+		close(r.both)
 	}
 	select {
-	case <-m.both:
-		return m.Raft.SaveBackfill(ctx, pipeline, f, closed)
+	case <-r.both:
+		return r.Raft.SaveBackfill(ctx, pipeline, f, closed)
 	case <-ctx.Done():
 		return f, context.Cause(ctx)
 	}

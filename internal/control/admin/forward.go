@@ -75,22 +75,22 @@ func outcomeOf(result api.Result, err error) Outcome {
 
 // toError reconstructs the leader's error, with everything that callers inspect: the text, the
 // Fault, and the status code of a refusal.
-func (r Outcome) toError() error {
+func (o Outcome) toError() error {
 	switch {
-	case r.Error == "":
+	case o.Error == "":
 		return nil
-	case r.Fault == nil:
-		return errors.New(r.Error)
+	case o.Fault == nil:
+		return errors.New(o.Error)
 	// A leader of an earlier release sends a Fault that omits the failed operation and its cause.
 	// Use the full error text instead.
-	case r.Fault.Error() != r.Error:
-		r.Fault = &kafkasync.Fault{What: r.Error}
+	case o.Fault.Error() != o.Error:
+		o.Fault = &kafkasync.Fault{What: o.Error}
 	}
 
-	if r.Code != 0 {
-		return &api.Refusal{Code: r.Code, Fault: *r.Fault}
+	if o.Code != 0 {
+		return &api.Refusal{Code: o.Code, Fault: *o.Fault}
 	}
-	return r.Fault
+	return o.Fault
 }
 
 // forwardToLeader sends a command to the leader and returns the outcome.

@@ -24,11 +24,11 @@ type Recover struct {
 }
 
 // HasOneMode reports whether exactly one of NewSlot, AdoptSlot and SkipTo is set.
-func (o Recover) HasOneMode() bool {
-	if o.SkipTo != "" {
-		return !o.NewSlot && !o.AdoptSlot
+func (r Recover) HasOneMode() bool {
+	if r.SkipTo != "" {
+		return !r.NewSlot && !r.AdoptSlot
 	}
-	return o.NewSlot != o.AdoptSlot
+	return r.NewSlot != r.AdoptSlot
 }
 
 // SetPosition moves the position from which a pipeline reads.

@@ -40,77 +40,77 @@ func (c CommandLine) String() string {
 }
 
 // CommandLine implements Command.
-func (o Recover) CommandLine() string {
-	return CommandLine{"recover", o.Pipeline}.WithFlagIf(o.NewSlot, "--new-slot").WithFlagIf(o.AdoptSlot, "--adopt-slot").
-		WithFlag("--skip-to", o.SkipTo).WithFlagIf(o.AcceptGap, "--accept-gap").String()
+func (r Recover) CommandLine() string {
+	return CommandLine{"recover", r.Pipeline}.WithFlagIf(r.NewSlot, "--new-slot").WithFlagIf(r.AdoptSlot, "--adopt-slot").
+		WithFlag("--skip-to", r.SkipTo).WithFlagIf(r.AcceptGap, "--accept-gap").String()
 }
 
 // CommandLine implements Command.
-func (o SetPosition) CommandLine() string {
-	return CommandLine{"position", "set", o.Pipeline, o.Position}.WithFlagIf(!o.DryRun, "--yes").String()
+func (p SetPosition) CommandLine() string {
+	return CommandLine{"position", "set", p.Pipeline, p.Position}.WithFlagIf(!p.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
-func (o ForgetTable) CommandLine() string {
-	return CommandLine{"table", "forget", o.Pipeline, o.Table}.WithFlagIf(!o.DryRun, "--yes").String()
+func (t ForgetTable) CommandLine() string {
+	return CommandLine{"table", "forget", t.Pipeline, t.Table}.WithFlagIf(!t.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
-func (o Drop) CommandLine() string {
-	return CommandLine{"pipeline", "drop", o.Pipeline}.WithFlagIf(!o.DryRun, "--yes").String()
+func (d Drop) CommandLine() string {
+	return CommandLine{"pipeline", "drop", d.Pipeline}.WithFlagIf(!d.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
-func (o Pause) CommandLine() string { return CommandLine{"pipeline", "pause", o.Pipeline}.String() }
+func (p Pause) CommandLine() string { return CommandLine{"pipeline", "pause", p.Pipeline}.String() }
 
 // CommandLine implements Command.
-func (o Resume) CommandLine() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
+func (r Resume) CommandLine() string { return CommandLine{"pipeline", "resume", r.Pipeline}.String() }
 
 // CommandLine implements Command.
-func (o ChangeMembers) CommandLine() string {
-	line := CommandLine{"member", "add", o.Add, o.Raft}
-	if o.Add == "" {
-		line = CommandLine{"member", "remove", o.Remove}
+func (m ChangeMembers) CommandLine() string {
+	line := CommandLine{"member", "add", m.Add, m.Raft}
+	if m.Add == "" {
+		line = CommandLine{"member", "remove", m.Remove}
 	}
-	return line.WithFlagIf(!o.DryRun, "--yes").String()
+	return line.WithFlagIf(!m.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
-func (o Transfer) CommandLine() string {
-	return CommandLine{"member", "transfer"}.WithFlagIf(o.To != "", o.To).WithFlagIf(!o.DryRun, "--yes").String()
+func (t Transfer) CommandLine() string {
+	return CommandLine{"member", "transfer"}.WithFlagIf(t.To != "", t.To).WithFlagIf(!t.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
 func (Acknowledge) CommandLine() string { return CommandLine{"acknowledge"}.String() }
 
 // CommandLine implements Command.
-func (o ForgetConsumer) CommandLine() string {
-	return CommandLine{"consumer", "forget", o.Group}.String()
+func (c ForgetConsumer) CommandLine() string {
+	return CommandLine{"consumer", "forget", c.Group}.String()
 }
 
 // CommandLine implements Command.
-func (o StartBackfill) CommandLine() string {
-	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.WithFlag("--where", o.Where).WithFlag("--for", o.For)
-	if o.Rate != 0 {
-		line = line.WithFlag("--rate", strconv.Itoa(o.Rate))
+func (b StartBackfill) CommandLine() string {
+	line := CommandLine{"backfill", "start", b.Pipeline, "--table", b.Table}.WithFlag("--where", b.Where).WithFlag("--for", b.For)
+	if b.Rate != 0 {
+		line = line.WithFlag("--rate", strconv.Itoa(b.Rate))
 	}
 	return line.String()
 }
 
 // CommandLine implements Command.
-func (o ChangeBackfillState) CommandLine() string {
-	return CommandLine{"backfill", o.Do, strconv.FormatUint(o.ID, 10)}.String()
+func (s ChangeBackfillState) CommandLine() string {
+	return CommandLine{"backfill", s.Do, strconv.FormatUint(s.ID, 10)}.String()
 }
 
 // CommandLine implements Command.
-func (o CloseGap) CommandLine() string {
-	return CommandLine{"gap", "close", o.Pipeline, o.Table}.WithFlagIf(!o.DryRun, "--yes").String()
+func (g CloseGap) CommandLine() string {
+	return CommandLine{"gap", "close", g.Pipeline, g.Table}.WithFlagIf(!g.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
-func (o ManageStore) CommandLine() string {
-	destructive := o.Do == "adopt" || o.Do == "drop"
-	return CommandLine{"store", o.Do, o.Store}.WithFlagIf(o.Repair, "--repair").WithFlagIf(destructive && !o.DryRun, "--yes").String()
+func (s ManageStore) CommandLine() string {
+	destructive := s.Do == "adopt" || s.Do == "drop"
+	return CommandLine{"store", s.Do, s.Store}.WithFlagIf(s.Repair, "--repair").WithFlagIf(destructive && !s.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
@@ -127,6 +127,6 @@ func (StoreLongPoll) CommandLine() string { return CommandLine{"stores"}.String(
 func (AllStoresLongPoll) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
-func (o WaitForStore) CommandLine() string {
-	return CommandLine{"store", "wait", o.Store}.WithFlagIf(o.Strict, "--strict").String()
+func (s WaitForStore) CommandLine() string {
+	return CommandLine{"store", "wait", s.Store}.WithFlagIf(s.Strict, "--strict").String()
 }

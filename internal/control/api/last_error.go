@@ -23,32 +23,32 @@ func LastErrorOf(err error) LastError {
 }
 
 // WithPrefix returns the error with a prefix that says where it occurred, such as "node a: ".
-func (t LastError) WithPrefix(prefix string) LastError {
-	fault := t.AsFault()
+func (e LastError) WithPrefix(prefix string) LastError {
+	fault := e.AsFault()
 	fault.Cause = cmp.Or(fault.Cause, fault.What)
 	fault.What = prefix + fault.What
-	return LastError{Error: prefix + t.Error, Fault: &fault}
+	return LastError{Error: prefix + e.Error, Fault: &fault}
 }
 
 // AsFault returns the error as a Fault. A node of an earlier release sends only the text, which is
 // then used as the Fault's What field.
-func (t LastError) AsFault() kafkasync.Fault {
-	if t.Fault == nil {
-		return kafkasync.Fault{What: t.Error}
+func (e LastError) AsFault() kafkasync.Fault {
+	if e.Fault == nil {
+		return kafkasync.Fault{What: e.Error}
 	}
-	return *t.Fault
+	return *e.Fault
 }
 
 // Text returns the error with its row data set apart.
-func (t LastError) Text() condition.Text { return condition.TextOf(new(t.AsFault())) }
+func (e LastError) Text() condition.Text { return condition.TextOf(new(e.AsFault())) }
 
 // WithoutRowData returns the error as an event may keep it.
-func (t LastError) WithoutRowData() LastError {
-	if t.Error == "" {
-		return t
+func (e LastError) WithoutRowData() LastError {
+	if e.Error == "" {
+		return e
 	}
 
-	text := t.Text()
+	text := e.Text()
 	public := text.WithoutRowData()
 	fault := &kafkasync.Fault{What: public.Headline(), Risk: public.Risk, Fix: public.Fix}
 	return LastError{Error: fault.Error(), Fault: fault}

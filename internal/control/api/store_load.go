@@ -48,16 +48,16 @@ type PauseStore struct {
 }
 
 // Verb returns the name of the command: pause or resume.
-func (o PauseStore) Verb() string {
-	if o.Resume {
+func (s PauseStore) Verb() string {
+	if s.Resume {
 		return "resume"
 	}
 	return "pause"
 }
 
 // CommandLine implements Command.
-func (o PauseStore) CommandLine() string {
-	return CommandLine{"store", o.Verb()}.WithFlagIf(o.Store != "", o.Store).WithFlagIf(o.Store == "", "--all").String()
+func (s PauseStore) CommandLine() string {
+	return CommandLine{"store", s.Verb()}.WithFlagIf(s.Store != "", s.Store).WithFlagIf(s.Store == "", "--all").String()
 }
 
 // ExplainDocument compares one document of a store with the store's query.
@@ -68,17 +68,17 @@ type ExplainDocument struct {
 }
 
 // Validate returns a Refusal if the ID cannot be that of a document.
-func (o ExplainDocument) Validate() error {
+func (d ExplainDocument) Validate() error {
 	const maxBytes = 8 << 10
-	if o.ID == "" || len(o.ID) > maxBytes {
+	if d.ID == "" || len(d.ID) > maxBytes {
 		return Refuse(Invalid, fmt.Sprintf("id must have 1 to %d bytes", maxBytes), "", `send the document's id as a string, such as "42"`)
 	}
 	return nil
 }
 
 // CommandLine implements Command.
-func (o ExplainDocument) CommandLine() string {
-	return CommandLine{"store", "explain", o.Store, o.ID}.WithFlagIf(o.Repair, "--repair").String()
+func (d ExplainDocument) CommandLine() string {
+	return CommandLine{"store", "explain", d.Store, d.ID}.WithFlagIf(d.Repair, "--repair").String()
 }
 
 // ResumeStoreCommand returns the command line that resumes a store, or all stores for "".

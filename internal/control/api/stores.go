@@ -211,21 +211,21 @@ const MaxWait = 20 * time.Second
 
 // Timeout returns TimeoutSeconds as a duration, or a Refusal if the request's times are out of
 // range.
-func (o WaitForStore) Timeout() (time.Duration, error) {
-	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
-		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
+func (s WaitForStore) Timeout() (time.Duration, error) {
+	if s.TimeoutSeconds < 0 || s.TimeoutSeconds > MaxWait.Seconds() {
+		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", s.TimeoutSeconds, MaxWait.Seconds())
 		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
 	}
-	if o.WaitedSeconds < 0 || o.WaitedSeconds > (365*24*time.Hour).Seconds() {
-		what := fmt.Sprintf("waited_seconds cannot be %g", o.WaitedSeconds)
+	if s.WaitedSeconds < 0 || s.WaitedSeconds > (365*24*time.Hour).Seconds() {
+		what := fmt.Sprintf("waited_seconds cannot be %g", s.WaitedSeconds)
 		return 0, Refuse(Invalid, what, "", "send the seconds since the first attempt, or leave the field out")
 	}
-	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
+	return cmp.Or(time.Duration(s.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
 // TimeSinceFirstAttempt returns WaitedSeconds as a duration.
-func (o WaitForStore) TimeSinceFirstAttempt() time.Duration {
-	return time.Duration(o.WaitedSeconds * float64(time.Second))
+func (s WaitForStore) TimeSinceFirstAttempt() time.Duration {
+	return time.Duration(s.WaitedSeconds * float64(time.Second))
 }
 
 // StoreHeartbeat is the heartbeat of a process that runs a store. It is sent like a command, but is

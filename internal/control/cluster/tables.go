@@ -28,10 +28,10 @@ func CapturedTables(pipelines []raftstate.Pipeline) Tables {
 	return covered
 }
 
-// Without returns the tables that are in c but not in other.
-func (c Tables) Without(other Tables) Tables {
+// Without returns the tables that are in t but not in other.
+func (t Tables) Without(other Tables) Tables {
 	rest := Tables{}
-	for pipeline, tables := range c {
+	for pipeline, tables := range t {
 		// Use a set, because there may be thousands of tables.
 		has := make(map[string]bool, len(other[pipeline]))
 		for _, table := range other[pipeline] {
@@ -51,10 +51,10 @@ func (c Tables) Without(other Tables) Tables {
 const maxListedTables = 5
 
 // String formats the tables for use in a sentence.
-func (c Tables) String() string {
+func (t Tables) String() string {
 	var all []string
-	for _, pipeline := range slices.Sorted(maps.Keys(c)) {
-		for _, table := range c[pipeline] {
+	for _, pipeline := range slices.Sorted(maps.Keys(t)) {
+		for _, table := range t[pipeline] {
 			all = append(all, fmt.Sprintf("%s of pipeline %s", table, pipeline))
 		}
 	}

@@ -56,10 +56,10 @@ func New(
 
 // Run resends messages after their delays, and unregisters the delays that are no longer
 // configured, until ctx ends. It returns when all delayers have stopped.
-func (d *Runner) Run(ctx context.Context) {
+func (r *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
-	releasing.Go(func() { d.runUnregisterLoop(ctx) })
-	d.runDelayers(ctx)
+	releasing.Go(func() { r.runUnregisterLoop(ctx) })
+	r.runDelayers(ctx)
 	releasing.Wait()
 }
 
@@ -74,11 +74,11 @@ type runningDelayer struct {
 
 // runDelayers starts and ends delayers as the delayed topics change, until ctx ends. It returns
 // when all delayers have ended.
-func (d *Runner) runDelayers(ctx context.Context) {
-	defer d.startAndStopDelayers(ctx, nil)
+func (r *Runner) runDelayers(ctx context.Context) {
+	defer r.startAndStopDelayers(ctx, nil)
 	for ctx.Err() == nil {
-		pairs, changed := d.registry.DelayedTopics()
-		d.startAndStopDelayers(ctx, pairs)
+		pairs, changed := r.registry.DelayedTopics()
+		r.startAndStopDelayers(ctx, pairs)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -88,27 +88,27 @@ func (d *Runner) runDelayers(ctx context.Context) {
 
 // startAndStopDelayers starts the missing delayers for the delayed topics, and stops those that no
 // topic needs.
-func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pair) {
+func (r *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	wanted := map[time.Duration]bool{}
 	for _, p := range pairs {
 		wanted[p.Delay] = true
 	}
 
-	d.mu.Lock()
+	r.mu.Lock()
 	var stopping []*runningDelayer
-	for delay, entry := range d.running {
+	for delay, entry := range r.running {
 		if !wanted[delay] {
 			entry.stop()
 			stopping = append(stopping, entry)
-			delete(d.running, delay)
+			delete(r.running, delay)
 		}
 	}
 	for delay := range wanted {
-		if d.running[delay] == nil {
-			d.startDelayer(ctx, delay)
+		if r.running[delay] == nil {
+			r.startDelayer(ctx, delay)
 		}
 	}
-	d.mu.Unlock()
+	r.mu.Unlock()
 
 	for _, entry := range stopping { // wait without holding d.mu, so that Status does not block
 		<-entry.stopped
@@ -116,26 +116,26 @@ func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pai
 }
 
 // startDelayer starts the goroutine that sends messages a second time after the given
-// delay. The caller holds d.mu.
-func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
-	instance, err := d.open(delay)
+// delay. The caller holds r.mu.
+func (r *Runner) startDelayer(ctx context.Context, delay time.Duration) {
+	instance, err := r.open(delay)
 	if err != nil {
 		// This error indicates a bug, because the config was validated.
-		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) cannot be created", "delay", delay.String(), "err", err)
+		r.log.ErrorContext(ctx, "the sender of delay messages (delayer) cannot be created", "delay", delay.String(), "err", err)
 		return
 	}
 
 	ctx, stop := context.WithCancel(ctx)
 	entry := &runningDelayer{delayer: instance, stop: stop, stopped: make(chan struct{})}
-	d.running[delay] = entry
+	r.running[delay] = entry
 	go func() {
 		defer close(entry.stopped)
-		d.runWithRestarts(ctx, delay, instance)
+		r.runWithRestarts(ctx, delay, instance)
 	}()
 }
 
 // runWithRestarts restarts a delayer with backoff until ctx is canceled.
-func (d *Runner) runWithRestarts(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
+func (r *Runner) runWithRestarts(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -147,7 +147,7 @@ func (d *Runner) runWithRestarts(ctx context.Context, delay time.Duration, insta
 		instance.Status().SetError(err)
 		pause, isNew := attempts.RecordFailure(err, began)
 		if isNew {
-			d.log.WarnContext(ctx, "restarting the sender of delay messages (delayer)",
+			r.log.WarnContext(ctx, "restarting the sender of delay messages (delayer)",
 				"delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
 		}
 		wait.For(ctx, pause)
@@ -164,22 +164,22 @@ type snapshot struct {
 }
 
 // snapshotDelayers returns the state of each delayer, the shortest delay first.
-func (d *Runner) snapshotDelayers() (found []snapshot) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
-		entry := snapshot{delay: delay, acknowledged: d.running[delay].acknowledged}
-		entry.counts, entry.err = d.running[delay].delayer.Status().Snapshot()
+func (r *Runner) snapshotDelayers() (found []snapshot) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, delay := range slices.Sorted(maps.Keys(r.running)) {
+		entry := snapshot{delay: delay, acknowledged: r.running[delay].acknowledged}
+		entry.counts, entry.err = r.running[delay].delayer.Status().Snapshot()
 		found = append(found, entry)
 	}
 	return found
 }
 
 // Status returns the state of each delayed topic for the status API.
-func (d *Runner) Status() (all []api.Delay) {
-	for _, s := range d.snapshotDelayers() {
+func (r *Runner) Status() (all []api.Delay) {
+	for _, s := range r.snapshotDelayers() {
 		if len(s.counts) == 0 && s.err != nil { // it has never reached its group
-			s.counts = d.unknownCounts(s.delay)
+			s.counts = r.unknownCounts(s.delay)
 		}
 
 		for _, c := range s.counts {
@@ -202,8 +202,8 @@ func (d *Runner) Status() (all []api.Delay) {
 }
 
 // unknownCounts returns empty counts for each topic with a delay.
-func (d *Runner) unknownCounts(delay time.Duration) (counts []delayer.Counts) {
-	pairs, _ := d.registry.DelayedTopics()
+func (r *Runner) unknownCounts(delay time.Duration) (counts []delayer.Counts) {
+	pairs, _ := r.registry.DelayedTopics()
 	for _, p := range pairs {
 		if p.Delay == delay {
 			counts = append(counts, delayer.Counts{Topic: p.Topic, Waiting: -1})
@@ -213,8 +213,8 @@ func (d *Runner) unknownCounts(delay time.Duration) (counts []delayer.Counts) {
 }
 
 // Metrics returns the delay metrics for each combination of topic and delay.
-func (d *Runner) Metrics() (all []api.DelayMetrics) {
-	for _, s := range d.snapshotDelayers() {
+func (r *Runner) Metrics() (all []api.DelayMetrics) {
+	for _, s := range r.snapshotDelayers() {
 		for _, c := range s.counts {
 			all = append(all, api.DelayMetrics{
 				Topic:     c.Topic,
@@ -233,11 +233,11 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 // AcknowledgeLostMessages records that an operator knows about the delay messages that this node
 // has failed to send so far. It returns how many of these losses had not been acknowledged before.
 // It does not reset the loss counts, which are monotonic metrics.
-func (d *Runner) AcknowledgeLostMessages() (lost uint64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (r *Runner) AcknowledgeLostMessages() (lost uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	for _, entry := range d.running {
+	for _, entry := range r.running {
 		// The counts are valid even while the delayer reports an error.
 		counts, _ := entry.delayer.Status().Snapshot()
 		acknowledged := make(map[string]uint64, len(counts))

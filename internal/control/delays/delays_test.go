@@ -35,51 +35,51 @@ type memoryRegistry struct {
 	refuse   error // returned by UnregisterDelayedTopic
 }
 
-func (b *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.pairs, b.changed
+func (r *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.pairs, r.changed
 }
 
-func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *memoryRegistry) set(pairs ...kafkasync.Pair) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	b.pairs = pairs
-	b.revision++
-	close(b.changed)
-	b.changed = make(chan struct{})
+	r.pairs = pairs
+	r.revision++
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
-func (b *memoryRegistry) UnusedDelayedTopics() ([]kafkasync.Pair, uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *memoryRegistry) UnusedDelayedTopics() ([]kafkasync.Pair, uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	if !b.unused {
-		return nil, b.revision
+	if !r.unused {
+		return nil, r.revision
 	}
-	return b.pairs, b.revision
+	return r.pairs, r.revision
 }
 
-func (b *memoryRegistry) UnregisterDelayedTopic(
+func (r *memoryRegistry) UnregisterDelayedTopic(
 	_ context.Context, topic string, delay time.Duration, revision uint64,
 ) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	if b.refuse != nil {
-		return b.refuse
+	if r.refuse != nil {
+		return r.refuse
 	}
-	if revision != b.revision {
+	if revision != r.revision {
 		return raftstate.ErrChanged
 	}
 
-	for i, p := range b.pairs {
+	for i, p := range r.pairs {
 		if p.Topic == topic && p.Delay == delay {
-			b.pairs = append(b.pairs[:i:i], b.pairs[i+1:]...)
-			b.revision++
-			close(b.changed)
-			b.changed = make(chan struct{})
+			r.pairs = append(r.pairs[:i:i], r.pairs[i+1:]...)
+			r.revision++
+			close(r.changed)
+			r.changed = make(chan struct{})
 			return nil
 		}
 	}
@@ -154,34 +154,34 @@ func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 }
 
 // pair creates a topic and returns its pair with the delay.
-func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
-	w.t.Helper()
-	pair, err := sinktest.PrepareDelayedTopic(w.t.Context(), w.out, topic, delay)
+func (f *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
+	f.t.Helper()
+	pair, err := sinktest.PrepareDelayedTopic(f.t.Context(), f.out, topic, delay)
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return pair
 }
 
-func (w *runnerFixture) publish(topic string, delay time.Duration) {
-	w.t.Helper()
-	w.seq++
+func (f *runnerFixture) publish(topic string, delay time.Duration) {
+	f.t.Helper()
+	f.seq++
 	m := kafkasync.Message{
 		Topic: topic, Key: []byte("1"), Value: []byte(`{"id":1}`),
 		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.t",
-		Seq: w.seq, Committed: time.Now(), Delay: delay,
+		Seq: f.seq, Committed: time.Now(), Delay: delay,
 	}
 
-	if err := w.out.Publish(w.t.Context(), []kafkasync.Message{m}); err != nil {
-		w.t.Fatal(err)
+	if err := f.out.Publish(f.t.Context(), []kafkasync.Message{m}); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
 // awaitStatus waits until a pair has the expected status.
-func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
-	w.t.Helper()
-	devtest.Eventually(w.t, 30*time.Second, func() string {
-		all := w.delays.Status()
+func (f *runnerFixture) awaitStatus(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
+	f.t.Helper()
+	devtest.Eventually(f.t, 30*time.Second, func() string {
+		all := f.delays.Status()
 		for _, d := range all {
 			if d.Topic == topic && d.DelayMS == delay.Milliseconds() && is(d) {
 				return ""
@@ -192,10 +192,10 @@ func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what stri
 }
 
 // awaitOnlyDelayer waits until only the delayer of the given delay is running.
-func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
-	w.t.Helper()
-	devtest.Eventually(w.t, 30*time.Second, func() string {
-		if left := w.delays.snapshotDelayers(); len(left) != 1 || left[0].delay != delay {
+func (f *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
+	f.t.Helper()
+	devtest.Eventually(f.t, 30*time.Second, func() string {
+		if left := f.delays.snapshotDelayers(); len(left) != 1 || left[0].delay != delay {
 			return fmt.Sprintf("got %+v, want the delayer of %s alone", left, delay)
 		}
 		return ""
@@ -203,11 +203,11 @@ func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 }
 
 // awaitSettled waits until the pair is known to have no pending messages.
-func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
-	w.t.Helper()
-	devtest.Eventually(w.t, 30*time.Second, func() string {
-		if !w.delays.hasNoPendingMessages(p) {
-			return fmt.Sprintf("got %+v, want no pending messages of %+v", w.delays.snapshotDelayers(), p)
+func (f *runnerFixture) awaitSettled(p kafkasync.Pair) {
+	f.t.Helper()
+	devtest.Eventually(f.t, 30*time.Second, func() string {
+		if !f.delays.hasNoPendingMessages(p) {
+			return fmt.Sprintf("got %+v, want no pending messages of %+v", f.delays.snapshotDelayers(), p)
 		}
 		return ""
 	})

@@ -25,15 +25,15 @@ type topicAndDelay struct {
 // runUnregisterLoop periodically unregisters unused pairs of topic and delay from Raft. A
 // pair is unused if no node's rules configure it, and no message is waiting to be resent. The loop
 // runs on every node, but has an effect only on the leader.
-func (d *Runner) runUnregisterLoop(ctx context.Context) {
+func (r *Runner) runUnregisterLoop(ctx context.Context) {
 	since := map[topicAndDelay]time.Time{} // since when each pair has been unused
-	for range wait.Ticks(ctx, d.unregisterAfter/checksBeforeUnregister) {
-		d.unregisterUnusedDelays(ctx, since, time.Now())
+	for range wait.Ticks(ctx, r.unregisterAfter/checksBeforeUnregister) {
+		r.unregisterUnusedDelays(ctx, since, time.Now())
 	}
 }
 
-func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
-	unnamed, revision := d.registry.UnusedDelayedTopics()
+func (r *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
+	unnamed, revision := r.registry.UnusedDelayedTopics()
 	seen := map[topicAndDelay]bool{}
 	for _, p := range unnamed {
 		key := topicAndDelay{p.Topic, p.Delay}
@@ -42,17 +42,17 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 		// Restart the waiting period whenever messages may still await their delay. A single check
 		// is not enough: a broker may briefly report an existing topic as unknown, which looks like
 		// a topic with nothing left to send.
-		if _, ok := unusedSince[key]; !ok || !d.hasNoPendingMessages(p) {
+		if _, ok := unusedSince[key]; !ok || !r.hasNoPendingMessages(p) {
 			unusedSince[key] = now
 		}
-		if now.Sub(unusedSince[key]) < d.unregisterAfter {
+		if now.Sub(unusedSince[key]) < r.unregisterAfter {
 			continue
 		}
 
-		err := d.registry.UnregisterDelayedTopic(ctx, p.Topic, p.Delay, revision)
+		err := r.registry.UnregisterDelayedTopic(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
-			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
+			r.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
 				"and all pending delay messages were sent",
 				"topic", p.Topic, "delay", p.Delay.String())
 			// Unregistering the delay changed the registry's revision, so further calls with the
@@ -60,7 +60,7 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 			return
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
-			d.log.WarnContext(ctx, "could not unsubscribe from a topic whose delay setting was changed or removed; retrying",
+			r.log.WarnContext(ctx, "could not unsubscribe from a topic whose delay setting was changed or removed; retrying",
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}
@@ -70,10 +70,10 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 
 // hasNoPendingMessages reports whether all messages of p.Topic have been resent after p.Delay. It
 // returns false if that is unknown.
-func (d *Runner) hasNoPendingMessages(p kafkasync.Pair) bool {
-	d.mu.Lock()
-	entry := d.running[p.Delay]
-	d.mu.Unlock()
+func (r *Runner) hasNoPendingMessages(p kafkasync.Pair) bool {
+	r.mu.Lock()
+	entry := r.running[p.Delay]
+	r.mu.Unlock()
 	if entry == nil {
 		return false
 	}

@@ -21,33 +21,33 @@ import (
 const secret = "ann@example"
 
 // storedJSON returns the journal in Raft.
-func (w *fixture) storedJSON() string {
-	w.t.Helper()
+func (f *fixture) storedJSON() string {
+	f.t.Helper()
 
-	zip, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(fakeRaft{w}.Events())))
+	zip, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(fakeRaft{f}.Events())))
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	text, err := io.ReadAll(zip)
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return string(text)
 }
 
 // inheritJournal makes the node the successor of a leader that has stored this journal.
-func (w *fixture) inheritJournal(journal string) {
-	w.t.Helper()
+func (f *fixture) inheritJournal(journal string) {
+	f.t.Helper()
 
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	if _, err := io.WriteString(zip, journal); errors.Join(err, zip.Close()) != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
-	w.edit(func() {
-		w.stored = base64.StdEncoding.EncodeToString(packed.Bytes())
-		w.state.Term++
+	f.edit(func() {
+		f.stored = base64.StdEncoding.EncodeToString(packed.Bytes())
+		f.state.Term++
 	})
 }
 

@@ -87,66 +87,66 @@ func simulate(t *testing.T, scenario func(w *fixture)) {
 	})
 }
 
-func (w *fixture) advance(d time.Duration) {
-	wait.For(w.t.Context(), d)
+func (f *fixture) advance(d time.Duration) {
+	wait.For(f.t.Context(), d)
 	synctest.Wait()
 }
 
-func (w *fixture) edit(change func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (f *fixture) edit(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	change()
 }
 
-func (w *fixture) currentStatus() (status api.Status) {
-	w.edit(func() {
-		status = w.status
+func (f *fixture) currentStatus() (status api.Status) {
+	f.edit(func() {
+		status = f.status
 		status.Stores = slices.Clone(status.Stores)
 		for i := range status.Stores {
 			status.Stores[i].Conditions = slices.Clone(status.Stores[i].Conditions)
 		}
-		status.Cluster.Leader = w.state.Leader
+		status.Cluster.Leader = f.state.Leader
 	})
 
-	w.AddProblems(&status)
+	f.AddProblems(&status)
 	return status
 }
 
 // failStores gives the named stores an error, and removes the other stores.
-func (w *fixture) failStores(err error, names ...string) {
+func (f *fixture) failStores(err error, names ...string) {
 	var stores []api.Store
 	for _, name := range names {
 		s := api.Store{Name: name}
 		s.SetConditions(condition.Of("", err))
 		stores = append(stores, s)
 	}
-	w.edit(func() { w.status.Stores = stores })
+	f.edit(func() { f.status.Stores = stores })
 }
 
 // setStore replaces the stores with one.
-func (w *fixture) setStore(s api.Store, conditions ...condition.Condition) {
+func (f *fixture) setStore(s api.Store, conditions ...condition.Condition) {
 	s.SetConditions(append(condition.Set{}, conditions...))
-	w.edit(func() { w.status.Stores = []api.Store{s} })
+	f.edit(func() { f.status.Stores = []api.Store{s} })
 }
 
-func (w *fixture) countWrites() (n int) {
-	w.edit(func() { n = w.writes })
+func (f *fixture) countWrites() (n int) {
+	f.edit(func() { n = f.writes })
 	return n
 }
 
-func (w *fixture) eventsOfKind(kind api.EventKind) []api.Event {
-	return slices.DeleteFunc(w.Events(), func(e api.Event) bool { return e.Kind != kind })
+func (f *fixture) eventsOfKind(kind api.EventKind) []api.Event {
+	return slices.DeleteFunc(f.Events(), func(e api.Event) bool { return e.Kind != kind })
 }
 
-func (w *fixture) expectEvents(kind api.EventKind, want ...string) {
-	w.t.Helper()
+func (f *fixture) expectEvents(kind api.EventKind, want ...string) {
+	f.t.Helper()
 
 	var got []string
-	for _, e := range w.eventsOfKind(kind) {
+	for _, e := range f.eventsOfKind(kind) {
 		got = append(got, e.Text)
 	}
 	if !slices.Equal(got, want) {
-		w.t.Errorf("got the %s events %q, want %q", kind, got, want)
+		f.t.Errorf("got the %s events %q, want %q", kind, got, want)
 	}
 }
 

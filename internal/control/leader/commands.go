@@ -33,38 +33,38 @@ type storeCommand struct {
 
 // ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
 // state, and a store process does the rest.
-func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (api.Result, error) {
-	all := s.records.Stores()
+func (l *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (api.Result, error) {
+	all := l.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
 		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.DidYouMean(o.Store, names, fix))
 	}
 
-	s.awaitFirstReport(ctx, o.Store)
+	l.awaitFirstReport(ctx, o.Store)
 	if o.Do == "drop" {
-		if err := s.awaitRemovedStoreStopped(ctx, o.Store); err != nil {
+		if err := l.awaitRemovedStoreStopped(ctx, o.Store); err != nil {
 			return api.Result{}, err
 		}
 
 		// Only then is a store known to have no process.
 		wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
-			return s.stores.HeardFromAll() || s.stores.InConfig(o.Store) || !cluster.IsLeader(s.records.Status())
+			return l.stores.HeardFromAll() || l.stores.InConfig(o.Store) || !cluster.IsLeader(l.records.Status())
 		})
 	}
-	if err := cluster.RequireLeader(s.records); err != nil {
+	if err := cluster.RequireLeader(l.records); err != nil {
 		return api.Result{}, err
 	}
 
-	live := s.stores.Live(o.Store)
-	defer s.stores.Lock(o.Store)()
+	live := l.stores.Live(o.Store)
+	defer l.stores.Lock(o.Store)()
 
-	known, err := s.stores.Record(o.Store)
+	known, err := l.stores.Record(o.Store)
 	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 
-	command := &storeCommand{o, s, known, live, s.Reporter.Describe(o.Store, &known, nil).Conditions}
+	command := &storeCommand{o, l, known, live, l.Reporter.Describe(o.Store, &known, nil).Conditions}
 
 	do := map[string]func(context.Context) (api.Result, error){
 		"rebuild": command.rebuild,
@@ -81,71 +81,71 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 
 // awaitFirstReport gives the processes of a store time to find a new leader. Until one has
 // reported, the store would seem to have no process, and to withhold nothing.
-func (s *Leader) awaitFirstReport(ctx context.Context, name string) {
+func (l *Leader) awaitFirstReport(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, record.ProcessTimeout/2)
 	defer cancel()
 
 	wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
-		live := s.stores.Live(name)
-		return len(live) > 0 || s.stores.HeardFromAll()
+		live := l.stores.Live(name)
+		return len(live) > 0 || l.stores.HeardFromAll()
 	})
 }
 
 // applyUnlessDryRun applies edit to the record, unless the command is a dry run, and returns text
 // as the result.
-func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
-	if o.DryRun {
+func (s *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
+	if s.DryRun {
 		return api.Result{Text: text}, nil
 	}
 
 	switch {
-	case o.Do == "drop":
-	case o.known.IsPaused():
-		text += " The store is paused: the command takes effect after '" + api.ResumeStoreCommand(o.Store) + "'."
-	case len(o.live) == 0:
+	case s.Do == "drop":
+	case s.known.IsPaused():
+		text += " The store is paused: the command takes effect after '" + api.ResumeStoreCommand(s.Store) + "'."
+	case len(s.live) == 0:
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
 
-	_, err := o.leader.stores.UpdateLocked(ctx, o.Store, edit)
+	_, err := s.leader.stores.UpdateLocked(ctx, s.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
-func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
+func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. " +
 		"Until the new index is complete, searches use the current index, which stays up to date."
-	if d := &o.known.NewestGeneration().Definition; d.Queue {
+	if d := &s.known.NewestGeneration().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 
-	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
+	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.NewestGeneration()
 		newest.Outdated = record.ReasonManualRebuild
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
 }
 
-func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error) {
+func (s *storeCommand) startVerification(ctx context.Context) (api.Result, error) {
 	switch {
-	case len(o.live) > 0 && !o.live[0].Verifiable:
-		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
-			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
-	case o.conditions.OfKind(condition.Paused) != nil:
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", api.ResumeStoreCommand(o.Store))
-	case o.known.Live == nil:
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
+	case len(s.live) > 0 && !s.live[0].Verifiable:
+		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+s.Store+" cannot be read back from its target", "",
+			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+s.Store)
+	case s.conditions.OfKind(condition.Paused) != nil:
+		return api.Result{}, api.Refuse(api.Conflict, "store "+s.Store+" is paused", "", api.ResumeStoreCommand(s.Store))
+	case s.known.Live == nil:
+		return api.Result{}, api.Refuse(api.Conflict, "store "+s.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")
 	}
 
-	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", o.Store)
-	if c := o.conditions.OfKind(condition.FailingTenants); c != nil && !c.Next {
+	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", s.Store)
+	if c := s.conditions.OfKind(condition.FailingTenants); c != nil && !c.Next {
 		text += " The result omits " + human.DescribeTenants(c.Tenants) + ", for which the query fails."
 	}
 
 	id := 0
-	result, err := o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		id = r.StartVerification(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
+	result, err := s.applyUnlessDryRun(ctx, text, func(r *record.Record) {
+		id = r.StartVerification(s.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
 	})
 	result.Verification = id
 	return result, err
@@ -155,20 +155,20 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 // that the target has rejected. The Raft state keeps at most record.MaxListedRejections of their
 // IDs. If more were rejected, the command discards the IDs, and resendIfTooManyRejections covers
 // all rows instead.
-func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
-	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
-	for _, gen := range o.known.ActiveGenerations() {
+func (s *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
+	text := fmt.Sprintf("Store %s has no rejected documents.", s.Store)
+	for _, gen := range s.known.ActiveGenerations() {
 		switch {
 		case gen.MoreRejected:
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are loaded again.",
-				o.Store, gen.Definition.Table)
+				s.Store, gen.Definition.Table)
 		case len(gen.Rejected) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. "+
-				"'kafkasync store list' shows any that are still rejected.", o.Store)
+				"'kafkasync store list' shows any that are still rejected.", s.Store)
 		}
 	}
 
-	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
+	return s.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		for _, gen := range r.ActiveGenerations() {
 			gen.Retried = time.Time{}
 			if gen.MoreRejected {
@@ -181,111 +181,111 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 // awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process never reports that
 // it has stopped a store, so its last report has to expire. The wait also ends once a process
 // still runs the store record.ProcessTimeout after the reload.
-func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
+func (l *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
 	return wait.Until(ctx, func() (bool, error) {
-		seen := s.stores.LastSeen(name)
-		deadline := s.stores.ReloadedAt().Add(record.ProcessTimeout)
-		return seen.IsZero() || seen.After(deadline) || s.stores.InConfig(name), nil
+		seen := l.stores.LastSeen(name)
+		deadline := l.stores.ReloadedAt().Add(record.ProcessTimeout)
+		return seen.IsZero() || seen.After(deadline) || l.stores.InConfig(name), nil
 	})
 }
 
 // drop deletes the record of a store that was removed from the config file. The documents stay,
 // because the target's address is no longer known.
-func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
-	if c := o.conditions.OfKind(condition.InvalidConfig); c != nil {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" may still be in use: "+c.What, "", c.Fix)
+func (s *storeCommand) drop(ctx context.Context) (api.Result, error) {
+	if c := s.conditions.OfKind(condition.InvalidConfig); c != nil {
+		return api.Result{}, api.Refuse(api.Conflict, "store "+s.Store+" may still be in use: "+c.What, "", c.Fix)
 	}
-	if o.conditions.OfKind(condition.Removed) == nil {
+	if s.conditions.OfKind(condition.Removed) == nil {
 		return api.Result{}, api.Refuse(api.Conflict,
-			"store "+o.Store+" is still in the config file of this node or of a running store process", "",
+			"store "+s.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
 
-	generations := o.known.Retired
-	for _, gen := range o.known.ActiveGenerations() {
+	generations := s.known.Retired
+	for _, gen := range s.known.ActiveGenerations() {
 		generations = append(generations, gen.Name)
 	}
-	if !o.DryRun {
-		if err := o.leader.allowOverwritingTarget(ctx, o.Store, ""); err != nil {
+	if !s.DryRun {
+		if err := s.leader.allowOverwritingTarget(ctx, s.Store, ""); err != nil {
 			return api.Result{}, err
 		}
-		o.cleanUpGenerations(ctx, generations)
+		s.cleanUpGenerations(ctx, generations)
 	}
 
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
 		"but are no longer updated. Delete them if they are not needed.",
-		o.Store, strings.Join(o.known.Places(targets.Locate), "; "))
-	remark, left := o.leftoverSQL()
-	result, err := o.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
+		s.Store, strings.Join(s.known.Places(targets.Locate), "; "))
+	remark, left := s.leftoverSQL()
+	result, err := s.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
 	result.Left = left
 	return result, err
 }
 
 // cleanUpGenerations cancels the backfills of generations and deletes their consumer groups.
 // Failures are only logged, because backfills finish and groups expire eventually.
-func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []string) {
+func (s *storeCommand) cleanUpGenerations(ctx context.Context, generations []string) {
 	var errs []error
-	for i := range o.leader.pipelines {
-		errs = append(errs, o.leader.cancelBackfills(ctx, o.Store, generations, &o.leader.pipelines[i]))
+	for i := range s.leader.pipelines {
+		errs = append(errs, s.leader.cancelBackfills(ctx, s.Store, generations, &s.leader.pipelines[i]))
 	}
 	for _, generation := range generations {
-		errs = append(errs, o.leader.deleteConsumerGroup(ctx, o.Store, generation))
+		errs = append(errs, s.leader.deleteConsumerGroup(ctx, s.Store, generation))
 	}
 
 	if err := errors.Join(errs...); err != nil {
-		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", o.Store, "err", err)
+		s.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", s.Store, "err", err)
 	}
 }
 
 // adopt implements 'store adopt', which approves the first of a store's holds.
-func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
-	holds := o.known.Holds(o.conditions, o.live)
+func (s *storeCommand) adopt(ctx context.Context) (api.Result, error) {
+	holds := s.known.Holds(s.conditions, s.live)
 	if len(holds) == 0 {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
+		return api.Result{}, api.Refuse(api.Conflict, "store "+s.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")
 	}
 
 	hold := holds[0]
-	text := fmt.Sprintf("This approves %s. %s", hold.Kind, o.effectOf(hold))
+	text := fmt.Sprintf("This approves %s. %s", hold.Kind, s.effectOf(hold))
 
 	switch {
-	case hold.Kind == record.HoldOwner && o.leader.cfg.Ephemeral:
+	case hold.Kind == record.HoldOwner && s.leader.cfg.Ephemeral:
 		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run never replaces a normal run's documents", "",
-			"give store "+o.Store+" its own index or prefix in the config file")
-	case hold.Kind == record.HoldAlias && o.leader.cfg.Ephemeral:
+			"give store "+s.Store+" its own index or prefix in the config file")
+	case hold.Kind == record.HoldAlias && s.leader.cfg.Ephemeral:
 		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run takes no alias from another index", "",
-			"give store "+o.Store+" its own index and aliases in the config file")
-	case hold.Kind == record.HoldOwner && !o.DryRun:
-		err := o.leader.allowOverwritingTarget(ctx, o.Store, o.known.Next.Definition.Place)
+			"give store "+s.Store+" its own index and aliases in the config file")
+	case hold.Kind == record.HoldOwner && !s.DryRun:
+		err := s.leader.allowOverwritingTarget(ctx, s.Store, s.known.Next.Definition.Place)
 		return api.Result{Done: err == nil, Text: text}, err
 	}
 
-	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Approve(hold, time.Now().UTC().Truncate(time.Millisecond)) })
+	return s.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Approve(hold, time.Now().UTC().Truncate(time.Millisecond)) })
 }
 
 // effectOf tells the operator what happens once a hold is approved.
-func (o *storeCommand) effectOf(hold record.Hold) string {
+func (s *storeCommand) effectOf(hold record.Hold) string {
 	switch hold.Kind {
 	case record.HoldOwner:
-		d := &o.known.Next.Definition
+		d := &s.known.Next.Definition
 		effect := "Searches switch to the new index once it is complete. The other owner's index is kept: delete it if it is not needed."
 		if d.InPlace {
 			effect = "The other owner's data is overwritten, and the other owner can no longer write."
 		}
-		return fmt.Sprintf("Store %s takes over its target (%s). %s", o.Store, d.Place, effect)
+		return fmt.Sprintf("Store %s takes over its target (%s). %s", s.Store, d.Place, effect)
 	case record.HoldQuery:
-		return "Store " + o.Store + " is being reindexed with the new query. Documents that the new query does not return will be deleted."
+		return "Store " + s.Store + " is being reindexed with the new query. Documents that the new query does not return will be deleted."
 	case record.HoldAlias:
-		return "Store " + o.Store + " " + hold.Subject + ". Searches switch to the store's index."
+		return "Store " + s.Store + " " + hold.Subject + ". Searches switch to the store's index."
 	case record.HoldSwitch:
-		return "Once the new index of store " + o.Store + " is complete, searches switch to the new index, " +
+		return "Once the new index of store " + s.Store + " is complete, searches switch to the new index, " +
 			"regardless of how many documents it has. " +
 			"If an existing index has the same name as the store's alias (the index setting), that index is deleted."
 	case record.HoldDeletes, record.HoldResend, record.HoldSweep:
 	}
 
-	effect := "Store " + o.Store + " will delete every document that its query does not return, even if this removes most of the documents."
-	if c := o.conditions.OfKind(condition.HeldDeletes); c != nil && len(c.Tenants) > 0 {
+	effect := "Store " + s.Store + " will delete every document that its query does not return, even if this removes most of the documents."
+	if c := s.conditions.OfKind(condition.HeldDeletes); c != nil && len(c.Tenants) > 0 {
 		effect += " That includes nearly all of " + human.DescribeTenants(c.Tenants) + "."
 	}
 	return effect
@@ -293,16 +293,16 @@ func (o *storeCommand) effectOf(hold record.Hold) string {
 
 // leftoverSQL returns the statements that drop the store's state tables and write functions. There
 // are none if another store, such as this one under a new name, may still need those objects.
-func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
-	own := o.known.NewestGeneration()
+func (s *storeCommand) leftoverSQL() (remark string, statements []string) {
+	own := s.known.NewestGeneration()
 	table, ok := targets.TableAt(own.Definition.Place)
 	if !ok {
 		return "", nil
 	}
 
 	prefix := route.BookkeepingTableNamePrefix(source.SplitName(table))
-	for name, known := range o.leader.stores.SharedRecords() {
-		if gen := known.NewestGeneration(); name != o.Store && gen != nil && gen.Definition.Place == own.Definition.Place {
+	for name, known := range s.leader.stores.SharedRecords() {
+		if gen := known.NewestGeneration(); name != s.Store && gen != nil && gen.Definition.Place == own.Definition.Place {
 			return fmt.Sprintf(" The tables and functions %s_* also remain, because store %s may use them.", prefix, name), nil
 		}
 	}
@@ -318,8 +318,8 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 }
 
 // TableStores returns the stores of a pipeline that keep state in a Postgres database.
-func (s *Leader) TableStores(pipeline string) (names []string) {
-	for name, known := range s.stores.SharedRecords() {
+func (l *Leader) TableStores(pipeline string) (names []string) {
+	for name, known := range l.stores.SharedRecords() {
 		if gen := known.NewestGeneration(); gen != nil && gen.Definition.Pipeline == pipeline {
 			if _, ok := targets.TableAt(gen.Definition.Place); ok {
 				names = append(names, name)

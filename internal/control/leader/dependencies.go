@@ -23,8 +23,8 @@ const tableCaptureTimeout = 10 * time.Second
 
 // GenerationsOfPipeline returns the generations of a pipeline's stores, both live and being built,
 // sorted by store. The caller must not modify their Trace, which is shared with a cache.
-func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Generation) {
-	records := s.stores.SharedRecords()
+func (l *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Generation) {
+	records := l.stores.SharedRecords()
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		known := records[name]
 		for _, gen := range known.ActiveGenerations() {
@@ -32,7 +32,7 @@ func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Genera
 				all = append(all, dependency.Generation{
 					Store:   name,
 					Name:    gen.Name,
-					Group:   s.stores.Group(name, gen.Name),
+					Group:   l.stores.Group(name, gen.Name),
 					Table:   gen.Definition.Table,
 					Started: gen.HasStartedLoading(),
 					Trace:   gen.Trace,
@@ -47,19 +47,19 @@ func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Genera
 
 // TablesWrittenByStores returns the tables in a pipeline's database that the configured stores
 // write to.
-func (s *Leader) TablesWrittenByStores(pipeline string) []string {
+func (l *Leader) TablesWrittenByStores(pipeline string) []string {
 	// A config reload updates only the stores, so take the pipelines from the startup config.
-	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.stores.Configured().Stores}
+	cfg := config.Config{Pipelines: l.cfg.Pipelines, Stores: l.stores.Configured().Stores}
 	return cfg.TablesWrittenByStores(pipeline)
 }
 
 // RequestPass requests a full comparison of a generation with its query, and returns once the
 // request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
-func (s *Leader) RequestPass(
+func (l *Leader) RequestPass(
 	ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope,
 ) error {
-	return s.stores.Update(ctx, gen.Store, func(known *record.Record) {
+	return l.stores.Update(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
 			same.RequestPassForLog(why, txn, scope, time.Now().UTC())
 		}
@@ -70,18 +70,18 @@ func (s *Leader) RequestPass(
 // runs a release that does not support them. Dependencies make the pipeline capture tables that no
 // table rule matches. If such an old node became the leader, it would stall on those tables. Until
 // all nodes are upgraded, periodic reconciliation keeps a new generation up to date.
-func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e *record.Event) {
+func (l *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
 
-	known, _ := s.stores.Record(name)
+	known, _ := l.stores.Record(name)
 	gen := known.Generation(e.Generation)
 	if gen == nil || gen.Trace != nil {
 		return
 	}
 
-	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", s.pollOtherNodes(ctx)); older != nil {
+	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", l.pollOtherNodes(ctx)); older != nil {
 		e.Trace = nil
 		if !gen.HasStartedLoading() {
 			e.Regular = &older.What
@@ -90,25 +90,25 @@ func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e
 }
 
 // pollOtherNodes asks the other nodes about themselves, to learn which features they support.
-func (s *Leader) pollOtherNodes(ctx context.Context) map[string]cluster.Reply[cluster.SelfReport] {
-	return cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
+func (l *Leader) pollOtherNodes(ctx context.Context) map[string]cluster.Reply[cluster.SelfReport] {
+	return cluster.PollNodes[cluster.SelfReport](ctx, l.records, cluster.OtherNodeIDs(l.records.Status()), cluster.AskSelfReport, nil)
 }
 
 // mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline
 // to track the tables that the query reads. A change to an untracked table would never reach the
 // documents that are already loaded. The report r comes from the process that is in charge of the
 // store (see record.Reports.InCharge).
-func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
+func (l *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
 	}
 
-	followed, since := m.Dependencies.TablesTrackedForGeneration(s.stores.Group(name, gen.Name))
+	followed, since := m.Dependencies.TablesTrackedForGeneration(l.stores.Group(name, gen.Name))
 	if !record.SameQueryDependencies(followed, gen.Trace) || gen.Followed == "" {
 		return true
 	}
 
-	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
+	covered := cluster.TableNames(cluster.PipelineState(l.records, m.Name).Covered)
 	joins := func(table string) bool {
 		return m.Captures(table) && !slices.Contains(covered, table) && !gen.Definition.Tenants.Owns(table)
 	}
@@ -119,13 +119,13 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	// Also wait until the store's Raft state is updated to show that the tables are captured. If
 	// that update came after loading had begun, it would trigger a needless reconciliation (see
 	// MarkDependenciesTracked).
-	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.stores.ClassifyTables(gen, m))
+	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, l.stores.ClassifyTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 
 // liveTrace returns the stored trace of a store's live generation, or nil.
-func (s *Leader) liveTrace(name string) *source.Trace {
-	if known := s.stores.SharedRecord(name); known != nil && known.Live != nil {
+func (l *Leader) liveTrace(name string) *source.Trace {
+	if known := l.stores.SharedRecord(name); known != nil && known.Live != nil {
 		return known.Live.Trace
 	}
 	return nil

@@ -20,81 +20,81 @@ type explainCall struct {
 }
 
 // takeExplanation moves a response out of a report, so that the leader keeps no row data.
-func (h *storeState) takeExplanation(r *record.Report) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (s *storeState) takeExplanation(r *record.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	if c := &h.explain; r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
+	if c := &s.explain; r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
 		c.response = r.Explained
 	}
 	r.Explained = nil
 }
 
-func (h *storeState) explainRequest() *record.ExplainRequest {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.explain.request
+func (s *storeState) explainRequest() *record.ExplainRequest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.explain.request
 }
 
 // Explain compares one document with the store's query. A store process does the work, because the
 // leader never contacts a target.
-func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result, error) {
-	if err := cmp.Or(o.Validate(), cluster.RequireLeader(s.records)); err != nil {
+func (l *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result, error) {
+	if err := cmp.Or(o.Validate(), cluster.RequireLeader(l.records)); err != nil {
 		return api.Result{}, err
 	}
 
-	known, err := s.stores.Record(o.Store)
+	known, err := l.stores.Record(o.Store)
 	switch {
 	case err != nil:
 		return api.Result{}, err
-	case known.NewestGeneration() == nil && !s.stores.InConfig(o.Store):
+	case known.NewestGeneration() == nil && !l.stores.InConfig(o.Store):
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "",
 			"'kafkasync store list' shows the stores; for a store that is only in the config file, add --preview")
 	case o.Repair && known.IsPaused():
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused, so it writes nothing", "", api.ResumeStoreCommand(o.Store))
 	}
 
-	live := s.stores.Live(o.Store)
-	if len(live) == 0 && s.stores.HeardFromAll() {
+	live := l.stores.Live(o.Store)
+	if len(live) == 0 && l.stores.HeardFromAll() {
 		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
 	}
 	if fault := live.Outdated("store explain"); fault != nil {
 		return api.Result{}, &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
 
-	response := s.askToExplain(ctx, o)
+	response := l.askToExplain(ctx, o)
 	switch {
 	case response == nil:
 		timedOut := api.Refuse(api.TimedOut, "no process of store "+o.Store+" has responded", "", "kafkasync status")
-		return api.Result{}, cmp.Or(cluster.RequireLeader(s.records), timedOut)
+		return api.Result{}, cmp.Or(cluster.RequireLeader(l.records), timedOut)
 	case response.Fault != nil:
 		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
 	}
 
 	found := &response.Explanation
-	shown := s.Reporter.DescribeWithTables(o.Store, &known)
+	shown := l.Reporter.DescribeWithTables(o.Store, &known)
 	refineReason(found, &shown)
 	return api.Result{Done: true, Text: found.Summary(), Explanation: found}, nil
 }
 
 // askToExplain passes one request at a time to the process in charge. It returns nil on a timeout,
 // or once this node is no longer the leader: the process then reports to another node.
-func (s *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (response *record.ExplainResponse) {
+func (l *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (response *record.ExplainResponse) {
 	ctx, cancel := context.WithTimeout(ctx, api.MaxWait)
 	defer cancel()
 
-	h := s.states.Of(o.Store)
+	h := l.states.Of(o.Store)
 	request := &record.ExplainRequest{ID: o.ID, Repair: o.Repair}
 	_ = wait.Until(ctx, func() (bool, error) { // after an error, response is nil
-		if err := cluster.RequireLeader(s.records); err != nil {
+		if err := cluster.RequireLeader(l.records); err != nil {
 			return false, err
 		}
 
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.explain.request == nil {
-			s.stores.Wake(o.Store) // the report that follows waits for h.mu
-			request.Request = s.stores.Revision(o.Store)
+			l.stores.Wake(o.Store) // the report that follows waits for h.mu
+			request.Request = l.stores.Revision(o.Store)
 			h.explain.request = request
 		}
 		if h.explain.request == request {

@@ -32,33 +32,33 @@ type storeCoordinator struct {
 
 // advanceBackfills cancels the store's obsolete backfills, and starts or checks those that load or
 // repair a generation. It runs every step, and returns the conditions of those that fail.
-func (d *storeCoordinator) advanceBackfills(ctx context.Context) condition.Set {
-	found := condition.Of("", d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline))
+func (c *storeCoordinator) advanceBackfills(ctx context.Context) condition.Set {
+	found := condition.Of("", c.cancelBackfills(ctx, c.name, c.known.Retired, c.pipeline))
 
-	for _, gen := range d.known.ActiveGenerations() {
-		if gen.Definition.Pipeline == d.pipeline.Name {
-			found = found.With(condition.Of(gen.Name, d.resendIfTooManyRejections(ctx, gen))...)
-			found = found.With(condition.Of(gen.Name, d.advanceGenerationLoad(ctx, d.known.Generation(gen.Name)))...)
+	for _, gen := range c.known.ActiveGenerations() {
+		if gen.Definition.Pipeline == c.pipeline.Name {
+			found = found.With(condition.Of(gen.Name, c.resendIfTooManyRejections(ctx, gen))...)
+			found = found.With(condition.Of(gen.Name, c.advanceGenerationLoad(ctx, c.known.Generation(gen.Name)))...)
 		}
 	}
 
-	if gen := d.known.Live; gen != nil {
-		found = found.With(condition.Of(gen.Name, d.reconcileWriteOnlyTarget(ctx))...)
+	if gen := c.known.Live; gen != nil {
+		found = found.With(condition.Of(gen.Name, c.reconcileWriteOnlyTarget(ctx))...)
 	}
 	return found
 }
 
 // updateGenerationState changes the Raft state of one generation.
-func (d *storeCoordinator) updateGenerationState(
+func (c *storeCoordinator) updateGenerationState(
 	ctx context.Context, generation string, edit func(*record.Record, *record.Generation),
 ) error {
-	changed, err := d.stores.UpdateLocked(ctx, d.name, func(stored *record.Record) {
+	changed, err := c.stores.UpdateLocked(ctx, c.name, func(stored *record.Record) {
 		if gen := stored.Generation(generation); gen != nil {
 			edit(stored, gen)
 		}
 	})
 	if err == nil {
-		*d.known = changed
+		*c.known = changed
 	}
 	return err
 }
@@ -66,13 +66,13 @@ func (d *storeCoordinator) updateGenerationState(
 // advanceGenerationLoad starts the backfill that loads a generation, or checks whether that
 // backfill has finished. It acts on the generation being built. It also acts on the live generation
 // after a restart of the embedded Kafka broker, because the restart loses all unread messages.
-func (d *storeCoordinator) advanceGenerationLoad(ctx context.Context, gen *record.Generation) error {
+func (c *storeCoordinator) advanceGenerationLoad(ctx context.Context, gen *record.Generation) error {
 	switch {
-	case gen != d.known.Next && !gen.Resending:
-	case gen.Stage == record.Created && !d.mustWaitForTableCapture(d.name, gen, d.report, d.pipeline):
-		return d.resetOffsetsAndStartBackfill(ctx, gen)
+	case gen != c.known.Next && !gen.Resending:
+	case gen.Stage == record.Created && !c.mustWaitForTableCapture(c.name, gen, c.report, c.pipeline):
+		return c.resetOffsetsAndStartBackfill(ctx, gen)
 	case gen.Stage == record.Backfilling:
-		return d.checkBackfillCompletion(ctx, gen)
+		return c.checkBackfillCompletion(ctx, gen)
 	}
 	return nil
 }
@@ -89,8 +89,8 @@ const (
 // resetOffsetsAndStartBackfill sets the offsets of the consumer group that loads a generation, and
 // then starts the backfill. In the opposite order, the group would skip the messages published in
 // between.
-func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
-	m := d.pipeline
+func (c *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
+	m := c.pipeline
 	table := gen.Definition.Table
 	view := m.Backfills.View()
 	if tenants := gen.Definition.Tenants; tenants != nil {
@@ -107,8 +107,8 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	}
 
 	select {
-	case d.starting <- struct{}{}:
-		defer func() { <-d.starting }()
+	case c.starting <- struct{}{}:
+		defer func() { <-c.starting }()
 	case <-time.After(record.ReportEvery):
 		return nil // the next report tries again
 	}
@@ -116,67 +116,67 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	defer cancel()
 
 	if gen.Resending {
-		return d.recoverGenerationOnNewBroker(ctx, gen)
+		return c.recoverGenerationOnNewBroker(ctx, gen)
 	}
 
-	group := d.stores.Group(d.name, gen.Name)
+	group := c.stores.Group(c.name, gen.Name)
 	topic := gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
 	// from its first message on, read the topic from the beginning. Starting a backfill as well
 	// would only make the store load each row twice.
-	if isInitialSnapshotPending(m, &view, table) && !gen.QueryReadsChildTables() && !snapshotPredatesBrokerRestart(d.known, &view, table) {
-		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
+	if isInitialSnapshotPending(m, &view, table) && !gen.QueryReadsChildTables() && !snapshotPredatesBrokerRestart(c.known, &view, table) {
+		lags, err := c.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
 		}
 		if !topicHasExpiredMessages(lags) {
-			return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
+			return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
 		}
 	}
 
-	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
+	if _, err := c.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
 	// The embedded broker loses its messages in a restart. If a backfill for this generation began
 	// before a restart, its first rows are gone, so cancel it and start again.
-	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, m); err != nil {
+	if err := c.cancelBackfills(ctx, c.name, []string{gen.Name}, m); err != nil {
 		return err
 	}
-	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
+	return c.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // checkBackfillCompletion moves gen to the stage Sent if its backfill has published all rows to
 // Kafka. The store may then delete the documents whose rows no longer exist.
-func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *record.Generation) error {
-	view := d.pipeline.Backfills.View()
+func (c *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *record.Generation) error {
+	view := c.pipeline.Backfills.View()
 	table, id := gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
 			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.CauseInitialSnapshot })
 		})
 		switch {
-		case at < 0 && isInitialSnapshotPending(d.pipeline, &view, table):
+		case at < 0 && isInitialSnapshotPending(c.pipeline, &view, table):
 			return nil
 		case at >= 0 && slices.Contains([]backfill.State{backfill.Running, backfill.Paused, backfill.Done}, view.Backfills[at].State):
 			id = view.Backfills[at].ID
 		}
 	}
 
-	b, err := d.pollBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
+	b, err := c.pollBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
 	if b == nil {
 		return err
 	}
-	if ok, err := d.maySweepStaleDocuments(gen, b.Rows); !ok {
+	if ok, err := c.maySweepStaleDocuments(gen, b.Rows); !ok {
 		return err
 	}
 
-	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) {
+	return c.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) {
 		gen.Stage = record.Sent
 		r.Rows = b.Rows
 		if scope, ok := b.SkippedScope(); ok {
 			gen.RequestPassForSkipped(scope)
 		}
-		if uncaptured := registry.UncapturedTenants(gen, d.pipeline); len(uncaptured) > 0 {
+		if uncaptured := registry.UncapturedTenants(gen, c.pipeline); len(uncaptured) > 0 {
 			gen.RequestPassForSkipped(source.TenantScope{Only: slices.Sorted(maps.Keys(uncaptured))})
 		}
 	})
@@ -188,10 +188,10 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 //
 // For an in-place reindex, rows is compared with the target's current document count instead, if
 // that is lower. It is lower after a TRUNCATE that the store has already applied.
-func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
-	had := d.known.Rows
+func (c *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
+	had := c.known.Rows
 	hold := record.HoldSweep
-	p, runs := d.report.Generations[gen.Name]
+	p, runs := c.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
 
 	switch {
@@ -203,10 +203,10 @@ func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 		had = min(had, p.Documents)
 	}
 
-	if gen.Adopt || d.cfg.Ephemeral || !hold.Withholds(had, rows) {
+	if gen.Adopt || c.cfg.Ephemeral || !hold.Withholds(had, rows) {
 		return true, nil
 	}
-	return false, record.NewDeleteGuardError(condition.HeldSweep, d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+	return false, record.NewDeleteGuardError(condition.HeldSweep, c.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
 		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 

@@ -51,11 +51,11 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 // tryDeleteOldConsumerGroup deletes the consumer group of a replaced generation, and
 // reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
 // members, and always if the ACL is missing.
-func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, name, generation string) bool {
+func (l *Leader) tryDeleteOldConsumerGroup(ctx context.Context, name, generation string) bool {
 	const tries = 60
-	err := s.deleteConsumerGroup(ctx, name, generation)
+	err := l.deleteConsumerGroup(ctx, name, generation)
 
-	h := s.states.Of(name)
+	h := l.states.Of(name)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -68,14 +68,14 @@ func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, name, generation
 
 	delete(h.groupDeleteAttempts, generation)
 	if err != nil {
-		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
+		l.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
 			"store", name, "err", err)
 	}
 	return true
 }
 
-func (s *Leader) deleteConsumerGroup(ctx context.Context, name, generation string) error {
+func (l *Leader) deleteConsumerGroup(ctx context.Context, name, generation string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return s.groups.Delete(ctx, s.stores.Group(name, generation))
+	return l.groups.Delete(ctx, l.stores.Group(name, generation))
 }

@@ -19,30 +19,30 @@ import (
 
 // HandleHeartbeat handles the periodic status report of a process that runs a store. The result
 // holds a record.Answer with the store's current state and the leader's instructions.
-func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
+func (l *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
 		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
 	}
 
-	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
+	m, err := l.pipelines.Require(l.records, r.Definition.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
 	// Reject the report until this node has caught up with the Raft log, because its copy of the
 	// store's state may be stale.
-	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
+	if err := cmp.Or(cluster.RequireLeader(l.records), l.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
 
-	answer, err := s.handleStatusReport(ctx, o.Store, &r, m)
+	answer, err := l.handleStatusReport(ctx, o.Store, &r, m)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := s.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
+	if err := l.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
-	answer.Position = cluster.PipelineState(s.records, m.Name).Position
+	answer.Position = cluster.PipelineState(l.records, m.Name).Position
 	answer.Server = registry.StreamServerID(m)
 	answer.OmitKnownRecord(&r)
 
@@ -51,14 +51,14 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	return result, err
 }
 
-func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
-	knowsTenants, err := s.supportsTenants(ctx, name, r)
+func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
+	knowsTenants, err := l.supportsTenants(ctx, name, r)
 	if err != nil {
 		return record.Answer{}, err
 	}
 
-	live := s.receive(name, r)
-	defer s.stores.Lock(name)()
+	live := l.receive(name, r)
+	defer l.stores.Lock(name)()
 
 	answer := record.Answer{
 		Now:          time.Now().UTC().Truncate(time.Millisecond),
@@ -70,69 +70,69 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		KeepsTrace:   true,
 	}
 	addPeerReach(&answer, r, live)
-	formerTrace := s.liveTrace(name)
+	formerTrace := l.liveTrace(name)
 
 	if e := r.Event; e != nil && e.Removed {
-		e.Removed = s.tryDeleteOldConsumerGroup(ctx, name, e.Generation)
+		e.Removed = l.tryDeleteOldConsumerGroup(ctx, name, e.Generation)
 	}
-	s.dropUnsupportedDependencies(ctx, name, r.Event)
+	l.dropUnsupportedDependencies(ctx, name, r.Event)
 
-	if answer.Record, err = s.applyReport(ctx, name, r, live, &answer); err != nil {
+	if answer.Record, err = l.applyReport(ctx, name, r, live, &answer); err != nil {
 		return answer, err
 	}
 
 	inCharge := live.InCharge(&answer.Record)
 	answer.InCharge = inCharge != nil && inCharge.Process == r.Process
-	s.Reporter.RecordLookupTime(name, &answer.Record)
+	l.Reporter.RecordLookupTime(name, &answer.Record)
 
 	if answer.InCharge && !answer.Record.IsPaused() {
-		s.Reporter.RecordSteps(name, (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx))
+		l.Reporter.RecordSteps(name, (&storeCoordinator{l, name, &answer.Record, r, m}).advanceBackfills(ctx))
 	}
 
 	// The revision comes first. A request that is made after it was read ends the next long poll.
-	answer.News = s.stores.Revision(name)
-	answer.Explain = s.states.Of(name).explainRequest()
-	answer.Throttled = s.stores.Throttle(m.Name) != nil
-	s.waiter.Exchange(name, r, formerTrace, &answer)
+	answer.News = l.stores.Revision(name)
+	answer.Explain = l.states.Of(name).explainRequest()
+	answer.Throttled = l.stores.Throttle(m.Name) != nil
+	l.waiter.Exchange(name, r, formerTrace, &answer)
 
 	addPipelineProgress(ctx, m, &answer, r.Number)
-	if _, age := s.stores.DeferredRows(name, answer.Record.Live); answer.Unpublished >= 0 {
+	if _, age := l.stores.DeferredRows(name, answer.Record.Live); answer.Unpublished >= 0 {
 		answer.Unpublished += age
 	}
 	return answer, nil
 }
 
 // receive keeps a report, and returns those of all live processes.
-func (s *Leader) receive(name string, r *record.Report) record.Reports {
-	state := s.states.Of(name)
+func (l *Leader) receive(name string, r *record.Report) record.Reports {
+	state := l.states.Of(name)
 	state.takeExplanation(r)
 
-	if before := s.stores.Receive(name, r); before != nil {
-		s.Reporter.RecordWork(name, before, r)
+	if before := l.stores.Receive(name, r); before != nil {
+		l.Reporter.RecordWork(name, before, r)
 		state.recordApplied(before, r)
 	}
-	return s.stores.Live(name)
+	return l.stores.Live(name)
 }
 
 // applyReport stores a report's event, and starts the work that is due. The caller holds the
 // store's lock.
-func (s *Leader) applyReport(
+func (l *Leader) applyReport(
 	ctx context.Context, name string, r *record.Report, live record.Reports, answer *record.Answer,
 ) (record.Record, error) {
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no generation yet.
-	heard := s.stores.HeardFromAll() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == ""
+	heard := l.stores.HeardFromAll() || l.cfg.Ephemeral || l.records.EncodedStoreState(name) == ""
 	agreed := heard && !live.DefinitionsDiffer() && answer.KnowsTenants
 
-	return s.stores.UpdateLocked(ctx, name, func(known *record.Record) {
-		s.resetStateIfBrokerChanged(known)
+	return l.stores.UpdateLocked(ctx, name, func(known *record.Record) {
+		l.resetStateIfBrokerChanged(known)
 		if r.Event != nil {
 			known.ApplyStoreEvent(r.Event, answer.Now)
 		}
 
-		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
+		if newest := known.NewestGeneration(); l.cfg.Ephemeral && newest != nil && newest.HasLostData() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && agreeOnTenants(live) {
@@ -147,14 +147,14 @@ func (s *Leader) applyReport(
 		if r.Verifiable {
 			known.StartVerificationIfDue(answer.Now)
 		}
-		s.stores.MarkTracked(name, known)
+		l.stores.MarkTracked(name, known)
 
-		known.RepairDamage(answer.Now, s.cfg.Ephemeral)
+		known.RepairDamage(answer.Now, l.cfg.Ephemeral)
 		if slices.ContainsFunc(live, func(r record.Report) bool { return r.Release() < record.TenantsSince }) {
 			known.RequireWholePasses()
 		}
 		if gen := known.Live; gen != nil {
-			gen.Passes.SuspendBackgroundPassIfNeeded(answer.Now, s.waiter.Hurry(name, gen))
+			gen.Passes.SuspendBackgroundPassIfNeeded(answer.Now, l.waiter.Hurry(name, gen))
 		}
 	})
 }

@@ -85,40 +85,40 @@ type storeState struct {
 
 // Run records when this node became the leader, and discards the in-memory state while the node is
 // a follower. It also keeps the staleness of the stores measured and saved.
-func (s *Leader) Run(ctx context.Context) {
+func (l *Leader) Run(ctx context.Context) {
 	var saving sync.WaitGroup
 	defer saving.Wait()
-	saving.Go(func() { s.Meter.KeepSaved(ctx) })
+	saving.Go(func() { l.Meter.KeepSaved(ctx) })
 
 	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {
-		leading := cluster.IsLeader(s.records.Status())
+		leading := cluster.IsLeader(l.records.Status())
 		if leading {
-			s.stores.SetLeaderSince(time.Now())
+			l.stores.SetLeaderSince(time.Now())
 		} else {
-			s.stores.SetLeaderSince(time.Time{})
-			s.states.Forget()
-			s.Reporter.Forget()
-			s.waiter.Forget()
+			l.stores.SetLeaderSince(time.Time{})
+			l.states.Forget()
+			l.Reporter.Forget()
+			l.waiter.Forget()
 		}
 
-		s.Meter.Watch(leading)
+		l.Meter.Watch(leading)
 	}
 }
 
 // Registry returns what the leader knows about the stores.
-func (s *Leader) Registry() *registry.Registry { return s.stores }
+func (l *Leader) Registry() *registry.Registry { return l.stores }
 
 // Wait implements 'store wait'.
-func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
-	return s.waiter.Wait(ctx, o)
+func (l *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
+	return l.waiter.Wait(ctx, o)
 }
 
 // LongPollStore serves a process's long poll for one store.
-func (s *Leader) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
-	return s.stores.LongPollStore(ctx, o)
+func (l *Leader) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
+	return l.stores.LongPollStore(ctx, o)
 }
 
 // LongPollAllStores serves a process's long poll for all of its stores.
-func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll) (api.Result, error) {
-	return s.stores.LongPollAllStores(ctx, o)
+func (l *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll) (api.Result, error) {
+	return l.stores.LongPollAllStores(ctx, o)
 }

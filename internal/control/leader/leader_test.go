@@ -37,13 +37,13 @@ func newLeaderFixture(t *testing.T) *leaderFixture {
 }
 
 // startLeader starts the node, which has no reports yet.
-func (w *leaderFixture) startLeader(since time.Time) {
-	n := leadertest.Start(w.t, w.dir)
-	w.raft, w.stop = n.Raft, n.Stop
+func (f *leaderFixture) startLeader(since time.Time) {
+	n := leadertest.Start(f.t, f.dir)
+	f.raft, f.stop = n.Raft, n.Stop
 
 	cfg := &config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}
-	w.Leader = New(cfg, n.Raft, KafkaGroups{}, n.Pipelines, slog.New(slog.DiscardHandler))
-	w.stores.SetLeaderSince(since)
+	f.Leader = New(cfg, n.Raft, KafkaGroups{}, n.Pipelines, slog.New(slog.DiscardHandler))
+	f.stores.SetLeaderSince(since)
 }
 
 func definitionWith(query string) record.Definition {
@@ -52,41 +52,41 @@ func definitionWith(query string) record.Definition {
 	}
 }
 
-func (w *leaderFixture) sendReport(r record.Report) record.Answer {
-	w.t.Helper()
+func (f *leaderFixture) sendReport(r record.Report) record.Answer {
+	f.t.Helper()
 	text, err := json.Marshal(r)
-	result, failed := w.HandleHeartbeat(w.t.Context(), api.StoreHeartbeat{Store: "search", Report: text})
+	result, failed := f.HandleHeartbeat(f.t.Context(), api.StoreHeartbeat{Store: "search", Report: text})
 	var answer record.Answer
 	if err := errors.Join(err, failed, json.Unmarshal(result.Answer, &answer)); err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return answer
 }
 
 // reportQuery returns the query of the newest generation after a report of a process that is ready.
-func (w *leaderFixture) reportQuery(process, query string) string {
-	w.t.Helper()
-	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
+func (f *leaderFixture) reportQuery(process, query string) string {
+	f.t.Helper()
+	answer := f.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
 	return answer.Record.NewestGeneration().Definition.Hash
 }
 
-func (w *leaderFixture) editRecord(change func(*record.Record)) {
-	w.t.Helper()
-	if _, err := w.stores.UpdateLocked(w.t.Context(), "search", change); err != nil {
-		w.t.Fatal(err)
+func (f *leaderFixture) editRecord(change func(*record.Record)) {
+	f.t.Helper()
+	if _, err := f.stores.UpdateLocked(f.t.Context(), "search", change); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
-func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
+func (f *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 	status := api.Status{Consumers: consumers}
-	w.Reporter.AddStoresToStatus(&status)
+	f.Reporter.AddStoresToStatus(&status)
 	return status.Stores[0]
 }
 
-func (w *leaderFixture) expectFault(want string) {
-	w.t.Helper()
-	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.SingleStoreProblems(&got)), want) {
-		w.t.Errorf("got %s %v, want %q", got.State, health.SingleStoreProblems(&got), want)
+func (f *leaderFixture) expectFault(want string) {
+	f.t.Helper()
+	if got := f.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.SingleStoreProblems(&got)), want) {
+		f.t.Errorf("got %s %v, want %q", got.State, health.SingleStoreProblems(&got), want)
 	}
 }
 
@@ -180,34 +180,34 @@ func TestUnchangedStatusReport_CausesNoRaftWrite(t *testing.T) {
 }
 
 // startGeneration starts a new generation, and returns its backfill.
-func (w *leaderFixture) startGeneration(query string) backfill.Backfill {
-	w.t.Helper()
-	w.reportQuery("1", query)
-	w.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Backfilling, 999 })
+func (f *leaderFixture) startGeneration(query string) backfill.Backfill {
+	f.t.Helper()
+	f.reportQuery("1", query)
+	f.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Backfilling, 999 })
 
-	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next
-	all := w.pipelines[0].Backfills.View().Backfills
+	next := f.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next
+	all := f.pipelines[0].Backfills.View().Backfills
 	if last := all[len(all)-1]; last.ID == next.Backfill && last.For == "k-store-search-"+next.Name {
 		return last
 	}
-	w.t.Fatalf("got %+v for %+v, want another backfill for one that the cluster has forgotten", all, next)
+	f.t.Fatalf("got %+v for %+v, want another backfill for one that the cluster has forgotten", all, next)
 	return backfill.Backfill{}
 }
 
 // setBackfillState changes a backfill as its worker or an operator would, and returns the
 // generation's resulting stage.
-func (w *leaderFixture) setBackfillState(
+func (f *leaderFixture) setBackfillState(
 	b *backfill.Backfill, query string, state backfill.State, rows int64, fault *kafkasync.Fault,
 ) record.Stage {
-	w.t.Helper()
+	f.t.Helper()
 	b.State, b.Rows = state, rows
 	b.SetFault(fault)
 	var err error
-	*b, err = w.pipelines[0].Backfills.Save(w.t.Context(), *b, nil)
+	*b, err = f.pipelines[0].Backfills.Save(f.t.Context(), *b, nil)
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	return w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next.Stage
+	return f.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next.Stage
 }
 
 func TestStatus_ExplainsStalledBackfill(t *testing.T) {
@@ -242,12 +242,12 @@ func TestCancelBackfills_CancelsBackfillOfSupersededReindex(t *testing.T) {
 
 // startReloadAfterLoss returns the backfill of a cache that was loaded with 1,000 rows and then
 // lost documents.
-func (w *leaderFixture) startReloadAfterLoss() backfill.Backfill {
-	w.t.Helper()
-	b := w.startGeneration("redis")
-	w.setBackfillState(&b, "redis", backfill.Done, 1000, nil)
-	w.editRecord(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
-	return w.startGeneration("redis")
+func (f *leaderFixture) startReloadAfterLoss() backfill.Backfill {
+	f.t.Helper()
+	b := f.startGeneration("redis")
+	f.setBackfillState(&b, "redis", backfill.Done, 1000, nil)
+	f.editRecord(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
+	return f.startGeneration("redis")
 }
 
 func TestInPlaceReindex_BlocksMassDeleteAfterSourceTableWasEmptied(t *testing.T) {

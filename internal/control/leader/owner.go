@@ -33,48 +33,48 @@ const (
 )
 
 // installationID returns the installation's id, which the first call creates.
-func (s *Leader) installationID(ctx context.Context) (string, error) {
-	if id := s.records.OwnershipValue(installationKey); id != "" {
+func (l *Leader) installationID(ctx context.Context) (string, error) {
+	if id := l.records.OwnershipValue(installationKey); id != "" {
 		return id, nil
 	}
-	s.installationMu.Lock()
-	defer s.installationMu.Unlock()
-	err := s.records.UpdateOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return s.records.OwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
+	l.installationMu.Lock()
+	defer l.installationMu.Unlock()
+	err := l.records.UpdateOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
+	return l.records.OwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
 // mayOverwriteForeignTarget reports whether an operator has allowed the store's new generation to
 // replace documents that another store or another kafkasync installation has written.
-func (s *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bool {
-	place := s.records.OwnershipValue(takeoverKey + name)
-	return !s.cfg.Ephemeral && known.Next != nil && (place == anyTarget || place == known.Next.Definition.Place)
+func (l *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bool {
+	place := l.records.OwnershipValue(takeoverKey + name)
+	return !l.cfg.Ephemeral && known.Next != nil && (place == anyTarget || place == known.Next.Definition.Place)
 }
 
 // allowOverwritingTarget records that a store may overwrite a target that belongs to another store
 // or installation. targetName is a Definition.Place, such as "index products"; "" revokes the
 // permission.
-func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName string) error {
-	if s.records.OwnershipValue(takeoverKey+name) == targetName {
+func (l *Leader) allowOverwritingTarget(ctx context.Context, name, targetName string) error {
+	if l.records.OwnershipValue(takeoverKey+name) == targetName {
 		return nil
 	}
-	err := s.records.UpdateOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
-	s.stores.Wake(name)
+	err := l.records.UpdateOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
+	l.stores.Wake(name)
 	return cluster.RefusalIfNoLeader(err)
 }
 
 // addOwnershipInfo tells a store process which installation id to record as the owner of
 // its target, and whether it may overwrite a target that someone else owns. It revokes that
 // permission once the store's generation is live.
-func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
+func (l *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Live != nil && known.Next == nil {
-		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {
+		if err := l.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err
 		}
 	}
 
-	answer.Ephemeral = s.cfg.Ephemeral
-	answer.TakeOver = s.mayOverwriteForeignTarget(name, &answer.Record)
-	answer.Installation, err = s.installationID(ctx)
+	answer.Ephemeral = l.cfg.Ephemeral
+	answer.TakeOver = l.mayOverwriteForeignTarget(name, &answer.Record)
+	answer.Installation, err = l.installationID(ctx)
 	return err
 }
 
@@ -82,15 +82,15 @@ func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *reco
 // installation. It applies only to stores that have never completed a load. 'recover --adopt-slot'
 // needs this: after losing its state, this installation has a new id, so its own targets look like
 // someone else's.
-func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error {
+func (l *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
-	for _, one := range s.stores.Configured().Stores {
+	for _, one := range l.stores.Configured().Stores {
 		if one.Pipeline == pipeline {
 			places[one.Name] = anyTarget // no process may have reported yet
 		}
 	}
 
-	for name, known := range s.stores.SharedRecords() {
+	for name, known := range l.stores.SharedRecords() {
 		delete(places, name)
 		if known.Live == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place
@@ -98,7 +98,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 	}
 
 	for name, place := range places {
-		if err := s.allowOverwritingTarget(ctx, name, place); err != nil {
+		if err := l.allowOverwritingTarget(ctx, name, place); err != nil {
 			return fmt.Errorf("letting store %s take over its target: %w", name, err)
 		}
 	}

@@ -20,12 +20,12 @@ import (
 const pauseTimeout = 15 * time.Second
 
 // Pause pauses or resumes one store, or all stores.
-func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error) {
-	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
+func (l *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error) {
+	if err := cmp.Or(cluster.RequireLeader(l.records), l.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
 
-	names := slices.Sorted(maps.Keys(s.records.Stores()))
+	names := slices.Sorted(maps.Keys(l.records.Stores()))
 	if o.Store != "" {
 		names = slices.DeleteFunc(names, func(name string) bool { return name != o.Store })
 	}
@@ -37,17 +37,17 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 	var caveat string
 	var err error
 	if !o.Resume {
-		if caveat, err = s.checkPauseSupport(ctx, names); err != nil {
+		if caveat, err = l.checkPauseSupport(ctx, names); err != nil {
 			return api.Result{}, err
 		}
 	}
 
 	now := time.Now().UTC().Truncate(time.Millisecond)
-	err = s.forEachStore(func(name string) error {
+	err = l.forEachStore(func(name string) error {
 		if !slices.Contains(names, name) {
 			return nil
 		}
-		return s.stores.Update(ctx, name, func(r *record.Record) {
+		return l.stores.Update(ctx, name, func(r *record.Record) {
 			r.Paused = cmp.Or(r.Paused, now)
 			if o.Resume {
 				r.Paused = time.Time{}
@@ -62,24 +62,24 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". 'kafkasync store list' shows the remaining lag."}, nil
 	}
 
-	if !s.awaitPause(ctx, names) {
-		if err := cluster.RequireLeader(s.records); err != nil { // the processes confirm to the new leader
+	if !l.awaitPause(ctx, names) {
+		if err := cluster.RequireLeader(l.records); err != nil { // the processes confirm to the new leader
 			return api.Result{}, err
 		}
 		caveat += " A store process has not confirmed the pause yet, and may still be working."
 	}
 	text := fmt.Sprintf("Paused %s. The pause survives restarts, and the pipeline keeps reading. To resume, run '%s'. Note that %s.%s",
-		human.ListUpTo(names, 5), api.ResumeStoreCommand(o.Store), s.Reporter.RetentionRisk(now), caveat)
+		human.ListUpTo(names, 5), api.ResumeStoreCommand(o.Store), l.Reporter.RetentionRisk(now), caveat)
 	return api.Result{Done: true, Text: text}, nil
 }
 
 // checkPauseSupport refuses a pause that a node or a store process would ignore. An unreachable
 // node only causes a caveat, because a pause is most needed during an incident.
-func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat string, err error) {
-	replies := s.pollOtherNodes(ctx)
+func (l *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat string, err error) {
+	replies := l.pollOtherNodes(ctx)
 	fault := cluster.OutdatedNodesFault(raftstate.StorePausesSince, "store pause", replies)
 	for _, name := range names {
-		live := s.stores.Live(name)
+		live := l.stores.Live(name)
 		fault = cmp.Or(fault, live.Outdated("store pause"))
 	}
 	if fault != nil {
@@ -93,16 +93,16 @@ func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat 
 }
 
 // awaitPause reports whether all processes have stopped their work within pauseTimeout.
-func (s *Leader) awaitPause(ctx context.Context, names []string) bool {
+func (l *Leader) awaitPause(ctx context.Context, names []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 
 	working := func(name string) bool {
-		live := s.stores.Live(name)
-		return len(live) == 0 && !s.stores.HeardFromAll() ||
+		live := l.stores.Live(name)
+		return len(live) == 0 && !l.stores.HeardFromAll() ||
 			slices.ContainsFunc(live, func(r record.Report) bool { return r.Paused != nil && !*r.Paused })
 	}
 	return wait.Until(ctx, func() (bool, error) {
-		return !slices.ContainsFunc(names, working), cluster.RequireLeader(s.records)
+		return !slices.ContainsFunc(names, working), cluster.RequireLeader(l.records)
 	}) == nil
 }

@@ -19,34 +19,34 @@ import (
 // groups do not apply its messages. Such a backfill serves a reindex, retries a large number of
 // rejected documents, or repairs a write-only target. recordBackfill saves the backfill's ID in the
 // generation's Raft state.
-func (d *storeCoordinator) startFullBackfill(
+func (c *storeCoordinator) startFullBackfill(
 	ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64),
 ) error {
-	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
+	if err := c.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
 	}
 
-	started, err := d.pipeline.Backfills.StartFor(ctx, d.stores.Group(d.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
+	started, err := c.pipeline.Backfills.StartFor(ctx, c.stores.Group(c.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
 	if err != nil {
 		return err
 	}
-	return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started.ID) })
+	return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started.ID) })
 }
 
 // pollBackfill returns the backfill with the given ID if it is done, an error if it is
 // stuck, and nil while it runs. It starts a new backfill if the ID is unknown: the backfill never
 // started, or was dropped from the list while no store process was running.
-func (d *storeCoordinator) pollBackfill(
+func (c *storeCoordinator) pollBackfill(
 	ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64),
 ) (*backfill.Backfill, error) {
-	all := d.pipeline.Backfills.View().Backfills
+	all := c.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
-		return nil, d.startFullBackfill(ctx, gen, recordBackfill)
+		return nil, c.startFullBackfill(ctx, gen, recordBackfill)
 	}
 
 	b := &all[at]
-	fix := "kafkasync store rebuild " + d.name
+	fix := "kafkasync store rebuild " + c.name
 	switch {
 	case b.State == backfill.Done:
 		return b, nil
@@ -66,20 +66,20 @@ func (d *storeCoordinator) pollBackfill(
 // Raft state can list, because the unlisted ones cannot be retried by ID. The listed ones are
 // retried periodically. The resend starts only once those retries have succeeded, which shows that
 // the cause is fixed. A live generation that can be compared with the query gets a pass instead.
-func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *record.Generation) error {
+func (c *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *record.Generation) error {
 	if !gen.MoreRejected || len(gen.Rejected) > 0 {
 		return nil
 	}
 
-	loading := gen == d.known.Next
-	if !loading && d.canCompare(gen) {
-		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
+	loading := gen == c.known.Next
+	if !loading && c.canCompare(gen) {
+		return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
 			gen.ForgetUnlistedRejections()
 			gen.RequestFullPass(record.WhyRejections, source.Commit{})
 		})
 	}
 
-	return d.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
+	return c.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
 		gen.ForgetUnlistedRejections()
 		gen.Backfill = id
 		gen.Swept = gen.Sweep // this backfill's sweep replaces any postponed sweep
@@ -90,15 +90,15 @@ func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 }
 
 // canCompare reports whether the reporting process can run a pass over a generation.
-func (d *storeCoordinator) canCompare(gen *record.Generation) bool {
-	return d.report.Verifiable && d.report.Definition.Place == gen.Definition.Place
+func (c *storeCoordinator) canCompare(gen *record.Generation) bool {
+	return c.report.Verifiable && c.report.Definition.Place == gen.Definition.Place
 }
 
 // cancelBackfills cancels the backfills of the given obsolete generations. Nobody consumes them,
 // and they would slow down the current generation's backfill.
-func (s *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
+func (l *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == s.stores.Group(name, generation) })
+		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == l.stores.Group(name, generation) })
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
@@ -108,7 +108,7 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 		b.SetFault(nil)
 		switch _, err := m.Backfills.Save(ctx, b, nil); {
 		case errors.Is(err, backfill.ErrChanged): // the backfill has just saved its progress
-			return s.cancelBackfills(ctx, name, generations, m)
+			return l.cancelBackfills(ctx, name, generations, m)
 		case err != nil:
 			return err
 		}
@@ -122,9 +122,9 @@ const caughtUpLag = 2 * time.Second
 
 // reconcileWriteOnlyTarget keeps a write-only target, such as an HTTP endpoint, equal to the query.
 // Its documents cannot be read back and compared, so each pass resends all rows.
-func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
-	gen := d.known.Live
-	r := d.report
+func (c *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
+	gen := c.known.Live
+	r := c.report
 	if gen == nil || gen.Resending || r.Verifiable || gen.Definition.Queue || gen.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
@@ -138,24 +138,24 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		// Mark the pass as running now, and start the backfill in the next call. The order matters,
 		// because a backfill ends by deleting the documents that were not resent. A running pass
 		// postpones those deletes until they have been checked against the delete guard.
-		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
+		return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 
-	b, err := d.pollBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
+	b, err := c.pollBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
 		if gen.Passes.Current != nil {
 			gen.Passes.Current.Backfill = id
 		}
 	})
-	if live := d.stores.Live(d.name); b == nil || live.Progress(d.known, gen.Name).Lag >= caughtUpLag {
+	if live := c.stores.Live(c.name); b == nil || live.Progress(c.known, gen.Name).Lag >= caughtUpLag {
 		return err
 	}
 
 	event.Progress = &record.PassProgress{Checked: b.Rows, Written: b.Rows}
 	event.Ended = true
-	if !d.cfg.Ephemeral && record.HoldDeletes.Withholds(d.known.Rows, b.Rows) {
-		event.Progress.Held = d.known.Rows - b.Rows
+	if !c.cfg.Ephemeral && record.HoldDeletes.Withholds(c.known.Rows, b.Rows) {
+		event.Progress.Held = c.known.Rows - b.Rows
 	}
-	return d.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
+	return c.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
 		gen.Passes.Apply(event, now)
 		if event.Progress.Held == 0 {
 			stored.Rows = b.Rows

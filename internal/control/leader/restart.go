@@ -28,21 +28,21 @@ import (
 // decides whether the store can resume without a repair. It must finish before any pipeline
 // acquires its lease. Acquiring the lease starts a new epoch, which would invalidate the stores'
 // records of a clean shutdown (record.CleanStop).
-func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
-	return s.forEachStore(func(name string) error { return s.stores.Update(ctx, name, s.resetStateIfBrokerChanged) })
+func (l *Leader) RecordBrokerRestart(ctx context.Context) error {
+	return l.forEachStore(func(name string) error { return l.stores.Update(ctx, name, l.resetStateIfBrokerChanged) })
 }
 
-func (s *Leader) resetStateIfBrokerChanged(known *record.Record) {
-	known.ResetIfBrokerChanged(s.cfg.BrokerID, s.started, s.pipelineEpoch)
+func (l *Leader) resetStateIfBrokerChanged(known *record.Record) {
+	known.ResetIfBrokerChanged(l.cfg.BrokerID, l.started, l.pipelineEpoch)
 }
 
-func (s *Leader) pipelineEpoch(pipeline string) uint64 {
-	return cluster.PipelineState(s.records, pipeline).Epoch
+func (l *Leader) pipelineEpoch(pipeline string) uint64 {
+	return cluster.PipelineState(l.records, pipeline).Epoch
 }
 
 // forEachStore calls do for all stores concurrently, so that Raft batches their writes.
-func (s *Leader) forEachStore(do func(name string) error) error {
-	names := slices.Collect(maps.Keys(s.records.Stores()))
+func (l *Leader) forEachStore(do func(name string) error) error {
+	names := slices.Collect(maps.Keys(l.records.Stores()))
 	var running sync.WaitGroup
 	errs := make([]error, len(names))
 	for i, name := range names {
@@ -56,22 +56,22 @@ func (s *Leader) forEachStore(do func(name string) error) error {
 // was restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
 // messages may have been lost. The store then compares all documents with the query. If the target
 // cannot be read, all rows are resent instead.
-func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen *record.Generation) error {
+func (c *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen *record.Generation) error {
 	// The kind of recovery depends on whether the target can be read back (d.report.Verifiable). A
 	// process reports that only for the target in its own config file. If this generation has a
 	// different target, wait for another report.
-	if d.report.Definition.Place != gen.Definition.Place {
+	if c.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
 
-	group := d.stores.Group(d.name, gen.Name)
+	group := c.stores.Group(c.name, gen.Name)
 	topic := gen.Definition.Topic
 	// If possible, replay the new broker's topic from its beginning, which has the changes made
 	// during the downtime. Reconciliation would also find them, but would need an operator's
 	// approval for a mass delete, even one that the WAL or binlog confirms.
-	replays := d.cfg.BrokerID != "" && (gen.Resuming || d.report.Verifiable)
+	replays := c.cfg.BrokerID != "" && (gen.Resuming || c.report.Verifiable)
 	if replays {
-		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
+		lags, err := c.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
 		}
@@ -79,21 +79,21 @@ func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen
 	}
 
 	if replays && gen.Resuming {
-		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
+		return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
 	}
 	if !replays {
-		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
+		if _, err := c.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 			return err
 		}
 	}
 
-	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, d.pipeline); err != nil {
+	if err := c.cancelBackfills(ctx, c.name, []string{gen.Name}, c.pipeline); err != nil {
 		return err
 	}
-	if d.report.Verifiable {
-		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
+	if c.report.Verifiable {
+		return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
 	}
-	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
+	return c.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // topicHasExpiredMessages reports whether any partition no longer begins at offset 0.
@@ -113,47 +113,47 @@ type StoppedBroker interface {
 // DrainStores waits during a shutdown until the stores have applied all messages. For each store
 // that has caught up, it saves a record.CleanStop, so that the store needs no repair at the next
 // start. The caller must have stopped everything that publishes messages.
-func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
-	_ = s.forEachStore(func(name string) error { // it returns only nil
-		if err := s.drainStore(ctx, name, broker); err != nil {
-			s.log.WarnContext(ctx, "the store has not applied all changes, so the next start reconciles all of its documents",
+func (l *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
+	_ = l.forEachStore(func(name string) error { // it returns only nil
+		if err := l.drainStore(ctx, name, broker); err != nil {
+			l.log.WarnContext(ctx, "the store has not applied all changes, so the next start reconciles all of its documents",
 				"store", name, "err", err)
 		}
 		return nil
 	})
 }
 
-func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
-	known, err := s.stores.Record(name)
+func (l *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
+	known, err := l.stores.Record(name)
 	gen := known.Live
-	if err != nil || gen == nil || !s.stores.InConfig(name) { // an initial load restarts anyway
+	if err != nil || gen == nil || !l.stores.InConfig(name) { // an initial load restarts anyway
 		return err
 	}
 
 	if known.IsPaused() {
 		return errors.New("the store is paused")
 	}
-	live := s.stores.Live(name)
-	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
+	live := l.stores.Live(name)
+	if len(live) == 0 || gen.Resending || known.Broker != l.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
 
-	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline)}
-	stop.Delayed = broker.HasPendingDelays(gen.Definition.Topic) && s.missesDelayMessages(gen, live[0].Verifiable)
+	stop := record.CleanStop{Epoch: l.pipelineEpoch(gen.Definition.Pipeline)}
+	stop.Delayed = broker.HasPendingDelays(gen.Definition.Topic) && l.missesDelayMessages(gen, live[0].Verifiable)
 	if stop.Delayed && !live[0].Verifiable { // reconciling this target would resend all rows
 		return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 	}
 
-	token := s.waiter.AskToDrain(name)
+	token := l.waiter.AskToDrain(name)
 	err = wait.Until(ctx, func() (bool, error) {
-		live := s.stores.Live(name)
+		live := l.stores.Live(name)
 		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
 	})
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}
 
-	return s.stores.Update(ctx, name, func(stored *record.Record) {
+	return l.stores.Update(ctx, name, func(stored *record.Record) {
 		if current := stored.Live; current != nil && current.Name == gen.Name {
 			current.CleanStop = &stop
 		}
@@ -162,18 +162,18 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 
 // missesDelayMessages reports whether a store must make up for lost delay messages. Most of them
 // only repeat a write, which a background pass checks too, and which is not worth a resend.
-func (s *Leader) missesDelayMessages(gen *record.Generation, verifiable bool) bool {
-	return s.mayLoadStaleRows(gen) || verifiable && s.stores.PipelineConfig(gen.Definition.Pipeline).BackgroundShare == 0
+func (l *Leader) missesDelayMessages(gen *record.Generation, verifiable bool) bool {
+	return l.mayLoadStaleRows(gen) || verifiable && l.stores.PipelineConfig(gen.Definition.Pipeline).BackgroundShare == 0
 }
 
 // mayLoadStaleRows reports whether the store may read a changed row before the change is visible to
 // queries. The store would then write a stale document, which only the delay message repairs.
 // One cause is a touch, whose query does not wait for the transaction.
-func (s *Leader) mayLoadStaleRows(gen *record.Generation) bool {
-	m := s.pipelines.Find(gen.Definition.Pipeline)
+func (l *Leader) mayLoadStaleRows(gen *record.Generation) bool {
+	m := l.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasTouchRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)
-	return ok && db.MayLoadBeforeVisible(cluster.PipelineState(s.records, m.Name).Position)
+	return ok && db.MayLoadBeforeVisible(cluster.PipelineState(l.records, m.Name).Position)
 }

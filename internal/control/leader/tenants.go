@@ -12,13 +12,13 @@ import (
 
 // supportsTenants reports whether a process may start or run a generation with tenants. Each node
 // must confirm that before the store's first such generation.
-func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Report) (bool, error) {
+func (l *Leader) supportsTenants(ctx context.Context, name string, r *record.Report) (bool, error) {
 	supported := r.Release() >= record.TenantsSince
 	if supported && r.Definition.Tenants == nil {
 		return true, nil
 	}
 
-	known := s.stores.SharedRecords()[name]
+	known := l.stores.SharedRecords()[name]
 	running := known != nil && known.HasTenants()
 
 	switch {
@@ -30,7 +30,7 @@ func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Rep
 		return true, nil
 	}
 
-	return cluster.OutdatedNodesFault(raftstate.TenantsSince, "tenants", s.pollOtherNodes(ctx)) == nil, nil
+	return cluster.OutdatedNodesFault(raftstate.TenantsSince, "tenants", l.pollOtherNodes(ctx)) == nil, nil
 }
 
 // agreeOnTenants reports whether all processes have the same exceptions to their tenants.

@@ -12,12 +12,12 @@ import (
 )
 
 // holds reports whether a store is paused, and whether its pipeline is throttled.
-func (s *Leader) holds(store string) (paused, throttled bool) {
-	known := s.stores.SharedRecord(store)
+func (l *Leader) holds(store string) (paused, throttled bool) {
+	known := l.stores.SharedRecord(store)
 	if known == nil || known.NewestGeneration() == nil {
 		return false, false
 	}
-	return known.IsPaused(), s.stores.Throttle(known.NewestGeneration().Definition.Pipeline) != nil
+	return known.IsPaused(), l.stores.Throttle(known.NewestGeneration().Definition.Pipeline) != nil
 }
 
 const (
@@ -54,22 +54,22 @@ func (l *backfillLead) hasRoom(idle bool, now time.Time) bool {
 }
 
 // recordApplied adds the backfilled rows that a process has applied between two of its reports.
-func (h *storeState) recordApplied(before, latest *record.Report) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (s *storeState) recordApplied(before, latest *record.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
 	for name, p := range latest.Generations {
-		h.lead.move(0, max(0, p.Backfilled-before.Generations[name].Backfilled), time.Now())
+		s.lead.move(0, max(0, p.Backfilled-before.Generations[name].Backfilled), time.Now())
 	}
 }
 
 // storesLoadedBy returns the records of the stores that a backfill loads, by name.
-func (s *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[string]*record.Record {
+func (l *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[string]*record.Record {
 	found := map[string]*record.Record{}
-	for name, known := range s.stores.SharedRecords() {
+	for name, known := range l.stores.SharedRecords() {
 		for _, gen := range known.ActiveGenerations() {
 			d := &gen.Definition
-			if d.Pipeline == pipeline && d.IsRootTable(b.Table) && (b.For == "" || b.For == s.stores.Group(name, gen.Name)) {
+			if d.Pipeline == pipeline && d.IsRootTable(b.Table) && (b.For == "" || b.For == l.stores.Group(name, gen.Name)) {
 				found[name] = known
 			}
 		}
@@ -78,32 +78,32 @@ func (s *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[strin
 }
 
 // HoldsBackfill reports whether a backfill must wait before it reads its next page.
-func (s *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
+func (l *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
 	if b.Why == backfill.Touch { // it carries edits
 		return false
 	}
-	if s.stores.Throttle(pipeline) != nil {
+	if l.stores.Throttle(pipeline) != nil {
 		return true
 	}
 
 	// A backfill for all consumers does not wait for a store that has stopped.
 	exclusive := b.For != ""
-	bounded := s.stores.PipelineConfig(pipeline).Throttle.IsSet()
+	bounded := l.stores.PipelineConfig(pipeline).Throttle.IsSet()
 	if !exclusive && !bounded {
 		return false
 	}
 
-	for name, known := range s.storesLoadedBy(pipeline, b) {
-		if known.IsPaused() && exclusive || !known.IsPaused() && bounded && s.isTooFarAhead(name, exclusive) {
+	for name, known := range l.storesLoadedBy(pipeline, b) {
+		if known.IsPaused() && exclusive || !known.IsPaused() && bounded && l.isTooFarAhead(name, exclusive) {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *Leader) isTooFarAhead(store string, exclusive bool) bool {
-	h := s.states.Of(store)
-	live := s.stores.Live(store)
+func (l *Leader) isTooFarAhead(store string, exclusive bool) bool {
+	h := l.states.Of(store)
+	live := l.stores.Live(store)
 	failing := len(live) == 0 || slices.ContainsFunc(live, func(r record.Report) bool { return r.Conditions.Stopper() != nil })
 	if failing && !exclusive || live.Outdated("") != nil { // an older process counts no rows
 		return false
@@ -122,18 +122,18 @@ func (s *Leader) isTooFarAhead(store string, exclusive bool) bool {
 }
 
 // RecordBackfillPage records that a backfill has read a page of ids.
-func (s *Leader) RecordBackfillPage(pipeline string, b *backfill.Backfill, rows int, took time.Duration) {
+func (l *Leader) RecordBackfillPage(pipeline string, b *backfill.Backfill, rows int, took time.Duration) {
 	if b.Why == backfill.Touch {
 		return
 	}
-	stores := s.storesLoadedBy(pipeline, b)
+	stores := l.storesLoadedBy(pipeline, b)
 	for name := range stores {
-		h := s.states.Of(name)
+		h := l.states.Of(name)
 		h.mu.Lock()
 		h.lead.move(int64(rows), 0, time.Now())
 		h.mu.Unlock()
 
-		s.Reporter.RecordCost(name, record.Cost{Loads: took.Seconds() / float64(len(stores))})
+		l.Reporter.RecordCost(name, record.Cost{Loads: took.Seconds() / float64(len(stores))})
 	}
 }
 
@@ -141,8 +141,8 @@ func (s *Leader) RecordBackfillPage(pipeline string, b *backfill.Backfill, rows 
 const backlogLag = time.Second
 
 // StoreLoad returns how much work a generation can take, from the reports of its processes.
-func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
-	live := s.stores.Live(gen.Store)
+func (l *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
+	live := l.stores.Live(gen.Store)
 	for i := range live {
 		p := live[i].Generations[gen.Name]
 		load.DocumentCost = max(load.DocumentCost, p.DocumentCost)
@@ -151,6 +151,6 @@ func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoa
 		}
 	}
 
-	load.Paused, load.Throttled = s.holds(gen.Store)
+	load.Paused, load.Throttled = l.holds(gen.Store)
 	return load
 }

@@ -19,14 +19,14 @@ type mixedPeers struct {
 	fakeCluster fakePeers
 }
 
-func (c mixedPeers) Status() raftstate.Status {
-	s := c.Node.Status()
-	s.Nodes = append(s.Nodes, c.fakeCluster.Status().Nodes...)
+func (p mixedPeers) Status() raftstate.Status {
+	s := p.Node.Status()
+	s.Nodes = append(s.Nodes, p.fakeCluster.Status().Nodes...)
 	return s
 }
 
-func (c mixedPeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
-	return c.fakeCluster.AskNode(ctx, id, payload)
+func (p mixedPeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
+	return p.fakeCluster.AskNode(ctx, id, payload)
 }
 
 func TestDropPipeline_TellsOtherNodesNotToRunThePipeline(t *testing.T) {

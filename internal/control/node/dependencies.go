@@ -42,40 +42,40 @@ type storeStateOfPipeline struct {
 	pipeline string
 }
 
-func (r storeStateOfPipeline) Generations() []dependency.Generation {
-	return r.node.stores.GenerationsOfPipeline(r.pipeline)
+func (p storeStateOfPipeline) Generations() []dependency.Generation {
+	return p.node.stores.GenerationsOfPipeline(p.pipeline)
 }
 
 // groupNeedsChildTables reports whether consumerGroup belongs to a store whose query also
 // returns the rows of child tables (Postgres table inheritance).
-func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
-	return slices.ContainsFunc(r.Generations(), func(gen dependency.Generation) bool {
+func (p storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
+	return slices.ContainsFunc(p.Generations(), func(gen dependency.Generation) bool {
 		return gen.Group == consumerGroup && gen.Trace != nil && gen.Trace.Children
 	})
 }
 
-func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.Registry().Changed() }
+func (p storeStateOfPipeline) Changed() <-chan struct{} { return p.node.stores.Registry().Changed() }
 
-func (r storeStateOfPipeline) RequestPass(
+func (p storeStateOfPipeline) RequestPass(
 	ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope,
 ) error {
-	return r.node.stores.RequestPass(ctx, gen, why, after, scope)
+	return p.node.stores.RequestPass(ctx, gen, why, after, scope)
 }
 
-func (r storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
-	return r.node.stores.StoreLoad(gen)
+func (p storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
+	return p.node.stores.StoreLoad(gen)
 }
 
-func (r storeStateOfPipeline) CanDefer(ctx context.Context) bool {
-	raft := r.node.raft
+func (p storeStateOfPipeline) CanDefer(ctx context.Context) bool {
+	raft := p.node.raft
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, raft, cluster.OtherNodeIDs(raft.Status()), cluster.AskSelfReport, nil)
 	return cluster.OutdatedNodesFault(raftstate.DeferredRowsSince, "deferred rows", replies) == nil
 }
 
-func (r storeStateOfPipeline) DeferredRows() string { return r.node.raft.DeferredRows(r.pipeline) }
+func (p storeStateOfPipeline) DeferredRows() string { return p.node.raft.DeferredRows(p.pipeline) }
 
-func (r storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded string) error {
-	return r.node.raft.SaveDeferredRows(ctx, r.pipeline, encoded)
+func (p storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded string) error {
+	return p.node.raft.SaveDeferredRows(ctx, p.pipeline, encoded)
 }
 
 // newTableFilter returns a function that picks the captured tables that this node's config does not

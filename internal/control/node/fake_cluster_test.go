@@ -121,46 +121,46 @@ type fakePeers struct {
 	id string
 }
 
-func (v fakePeers) ready() error {
-	if v.leader == "" && v.closesConnections {
+func (f fakePeers) ready() error {
+	if f.leader == "" && f.closesConnections {
 		return fmt.Errorf("%w, and node a cannot be queried: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
 	}
-	if v.leader == "" && v.role(v.id) != "starting" {
+	if f.leader == "" && f.role(f.id) != "starting" {
 		return fmt.Errorf("%w: a majority cannot be reached, or they vote", raftstate.ErrNoLeader)
 	}
-	if v.role(v.id) == "starting" {
+	if f.role(f.id) == "starting" {
 		return errors.New("waiting to form the cluster")
 	}
 	return nil
 }
 
-func (v fakePeers) role(id string) string {
-	switch role := v.roles[id]; {
+func (f fakePeers) role(id string) string {
+	switch role := f.roles[id]; {
 	case role != "":
 		return role
-	case id == v.leader:
+	case id == f.leader:
 		return "leader"
 	default:
 		return "follower"
 	}
 }
 
-func (v fakePeers) Status() raftstate.Status {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (f fakePeers) Status() raftstate.Status {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	s := raftstate.Status{
-		ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader,
-		Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled,
+		ClusterID: "6c1e", ID: f.id, Role: f.role(f.id), Leader: f.leader,
+		Applied: f.applied[f.id], Committed: f.committed[f.id], Backfilled: f.backfilled,
 	}
 
 	for _, id := range []string{"a", "b", "c"} {
-		if v.nodes[id] != nil || v.roles[id] != "" {
-			s.Nodes = append(s.Nodes, raftstate.Member{ID: id, Address: id + ":7400", Role: v.role(id)})
+		if f.nodes[id] != nil || f.roles[id] != "" {
+			s.Nodes = append(s.Nodes, raftstate.Member{ID: id, Address: id + ":7400", Role: f.role(id)})
 		}
 	}
 
-	for name, tables := range v.covered {
-		p := raftstate.Pipeline{Name: name, Holder: v.leader, Gaps: v.gaps}
+	for name, tables := range f.covered {
+		p := raftstate.Pipeline{Name: name, Holder: f.leader, Gaps: f.gaps}
 		for _, table := range tables {
 			p.Covered = append(p.Covered, source.Coverage{Table: table})
 		}
@@ -169,38 +169,38 @@ func (v fakePeers) Status() raftstate.Status {
 	return s
 }
 
-func (v fakePeers) ConfirmLeadership(context.Context) error {
-	if v.Status().Leader != v.id {
+func (f fakePeers) ConfirmLeadership(context.Context) error {
+	if f.Status().Leader != f.id {
 		return raftstate.ErrLeadershipLost
 	}
 	return nil
 }
 
-func (v fakePeers) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
-	if v.leader == "" {
+func (f fakePeers) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
+	if f.leader == "" {
 		return nil, raftstate.ErrNoLeader
 	}
-	return v.AskNode(ctx, v.leader, payload)
+	return f.AskNode(ctx, f.leader, payload)
 }
 
-func (v fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
-	if v.gone[id] {
+func (f fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
+	if f.gone[id] {
 		return nil, fmt.Errorf("asking node %q: %w", id, syscall.ECONNREFUSED)
 	}
-	answer, err := v.nodes[id].handlePeerRequest(ctx, payload)
-	if v.older[id] {
+	answer, err := f.nodes[id].handlePeerRequest(ctx, payload)
+	if f.older[id] {
 		answer = bytes.Replace(answer, []byte(`"level":`), []byte(`"none":`), 1)
 	}
 	return answer, err
 }
 
-func (v fakePeers) AddMember(_ context.Context, p raftstate.Peer) error {
-	v.roles[p.ID] = "awaited"
+func (f fakePeers) AddMember(_ context.Context, p raftstate.Peer) error {
+	f.roles[p.ID] = "awaited"
 	return nil
 }
 
-func (v fakePeers) RemoveMember(_ context.Context, id string) error {
-	delete(v.nodes, id)
+func (f fakePeers) RemoveMember(_ context.Context, id string) error {
+	delete(f.nodes, id)
 	return nil
 }
 
@@ -210,14 +210,14 @@ func (fakePeers) SaveBackfill(
 	return f, errors.New("this fleet stores no backfills")
 }
 
-func (v fakePeers) TransferLeadership(_ context.Context, to string) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.transferred = append(v.transferred, to)
-	if v.transferErr == nil {
-		v.leader = to
+func (f fakePeers) TransferLeadership(_ context.Context, to string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.transferred = append(f.transferred, to)
+	if f.transferErr == nil {
+		f.leader = to
 	}
-	return v.transferErr
+	return f.transferErr
 }
 
 func TestStatus_FollowerReportsWholeCluster(t *testing.T) {

@@ -26,27 +26,27 @@ type sharedTopicCheck struct {
 // pipeline of another config file. For a new pipeline, those messages are read synchronously,
 // before the initial snapshot appends newer ones. Otherwise they are read in the background, so
 // that a failover is not delayed.
-func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *route.Router, tables []string) {
-	if o.inspected {
+func (c *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *route.Router, tables []string) {
+	if c.inspected {
 		return
 	}
-	o.inspected = true
+	c.inspected = true
 
 	found, _ := router.Topics(tables) // the pipeline reports this error itself
 	var topics []kafka.Topic
 	for _, t := range found {
 		if !t.Shared {
-			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(o.cfg)})
+			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(c.cfg)})
 		}
 	}
 
 	warn := func() {
-		for _, f := range o.check(ctx, topics) {
-			o.log.WarnContext(ctx, "a pipeline from another config file has also published to these topics",
+		for _, f := range c.check(ctx, topics) {
+			c.log.WarnContext(ctx, "a pipeline from another config file has also published to these topics",
 				"what", f.What, "why", f.Why, "fix", f.Fix)
 		}
 	}
-	if o.isNewPipeline {
+	if c.isNewPipeline {
 		warn()
 	} else {
 		go warn() // ends when the pipeline stops, or after 10 s

@@ -317,8 +317,8 @@ func (d simDocuments) KeysOnly() source.Documents { return simKeys{d} }
 
 type simKeys struct{ simDocuments }
 
-func (d simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
-	all, _, err := d.Keys(ctx, "", math.MaxInt)
+func (k simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	all, _, err := k.Keys(ctx, "", math.MaxInt)
 	for i, key := range keys {
 		if _, exists := slices.BinarySearch(all, key); exists && err == nil {
 			err = each(i, nil, nil)

@@ -29,29 +29,29 @@ type linkedSource struct {
 	path *databasePath
 }
 
-func (d linkedSource) CheckReachable(ctx context.Context) error {
+func (l linkedSource) CheckReachable(ctx context.Context) error {
 	defer wait.For(ctx, 50*time.Millisecond) // a login takes longer than a poll
-	return d.path.large.roundTrip(ctx)
+	return l.path.large.roundTrip(ctx)
 }
 
-func (d linkedSource) Open(
+func (l linkedSource) Open(
 	ctx context.Context, from source.Position, memory source.PipelineState,
 ) (source.Stream, error) {
-	if err := d.path.small.roundTrip(ctx); err != nil {
+	if err := l.path.small.roundTrip(ctx); err != nil {
 		return nil, err
 	}
-	opened, err := d.simDatabase.Open(ctx, from, memory)
+	opened, err := l.simDatabase.Open(ctx, from, memory)
 	if err != nil {
 		return nil, err
 	}
 
-	s := &linkedStream{watchedStream: opened.(*watchedStream), path: d.path}
+	s := &linkedStream{watchedStream: opened.(*watchedStream), path: l.path}
 	s.heard.Store(new(time.Now()))
 	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 
 	go func() { // the monitor
 		for wait.For(ctx, time.Second) {
-			if d.path.small.roundTrip(ctx) == nil {
+			if l.path.small.roundTrip(ctx) == nil {
 				s.heard.Store(new(time.Now()))
 			}
 		}

@@ -46,19 +46,19 @@ type hostedSource struct {
 	host *simHost
 }
 
-func (d hostedSource) Open(
+func (s hostedSource) Open(
 	ctx context.Context, from source.Position, memory source.PipelineState,
 ) (source.Stream, error) {
-	if err := d.host.alive(); err != nil {
+	if err := s.host.alive(); err != nil {
 		return nil, err
 	}
 
-	opened, err := d.simDatabase.Open(ctx, from, memory)
+	opened, err := s.simDatabase.Open(ctx, from, memory)
 	if err != nil {
 		return nil, err
 	}
-	d.host.epoch.Store(memory.LeaseEpoch())
-	return hostedStream{opened.(*watchedStream), d.host}, nil
+	s.host.epoch.Store(memory.LeaseEpoch())
+	return hostedStream{opened.(*watchedStream), s.host}, nil
 }
 
 type hostedStream struct {

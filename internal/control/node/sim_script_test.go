@@ -99,82 +99,82 @@ func (s *simCluster) startScripted(name, process string) *scriptedStore {
 }
 
 // send reports to the leader, with an event unless e is nil.
-func (p *scriptedStore) send(e *record.Event) {
-	p.mu.Lock()
-	r := p.report
+func (s *scriptedStore) send(e *record.Event) {
+	s.mu.Lock()
+	r := s.report
 	r.Event = e
-	r.CaughtUp = p.answer.CatchUp
-	r.Paused = new(p.answer.Record.IsPaused())
+	r.CaughtUp = s.answer.CatchUp
+	r.Paused = new(s.answer.Record.IsPaused())
 	r.Generations = map[string]record.Progress{}
-	for _, gen := range p.answer.Record.ActiveGenerations() {
+	for _, gen := range s.answer.Record.ActiveGenerations() {
 		r.Generations[gen.Name] = record.Progress{
 			Documents: 1,
 			Done:      map[int32]int64{0: 1e6, 1: 1e6, 2: 1e6, 3: 1e6},
-			Alias:     p.report.Generations[""].Alias,
+			Alias:     s.report.Generations[""].Alias,
 		}
 	}
 	if r.SpotCheck != nil {
 		r.SpotCheck = new(*r.SpotCheck)
-		r.SpotCheck.Request = p.answer.SpotCheck
+		r.SpotCheck.Request = s.answer.SpotCheck
 	}
-	p.mu.Unlock()
+	s.mu.Unlock()
 
 	var answer record.Answer
 	text, _ := json.Marshal(r) // a report always encodes
-	result, err := p.newClient().Execute(p.t.Context(),
-		"/api/stores/"+p.name+"/report", api.StoreHeartbeat{Report: text})
+	result, err := s.newClient().Execute(s.t.Context(),
+		"/api/stores/"+s.name+"/report", api.StoreHeartbeat{Report: text})
 	if err != nil || json.Unmarshal(result.Answer, &answer) != nil {
-		p.t.Errorf("store %s: got %v, want an answer to the report", p.name, err)
+		s.t.Errorf("store %s: got %v, want an answer to the report", s.name, err)
 	}
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.answer = answer
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answer = answer
 }
 
 // editReport changes what the process reports from now on.
-func (p *scriptedStore) editReport(edit func(r *record.Report)) {
-	p.mu.Lock()
-	edit(&p.report)
-	p.mu.Unlock()
+func (s *scriptedStore) editReport(edit func(r *record.Report)) {
+	s.mu.Lock()
+	edit(&s.report)
+	s.mu.Unlock()
 
-	p.send(nil)
+	s.send(nil)
 }
 
 // reportAliasConflict makes the process report a conflict for each of its generations.
-func (p *scriptedStore) reportAliasConflict(conflict *record.AliasConflict) {
-	p.editReport(func(r *record.Report) { r.Generations = map[string]record.Progress{"": {Alias: conflict}} })
+func (s *scriptedStore) reportAliasConflict(conflict *record.AliasConflict) {
+	s.editReport(func(r *record.Report) { r.Generations = map[string]record.Progress{"": {Alias: conflict}} })
 }
 
-func (p *scriptedStore) storeRecord() *record.Record {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return new(p.answer.Record)
+func (s *scriptedStore) storeRecord() *record.Record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return new(s.answer.Record)
 }
 
 // sendEvents sends events about the newest generation.
-func (p *scriptedStore) sendEvents(events ...record.Event) {
+func (s *scriptedStore) sendEvents(events ...record.Event) {
 	for _, e := range events {
-		e.Generation = p.storeRecord().NewestGeneration().Name
-		p.send(&e)
+		e.Generation = s.storeRecord().NewestGeneration().Name
+		s.send(&e)
 	}
 }
 
 // finishLoad takes the store through its initial load.
-func (p *scriptedStore) finishLoad() {
-	p.editReport(func(r *record.Report) { r.Ready = true })
-	p.sendEvents(record.Event{Live: true})
+func (s *scriptedStore) finishLoad() {
+	s.editReport(func(r *record.Report) { r.Ready = true })
+	s.sendEvents(record.Event{Live: true})
 }
 
 // startReindex starts a reindex, which never ends.
-func (p *scriptedStore) startReindex() {
-	p.editReport(func(r *record.Report) { r.Definition.Hash += "+" })
+func (s *scriptedStore) startReindex() {
+	s.editReport(func(r *record.Report) { r.Definition.Hash += "+" })
 }
 
 // runPass runs a requested pass with a result.
-func (p *scriptedStore) runPass(result record.PassProgress) {
-	id := p.storeRecord().Live.Passes.CurrentOrNextID()
-	p.sendEvents(
+func (s *scriptedStore) runPass(result record.PassProgress) {
+	id := s.storeRecord().Live.Passes.CurrentOrNextID()
+	s.sendEvents(
 		record.Event{RequestPass: "a change"},
 		record.Event{Pass: &record.PassEvent{ID: id}},
 		record.Event{Pass: &record.PassEvent{ID: id, Progress: &result, Ended: true}},
@@ -182,10 +182,10 @@ func (p *scriptedStore) runPass(result record.PassProgress) {
 }
 
 // runCommand sends a command about the store that must succeed.
-func (p *scriptedStore) runCommand(do string) api.Result {
-	p.t.Helper()
+func (s *scriptedStore) runCommand(do string) api.Result {
+	s.t.Helper()
 
-	result := p.execute("a", "stores/"+p.name+"/"+do, api.Acknowledge{}) // an empty body
-	p.send(nil)
+	result := s.execute("a", "stores/"+s.name+"/"+do, api.Acknowledge{}) // an empty body
+	s.send(nil)
 	return result
 }

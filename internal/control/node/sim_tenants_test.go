@@ -134,22 +134,22 @@ func newSimSchemas(db *simDatabase, setup tenantSetup) *simSchemas {
 	return d
 }
 
-func (d *simSchemas) newLoader(
+func (s *simSchemas) newLoader(
 	_ *config.Config, p config.Pipeline, _ source.Selector, _ func() source.Position, _ *slog.Logger,
 ) (database.Loader, error) {
-	return database.LoaderOf(p, d, d), nil
+	return database.LoaderOf(p, s, s), nil
 }
 
-func (d *simSchemas) commitIn(name string, tx sourcetest.Tx) {
-	d.Memory.Commit(d.commitUnloggedIn(name, tx))
+func (s *simSchemas) commitIn(name string, tx sourcetest.Tx) {
+	s.Memory.Commit(s.commitUnloggedIn(name, tx))
 }
 
 // commitUnloggedIn returns the transaction with the names of the tenant's tables.
-func (d *simSchemas) commitUnloggedIn(name string, tx sourcetest.Tx) sourcetest.Tx {
-	d.schemaMu.Lock()
-	defer d.schemaMu.Unlock()
+func (s *simSchemas) commitUnloggedIn(name string, tx sourcetest.Tx) sourcetest.Tx {
+	s.schemaMu.Lock()
+	defer s.schemaMu.Unlock()
 
-	schema := d.byName[name]
+	schema := s.byName[name]
 	for i := range tx {
 		switch row := tx[i].Row; {
 		case row.Table == sourcetest.Lines:
@@ -164,26 +164,26 @@ func (d *simSchemas) commitUnloggedIn(name string, tx sourcetest.Tx) sourcetest.
 		tx[i].Row.Table = source.FullName(name, tx[i].Row.Table)
 	}
 
-	d.tables.Commit(tx)
+	s.tables.Commit(tx)
 	return tx
 }
 
-func (d *simSchemas) changeLine(name string) {
-	d.schemaMu.Lock()
-	d.changes++
-	note := fmt.Sprint(" line ", d.changes)
-	d.schemaMu.Unlock()
+func (s *simSchemas) changeLine(name string) {
+	s.schemaMu.Lock()
+	s.changes++
+	note := fmt.Sprint(" line ", s.changes)
+	s.schemaMu.Unlock()
 
-	d.commitIn(name, sourcetest.Tx{{Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, note)}})
+	s.commitIn(name, sourcetest.Tx{{Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, note)}})
 }
 
 // documents returns what the query returns for all tenants.
-func (d *simSchemas) documents() map[string]string {
-	d.schemaMu.Lock()
-	defer d.schemaMu.Unlock()
+func (s *simSchemas) documents() map[string]string {
+	s.schemaMu.Lock()
+	defer s.schemaMu.Unlock()
 
 	all := map[string]string{}
-	for name, schema := range d.byName {
+	for name, schema := range s.byName {
 		for id, item := range schema.items {
 			all[tenantID(name, id)] = fmt.Sprintf(`{"tenant":%q,"id":%d,"name":%q}`, name, id, item+schema.note)
 		}
@@ -218,8 +218,8 @@ func (*simSchemas) AnalyzeDependencies(_ context.Context, q source.Query) (*sour
 	}}, nil
 }
 
-func (d *simSchemas) NewDocumentReader(q source.Query) source.Documents {
-	return schemaDocuments{db: d}.WithQuery(q)
+func (s *simSchemas) NewDocumentReader(q source.Query) source.Documents {
+	return schemaDocuments{db: s}.WithQuery(q)
 }
 
 // schemaDocuments are the documents of one tenant.

@@ -183,11 +183,11 @@ type recordingRouter struct {
 	tables []string
 }
 
-// Captures reports whether the pipeline's rules capture the table, and if so adds it to w.tables.
-func (w *recordingRouter) Captures(table string) bool {
-	captured := w.Router.Captures(table)
+// Captures reports whether the pipeline's rules capture the table, and if so adds it to r.tables.
+func (r *recordingRouter) Captures(table string) bool {
+	captured := r.Router.Captures(table)
 	if captured {
-		w.tables = append(w.tables, table)
+		r.tables = append(r.tables, table)
 	}
 	return captured
 }

@@ -17,14 +17,14 @@ import (
 
 // addBackfills adds the backfills and the gaps (missed changes) to the status. Each gap names the
 // backfill that is repairing it, or the command that would.
-func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
+func (c *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy := map[source.Gap]*backfill.Backfill{}
-		mode := r.Pipelines.BackfillMode(p.Name)
+		mode := c.Pipelines.BackfillMode(p.Name)
 
 		// the end of each table's cooldown, before which no automatic backfill starts
 		notBefore := map[string]time.Time{}
-		all := r.backfillsOf(p)
+		all := c.backfillsOf(p)
 		for i := range all {
 			one := &all[i]
 			if one.IsCompletionSummary() {
@@ -32,7 +32,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 					notBefore[one.Table] = one.EarliestNextAutoBackfill()
 				}
 
-				repairs := r.recentlyRepairedGaps(p.Name, one)
+				repairs := c.recentlyRepairedGaps(p.Name, one)
 				if len(repairs) > 0 {
 					status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 				}
@@ -42,7 +42,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 
 			status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 			if one.State == backfill.Done { // a finished backfill does not cover a gap that was recorded again later
-				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
+				status.Repairs = append(status.Repairs, c.recentlyRepairedGaps(p.Name, one)...)
 				continue
 			}
 
@@ -77,14 +77,14 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 
 // recentlyRepairedGaps returns the gaps (missed changes) that a backfill has repaired, if it ended
 // within the last day.
-func (r *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill) (all []api.Repair) {
+func (c *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.RepairsLostChanges() || time.Since(one.Ended) > shownFor {
 		return nil
 	}
 
 	state := api.SentAgain
-	if one.Ended.Before(r.consumers.consumedUpTo(one.Topic)) {
+	if one.Ended.Before(c.consumers.consumedUpTo(one.Topic)) {
 		state = api.Healed
 	}
 
@@ -108,8 +108,8 @@ func (r *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill
 
 // backfillsOf returns the stored backfills of a pipeline, even if it is no longer in the config
 // file.
-func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
-	if m := r.Pipelines.Find(p.Name); m != nil {
+func (c *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
+	if m := c.Pipelines.Find(p.Name); m != nil {
 		return m.Backfills.Decode(p.Backfills)
 	}
 	return (&raftstore.Repository{}).Decode(p.Backfills)

@@ -24,15 +24,15 @@ import (
 //
 // It waits for an election that has just begun. A node that has had no leader for longer answers at
 // once, because the status is how an operator finds out why.
-func (r *Collector) Status(ctx context.Context) api.Status { return r.fetchStatus(ctx, false) }
+func (c *Collector) Status(ctx context.Context) api.Status { return c.fetchStatus(ctx, false) }
 
 // Summary is like Status, but returns the summary: see api.Status.Summarized.
-func (r *Collector) Summary(ctx context.Context) api.Status {
-	return r.fetchStatus(ctx, true).Summarized()
+func (c *Collector) Summary(ctx context.Context) api.Status {
+	return c.fetchStatus(ctx, true).Summarized()
 }
 
 // fetchStatus returns the status. If summarySuffices, a remote leader may send the summary.
-func (r *Collector) fetchStatus(ctx context.Context, summarySuffices bool) api.Status {
+func (c *Collector) fetchStatus(ctx context.Context, summarySuffices bool) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
 
@@ -40,64 +40,64 @@ func (r *Collector) fetchStatus(ctx context.Context, summarySuffices bool) api.S
 	var asked string
 	var cause error
 	_ = cluster.OutlastElection(asking, cluster.LeaderTimeout, func() error { // its error is in cause
-		state := r.Peers.Status()
+		state := c.Peers.Status()
 		asked = state.Leader
 		if cluster.IsLeader(state) {
-			status, cause = r.ClusterStatus(ctx)
+			status, cause = c.ClusterStatus(ctx)
 		} else {
-			status, cause = cluster.SendRequest[api.Status](asking, cluster.AskLeaderUntilReplaced(r.Peers), cluster.AskStatus, summarySuffices)
+			status, cause = cluster.SendRequest[api.Status](asking, cluster.AskLeaderUntilReplaced(c.Peers), cluster.AskStatus, summarySuffices)
 		}
 
-		if cause != nil && r.mayHaveLeaderSoon(cause) {
+		if cause != nil && c.mayHaveLeaderSoon(cause) {
 			return cluster.ErrRepeatable
 		}
 		return nil
 	})
 
 	if cause != nil {
-		return r.leaderlessStatus(ctx, asked, cause)
+		return c.leaderlessStatus(ctx, asked, cause)
 	}
 	return status
 }
 
 // mayHaveLeaderSoon reports whether a failed request for the status is worth repeating.
-func (r *Collector) mayHaveLeaderSoon(err error) bool {
+func (c *Collector) mayHaveLeaderSoon(err error) bool {
 	if errors.Is(err, raftstate.ErrLeadershipLost) {
 		return true
 	}
-	return time.Since(r.Peers.Status().LeaderSeen) < cluster.LeaderTimeout
+	return time.Since(c.Peers.Status().LeaderSeen) < cluster.LeaderTimeout
 }
 
 // ClusterStatus returns the status of the cluster. It fails with raftstate.ErrLeadershipLost unless
 // this node is the leader.
-func (r *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
+func (c *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
 	// A new leader may not have applied its predecessor's last entries. A command that has just
 	// succeeded would then seem to be undone.
-	if err := r.confirmLeadership(ctx); err != nil {
+	if err := c.confirmLeadership(ctx); err != nil {
 		return api.Status{}, err
 	}
 
-	state := r.Peers.Status()
+	state := c.Peers.Status()
 	if !cluster.IsLeader(state) {
 		return api.Status{}, raftstate.ErrLeadershipLost
 	}
 
-	status := r.localStatus(state)
-	r.Stores.AddStoresToStatus(&status)
+	status := c.localStatus(state)
+	c.Stores.AddStoresToStatus(&status)
 	for i := range status.Stores {
-		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.ChartKeyForStore(status.Stores[i].Name))
+		status.Stores[i].WritesPerSecond, _ = c.history.rateAndTimeLeft(api.ChartKeyForStore(status.Stores[i].Name))
 	}
-	r.addNodes(ctx, &status, state)
+	c.addNodes(ctx, &status, state)
 
 	// If this node stalled during the poll, it has blamed the others, and is no longer the leader.
 	if slices.ContainsFunc(status.Cluster.Nodes, func(n api.Node) bool { return !n.Reachable }) {
-		if err := r.confirmLeadership(ctx); err != nil {
+		if err := c.confirmLeadership(ctx); err != nil {
 			return api.Status{}, err
 		}
 	}
 
-	r.members.Store(new(slices.Clone(status.Cluster.Nodes)))
-	r.addProblems(&status)
+	c.members.Store(new(slices.Clone(status.Cluster.Nodes)))
+	c.addProblems(&status)
 	return status, nil
 }
 
@@ -106,11 +106,11 @@ const confirmTimeout = 3 * time.Second
 
 // confirmLeadership ignores a timeout. Without a quorum the node would have stepped down by then,
 // so its disk hangs, and the status must stay available to show the effects.
-func (r *Collector) confirmLeadership(ctx context.Context) error {
+func (c *Collector) confirmLeadership(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 
-	if err := r.Peers.ConfirmLeadership(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	if err := c.Peers.ConfirmLeadership(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	return nil
@@ -118,14 +118,14 @@ func (r *Collector) confirmLeadership(ctx context.Context) error {
 
 // leaderlessStatus returns a follower's own view of the cluster, for when no leader responds. A
 // follower cannot tell whether the pipelines are running, so all are shown as waiting or starting.
-func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, cause error) api.Status {
-	state := r.Peers.Status()
+func (c *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, cause error) api.Status {
+	state := c.Peers.Status()
 	state.Leader = ""
-	status := r.localStatus(state)
-	r.addNodes(ctx, &status, state)
+	status := c.localStatus(state)
+	c.addNodes(ctx, &status, state)
 
 	fault := noLeaderFault(state.ID, askedLeaderID, status.Cluster.Nodes, cause)
-	switch err := r.CheckReady(); {
+	switch err := c.CheckReady(); {
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
 	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
@@ -145,7 +145,7 @@ func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 		p.LagBytes, p.LagSeconds = -1, -1
 	}
 
-	r.addProblems(&status)
+	c.addProblems(&status)
 	return status
 }
 
@@ -187,13 +187,13 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 
 // addNodes polls the nodes, and adds to the status each node's state and the merged reports on
 // delay messages.
-func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
-	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, r.Peers,
+func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
+	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, c.Peers,
 		cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
 		markGapsBlocked(status.Gaps, raftstore.CheckNodesSupportBackfills(replies))
 	}
-	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
+	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: c.SelfReport()}
 
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
 		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
@@ -207,7 +207,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		}
 
 		reply, asked := replies[m.ID]
-		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
+		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, c.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
 		switch {
 		case !asked:
 			node.LastError = api.LastErrorOf(notJoinedFault(m.ID))
@@ -232,7 +232,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 				})
 			}
 			if m.ID == state.ID && cluster.IsLeader(state) && node.Error == "" {
-				node.LastError = api.LastErrorOf(r.checkConfiguredNodesAreMembers(state.Nodes))
+				node.LastError = api.LastErrorOf(c.checkConfiguredNodesAreMembers(state.Nodes))
 			}
 
 			if m.Role == "follower" && reply.Answer.Role != "leader" {
@@ -245,13 +245,13 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	}
 
 	status.Delays = mergeDelayReports(state.ID, delays)
-	r.markUnusedTopics(status.Delays, state)
+	c.markUnusedTopics(status.Delays, state)
 }
 
 // Members returns the nodes as of the last ClusterStatus, which the journal of events asks for
 // every few seconds. A scrape thus does not wait for a node that hangs.
-func (r *Collector) Members() []api.Node {
-	if nodes := r.members.Load(); nodes != nil {
+func (c *Collector) Members() []api.Node {
+	if nodes := c.members.Load(); nodes != nil {
 		return *nodes
 	}
 	return nil
@@ -304,13 +304,13 @@ func notJoinedFault(id string) *kafkasync.Fault {
 
 // checkConfiguredNodesAreMembers returns an error if the cluster has fewer members than this node's
 // config file lists: listing a node does not add it to the cluster.
-func (r *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) error {
-	if len(members) >= len(r.ListedPeers) {
+func (c *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) error {
+	if len(members) >= len(c.ListedPeers) {
 		return nil
 	}
 
 	var ids, commands []string
-	for _, p := range r.ListedPeers {
+	for _, p := range c.ListedPeers {
 		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
 			ids = append(ids, p.ID)
 			commands = append(commands, p.CommandToAddMember())
@@ -319,7 +319,7 @@ func (r *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) e
 
 	return &kafkasync.Fault{
 		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
-			len(r.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),
+			len(c.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),
 		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
 	}
 }

@@ -99,51 +99,51 @@ func New(cfg Config) *Collector {
 }
 
 // Run keeps the history and the consumer lag current, and logs unused topics, until ctx ends.
-func (r *Collector) Run(ctx context.Context) {
+func (c *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
-	tasks.Go(func() { r.history.run(ctx) })
-	tasks.Go(func() { r.measureTableRates(ctx) })
-	tasks.Go(func() { r.consumers.run(ctx) })
-	tasks.Go(func() { r.watchUnusedTopics(ctx) })
-	if r.KafkaClusterID != nil {
-		tasks.Go(func() { r.watchKafkaCluster(ctx) })
+	tasks.Go(func() { c.history.run(ctx) })
+	tasks.Go(func() { c.measureTableRates(ctx) })
+	tasks.Go(func() { c.consumers.run(ctx) })
+	tasks.Go(func() { c.watchUnusedTopics(ctx) })
+	if c.KafkaClusterID != nil {
+		tasks.Go(func() { c.watchKafkaCluster(ctx) })
 	}
 	tasks.Wait()
 }
 
 // RecordUnreachableServers stores the result of a probe in which the leader could not reach Kafka
 // or a database, so that the status can say why a pipeline is waiting. nil clears the result.
-func (r *Collector) RecordUnreachableServers(probe *Reachability) { r.unreached.Store(probe) }
+func (c *Collector) RecordUnreachableServers(probe *Reachability) { c.unreached.Store(probe) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
-func (r *Collector) Ready() error { return r.CheckReady() }
+func (c *Collector) Ready() error { return c.CheckReady() }
 
 // History returns the last hour's per-minute throughput and lag by pipeline, oldest minute first.
-func (r *Collector) History() map[string][]api.Minute { return r.history.perMinuteStatsOfLastHour() }
+func (c *Collector) History() map[string][]api.Minute { return c.history.perMinuteStatsOfLastHour() }
 
 // Events returns the last events, the oldest first.
-func (r *Collector) Events() []api.Event {
-	if r.Journal == nil {
+func (c *Collector) Events() []api.Event {
+	if c.Journal == nil {
 		return nil
 	}
-	return r.Journal.Events()
+	return c.Journal.Events()
 }
 
 // addProblems completes a status with the start of each of its problems.
-func (r *Collector) addProblems(status *api.Status) {
-	if r.Journal != nil {
-		r.Journal.AddProblems(status)
+func (c *Collector) addProblems(status *api.Status) {
+	if c.Journal != nil {
+		c.Journal.AddProblems(status)
 	}
 }
 
-// PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. On a follower
+// PipelineSnapshots returns the state of each pipeline, in the order of c.Pipelines. On a follower
 // it reports the lag as unknown (-1). A former leader may still hold its last lag measurement,
 // which would make the pipeline look stalled.
-func (r *Collector) PipelineSnapshots() []pipeline.Snapshot {
+func (c *Collector) PipelineSnapshots() []pipeline.Snapshot {
 	now := time.Now()
-	leads := r.IsLeader()
-	all := make([]pipeline.Snapshot, len(r.Pipelines))
-	for i, m := range r.Pipelines {
+	leads := c.IsLeader()
+	all := make([]pipeline.Snapshot, len(c.Pipelines))
+	for i, m := range c.Pipelines {
 		all[i] = m.Status.Snapshot(now)
 		if !leads {
 			all[i].LagBytes, all[i].LagSeconds = -1, -1
@@ -153,43 +153,43 @@ func (r *Collector) PipelineSnapshots() []pipeline.Snapshot {
 }
 
 // IsLeader reports whether this node is the leader.
-func (r *Collector) IsLeader() bool { return cluster.IsLeader(r.Peers.Status()) }
+func (c *Collector) IsLeader() bool { return cluster.IsLeader(c.Peers.Status()) }
 
 // SelfReport returns the state of this node for the other nodes.
-func (r *Collector) SelfReport() cluster.SelfReport {
-	s := r.Peers.Status()
+func (c *Collector) SelfReport() cluster.SelfReport {
+	s := c.Peers.Status()
 	self := cluster.SelfReport{
-		Address:   r.Address,
+		Address:   c.Address,
 		Role:      s.Role,
 		Applied:   s.Applied,
 		Committed: s.Committed,
-		Problem:   r.kafkaMoved.Load(),
-		Delays:    r.Delays.Status(),
-		Lacks:     r.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
+		Problem:   c.kafkaMoved.Load(),
+		Delays:    c.Delays.Status(),
+		Lacks:     c.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
 		Level:     raftstate.Level,
 	}
-	if r.PendingConfig != nil {
-		self.PendingConfig = r.PendingConfig()
+	if c.PendingConfig != nil {
+		self.PendingConfig = c.PendingConfig()
 	}
 	return self
 }
 
 // localStatus builds the status without asking other nodes. It uses this node's copy of the Raft
 // state, which may be behind, and the in-memory state of this node's pipelines.
-func (r *Collector) localStatus(state raftstate.Status) api.Status {
+func (c *Collector) localStatus(state raftstate.Status) api.Status {
 	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
 
 	remembered := make(map[string]raftstate.Pipeline)
 	for _, p := range state.Pipelines {
 		remembered[p.Name] = p
 	}
-	r.addBackfills(&status, state)
-	r.addNotices(&status, state)
+	c.addBackfills(&status, state)
+	c.addNotices(&status, state)
 
 	var published []route.PipelineTopics
-	for i, s := range r.PipelineSnapshots() {
-		p, m := remembered[s.Name], r.Pipelines[i]
-		if err := r.unreachableServersFault(state, s); err != nil {
+	for i, s := range c.PipelineSnapshots() {
+		p, m := remembered[s.Name], c.Pipelines[i]
+		if err := c.unreachableServersFault(state, s); err != nil {
 			s.Err = err
 			if s.State == pipeline.Streaming { // the stream has not timed out yet
 				s.State = pipeline.Waiting
@@ -212,7 +212,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 			LagSeconds:  s.LagSeconds,
 			LastError:   api.LastErrorOf(s.Err),
 			Tables:      cluster.TableNames(p.Covered),
-			Uncaptured:  uncapturedTables(r.Pipelines[i].Source),
+			Uncaptured:  uncapturedTables(c.Pipelines[i].Source),
 		}
 		shown.ReplicaLagSeconds = s.ReplicaLag.Seconds()
 
@@ -238,24 +238,24 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 			shown.SlowedBy = m.SlowedBy()
 		}
 
-		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
-		shown.ChangesPerSecond = r.ratesOfTables(s.Name)
+		shown.MessagesPerSecond, shown.CatchUpSeconds = c.history.rateAndTimeLeft(s.Name)
+		shown.ChangesPerSecond = c.ratesOfTables(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
-	r.warnOfMixedTopics(status.Pipelines, published)
+	c.warnOfMixedTopics(status.Pipelines, published)
 
-	status.Consumers = r.consumers.status()
+	status.Consumers = c.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
-	status.ExpiredConsumers = r.ExpiredConsumers()
-	status.UncheckedConsumers = r.consumers.unchecked.Load()
-	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(r.Pipelines.RemovedFromConfig(state.Pipelines))...)
+	status.ExpiredConsumers = c.ExpiredConsumers()
+	status.UncheckedConsumers = c.consumers.unchecked.Load()
+	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(c.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
 }
 
 // warnOfMixedTopics adds a warning to the first of each set of pipelines whose messages consumers
 // could confuse.
-func (r *Collector) warnOfMixedTopics(shown []api.Pipeline, published []route.PipelineTopics) {
-	if r.Embedded {
+func (c *Collector) warnOfMixedTopics(shown []api.Pipeline, published []route.PipelineTopics) {
+	if c.Embedded {
 		return
 	}
 
@@ -274,23 +274,23 @@ func timeOrNil(t time.Time) *time.Time {
 
 // StoresForMetrics returns the status of the stores for the metrics, or nil if this node is not the
 // leader.
-func (r *Collector) StoresForMetrics() []api.Store {
-	state := r.Peers.Status()
+func (c *Collector) StoresForMetrics() []api.Store {
+	state := c.Peers.Status()
 	if !cluster.IsLeader(state) {
 		return nil
 	}
-	status := r.localStatus(state)
-	r.Stores.AddStoresToStatus(&status)
+	status := c.localStatus(state)
+	c.Stores.AddStoresToStatus(&status)
 	return status.Stores
 }
 
 // PipelineMetrics returns, by pipeline, the metrics that the streaming code does not measure
 // itself, such as the retained WAL and the number of backfills.
-func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
+func (c *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	all := make(map[string]api.PipelineMetrics)
-	state := r.Peers.Status()
+	state := c.Peers.Status()
 
-	for _, m := range r.Pipelines {
+	for _, m := range c.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
 			cascades, _ := cascadesOf(m.Source)
@@ -305,12 +305,12 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 				f.GapsOpen++
 			}
 		}
-		f.Backfills = countBackfills(r.backfillsOf(p))
+		f.Backfills = countBackfills(c.backfillsOf(p))
 		f.Paused = !p.Paused.IsZero()
 		all[p.Name] = f
 	}
 
-	for _, p := range r.Pipelines.RemovedFromConfig(state.Pipelines) {
+	for _, p := range c.Pipelines.RemovedFromConfig(state.Pipelines) {
 		f := all[p.Name]
 		f.Removed = true
 		all[p.Name] = f
@@ -320,9 +320,9 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 
 // AllPipelinesAreStreaming reports whether every pipeline that has captured tables is streaming on
 // this node.
-func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
+func (c *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	streaming := map[string]bool{}
-	for _, s := range r.PipelineSnapshots() {
+	for _, s := range c.PipelineSnapshots() {
 		streaming[s.Name] = s.State == pipeline.Streaming
 	}
 

@@ -103,9 +103,9 @@ type singleNode struct {
 
 func (*singleNode) ConfirmLeadership(context.Context) error { return nil }
 
-func (a *singleNode) Status() raftstate.Status {
-	shop := raftstate.Pipeline{Name: "shop", Shadows: a.shadows}
-	for _, table := range a.covered {
+func (n *singleNode) Status() raftstate.Status {
+	shop := raftstate.Pipeline{Name: "shop", Shadows: n.shadows}
+	for _, table := range n.covered {
 		shop.Covered = append(shop.Covered, source.Coverage{Table: table})
 	}
 	return raftstate.Status{ID: "a", Leader: "a", Role: "leader", Pipelines: []raftstate.Pipeline{shop}}

@@ -224,42 +224,42 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 
 // releaseGroups ends a term as the leader. Offsets from this term must not be compared with those
 // of a later one, because the consumers read on in between.
-func (r *Collector) releaseGroups() {
-	r.Groups.Close()
-	if r.Roster != nil {
-		r.Roster.seen = nil
+func (c *Collector) releaseGroups() {
+	c.Groups.Close()
+	if c.Roster != nil {
+		c.Roster.seen = nil
 	}
 }
 
-func (r *Collector) findGroups(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error) {
+func (c *Collector) findGroups(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error) {
 	q := kafka.GroupQuery{
 		Topics: topics,
-		Skip:   func(group string) bool { return strings.HasPrefix(group, r.Name+"-delayer-") },
+		Skip:   func(group string) bool { return strings.HasPrefix(group, c.Name+"-delayer-") },
 	}
-	if r.Roster != nil {
-		q.Expected = r.Roster.names()
+	if c.Roster != nil {
+		q.Expected = c.Roster.names()
 	}
-	return r.Groups.Find(ctx, q)
+	return c.Groups.Find(ctx, q)
 }
 
 // updateRoster gives the roster the result of a poll, with the backfills of all pipelines.
-func (r *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched, error) {
-	if r.Roster == nil {
+func (c *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched, error) {
+	if c.Roster == nil {
 		return unwatched{}, nil
 	}
 
-	for _, p := range r.Peers.Status().Pipelines {
-		poll.backfills = append(poll.backfills, r.backfillsOf(p))
+	for _, p := range c.Peers.Status().Pipelines {
+		poll.backfills = append(poll.backfills, c.backfillsOf(p))
 	}
-	return r.Roster.update(ctx, &poll)
+	return c.Roster.update(ctx, &poll)
 }
 
 // ExpiredConsumers returns the groups that have lost offsets or unread messages, sorted by name.
-func (r *Collector) ExpiredConsumers() []api.ExpiredConsumer {
-	if r.Roster == nil {
+func (c *Collector) ExpiredConsumers() []api.ExpiredConsumer {
+	if c.Roster == nil {
 		return nil
 	}
-	return r.Roster.expired()
+	return c.Roster.expired()
 }
 
 // consumerProgress tracks, by topic, how far all consumers have read. It records the topic's end
@@ -275,16 +275,16 @@ type topicProgress struct {
 
 // update returns the consumers' progress after a poll of their offsets. pollStart is when that poll
 // began. The receiver is not modified.
-func (r consumerProgress) update(groups []kafka.Group, pollStart time.Time) consumerProgress {
+func (p consumerProgress) update(groups []kafka.Group, pollStart time.Time) consumerProgress {
 	next := consumerProgress{}
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			if _, seen := next[t.Topic]; !seen {
-				next[t.Topic] = topicProgress{ends: t.Ends, asked: pollStart, read: r[t.Topic].asked}
+				next[t.Topic] = topicProgress{ends: t.Ends, asked: pollStart, read: p[t.Topic].asked}
 			}
-			for partition, end := range r[t.Topic].ends {
+			for partition, end := range p[t.Topic].ends {
 				if t.Next[partition] < end {
-					next[t.Topic] = r[t.Topic]
+					next[t.Topic] = p[t.Topic]
 				}
 			}
 		}

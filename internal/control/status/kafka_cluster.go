@@ -16,10 +16,10 @@ const kafkaClusterEvery = 30 * time.Second
 // the brokers that it knows while they respond, so a pipeline would keep publishing where new
 // consumers do not read. The report lasts until the node restarts, even if the address moves back:
 // clients that were opened in between are on the other cluster.
-func (r *Collector) watchKafkaCluster(ctx context.Context) {
+func (c *Collector) watchKafkaCluster(ctx context.Context) {
 	// Retry soon until the first ID is known, because a move before that goes unnoticed.
 	for first, pause := "", wait.FirstPause; ctx.Err() == nil; wait.For(ctx, pause) {
-		switch id, err := r.KafkaClusterID(ctx); {
+		switch id, err := c.KafkaClusterID(ctx); {
 		case err != nil, id == "": // the pipelines report an outage
 			pause = min(2*pause, kafkaClusterEvery)
 		case first == "":
@@ -32,8 +32,8 @@ func (r *Collector) watchKafkaCluster(ctx context.Context) {
 				Risk:  "consumers miss the messages that go to the other cluster",
 				Fix:   "once kafka.brokers leads only to the right cluster, restart every kafkasync process and consumer",
 			}
-			r.kafkaMoved.Store(fault)
-			r.Logger.WarnContext(ctx, "the Kafka cluster has changed", "err", fault)
+			c.kafkaMoved.Store(fault)
+			c.Logger.WarnContext(ctx, "the Kafka cluster has changed", "err", fault)
 			return
 		}
 	}

@@ -11,19 +11,19 @@ import (
 
 // addNotices adds the notices of the captured tables to the status, unless a rule has switched them
 // off since.
-func (r *Collector) addNotices(status *api.Status, state raftstate.Status) {
-	if r.Notices == nil {
+func (c *Collector) addNotices(status *api.Status, state raftstate.Status) {
+	if c.Notices == nil {
 		return
 	}
 
 	for _, p := range state.Pipelines {
-		m := r.Pipelines.Find(p.Name)
-		notices := r.Notices(p.Name)
+		m := c.Pipelines.Find(p.Name)
+		notices := c.Notices(p.Name)
 		if m == nil || len(notices) == 0 {
 			continue
 		}
 
-		for _, notice := range openNotices(notices, p.Covered, r.backfillsOf(p)) {
+		for _, notice := range openNotices(notices, p.Covered, c.backfillsOf(p)) {
 			if m.Router.NoticePolicy(notice.Table) == source.OmitNotices {
 				continue
 			}

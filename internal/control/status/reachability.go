@@ -38,16 +38,16 @@ type Reachability struct {
 }
 
 // ProbeServers tests whether this node can reach Kafka and each configured database.
-func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
+func (c *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
 
-	found := Reachability{Databases: map[string]ProbeResult{}, Lacks: r.Pipelines.TablesMissingFromConfig(covered)}
+	found := Reachability{Databases: map[string]ProbeResult{}, Lacks: c.Pipelines.TablesMissingFromConfig(covered)}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 
-	group.Go(func() { found.Kafka = probeResultFromError(r.ReachKafka(ctx)) })
-	for _, m := range r.Pipelines {
+	group.Go(func() { found.Kafka = probeResultFromError(c.ReachKafka(ctx)) })
+	for _, m := range c.Pipelines {
 		group.Go(func() {
 			answer := probeResultFromError(m.Source.CheckReachable(ctx))
 			mu.Lock()
@@ -130,8 +130,8 @@ func MayBeWaitingForServer(s *pipeline.Snapshot) bool {
 
 // unreachableServersFault returns a Fault that names the servers that a pipeline needs but this
 // node cannot reach. It returns nil on a follower, or if the pipeline waits for another reason.
-func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
-	found := r.unreached.Load()
+func (c *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
+	found := c.unreached.Load()
 	if found == nil || !cluster.IsLeader(state) || !MayBeWaitingForServer(&s) {
 		return nil
 	}

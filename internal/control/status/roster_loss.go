@@ -27,14 +27,14 @@ type positions map[int32]position
 
 // follow returns the positions after a poll, and the loss that has occurred since the previous one,
 // if any. before is nil at the first poll.
-func (before positions) follow(t *kafka.GroupTopic, running bool) (after positions, loss api.LossCause) {
+func (ps positions) follow(t *kafka.GroupTopic, running bool) (after positions, loss api.LossCause) {
 	after = make(positions, len(t.Starts))
 	for p, start := range t.Starts {
 		offset, isCommitted := t.Committed[p]
-		last := before[p] // a new partition must be read from offset 0
+		last := ps[p] // a new partition must be read from offset 0
 
 		switch {
-		case before == nil && !isCommitted:
+		case ps == nil && !isCommitted:
 			offset = t.Ends[p] // the group may have chosen to start there
 		case !isCommitted:
 			offset = last.offset
@@ -43,7 +43,7 @@ func (before positions) follow(t *kafka.GroupTopic, running bool) (after positio
 
 		switch {
 		// The consumer may have read those messages between the two polls, but only just in time.
-		case before != nil && last.offset < start:
+		case ps != nil && last.offset < start:
 			loss = api.MessagesDeleted
 		case last.committed && !isCommitted && last.offset < t.Ends[p]:
 			loss = api.OffsetsGone

@@ -25,12 +25,12 @@ type tableSample struct {
 type tableHistory map[string][]tableSample
 
 // measureTableRates keeps the rates of the tables current until ctx ends.
-func (r *Collector) measureTableRates(ctx context.Context) {
+func (c *Collector) measureTableRates(ctx context.Context) {
 	history := tableHistory{}
 
 	for {
-		rates := history.record(r.changesByTable(), time.Now())
-		r.tableRates.Store(&rates)
+		rates := history.record(c.changesByTable(), time.Now())
+		c.tableRates.Store(&rates)
 
 		if !wait.For(ctx, wait.ClockAlignedPause(tableSampleEvery)) {
 			return
@@ -39,20 +39,20 @@ func (r *Collector) measureTableRates(ctx context.Context) {
 }
 
 // changesByTable returns the counters of the pipelines that this node runs.
-func (r *Collector) changesByTable() map[string]map[string]uint64 {
+func (c *Collector) changesByTable() map[string]map[string]uint64 {
 	all := map[string]map[string]uint64{}
 
-	for i, s := range r.PipelineSnapshots() {
+	for i, s := range c.PipelineSnapshots() {
 		if s.LagSeconds >= 0 {
-			all[s.Name] = r.Pipelines[i].Status.ChangesByTable()
+			all[s.Name] = c.Pipelines[i].Status.ChangesByTable()
 		}
 	}
 	return all
 }
 
 // ratesOfTables returns the latest rates of a pipeline's tables, or nil if they are not known.
-func (r *Collector) ratesOfTables(pipeline string) map[string]float64 {
-	if rates := r.tableRates.Load(); rates != nil {
+func (c *Collector) ratesOfTables(pipeline string) map[string]float64 {
+	if rates := c.tableRates.Load(); rates != nil {
 		return maps.Clone((*rates)[pipeline])
 	}
 	return nil

@@ -18,22 +18,22 @@ const unusedTopicsEvery = 5 * time.Second
 // watchUnusedTopics logs the topics to which no table is published any more, because the table was
 // renamed or dropped, or its rule now has another topic. Without the warning, nothing would explain
 // why a consumer of such a topic gets no more messages.
-func (r *Collector) watchUnusedTopics(ctx context.Context) {
+func (c *Collector) watchUnusedTopics(ctx context.Context) {
 	var logged []string
 	for wait.For(ctx, wait.ClockAlignedPause(unusedTopicsEvery)) {
-		logged = r.logUnusedTopics(ctx, logged)
+		logged = c.logUnusedTopics(ctx, logged)
 	}
 }
 
 // logUnusedTopics returns the unused topics, and logs those that are not in logged. It finds only
 // topics with a delay, because those are the only topics that the Raft state keeps a list of.
-func (r *Collector) logUnusedTopics(ctx context.Context, logged []string) (unused []string) {
-	reached, known := r.publishedTopics(r.Peers.Status())
+func (c *Collector) logUnusedTopics(ctx context.Context, logged []string) (unused []string) {
+	reached, known := c.publishedTopics(c.Peers.Status())
 	if !known {
 		return logged
 	}
 
-	pairs, _ := r.Pairs()
+	pairs, _ := c.Pairs()
 	for _, p := range pairs {
 		if !reached[p.Topic] && !slices.Contains(unused, p.Topic) {
 			unused = append(unused, p.Topic)
@@ -42,7 +42,7 @@ func (r *Collector) logUnusedTopics(ctx context.Context, logged []string) (unuse
 
 	fresh := slices.DeleteFunc(slices.Clone(unused), func(topic string) bool { return slices.Contains(logged, topic) })
 	if len(fresh) > 0 {
-		r.Logger.WarnContext(ctx,
+		c.Logger.WarnContext(ctx,
 			"these topics no longer receive messages, because their table was renamed, dropped or routed to a different topic",
 			"topics", strings.Join(fresh, ", "))
 	}
@@ -51,11 +51,11 @@ func (r *Collector) logUnusedTopics(ctx context.Context, logged []string) (unuse
 
 // markUnusedTopics sets the Deserted flag on each entry whose topic no longer has a table published
 // to it.
-func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
+func (c *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
 	}
-	reached, known := r.publishedTopics(state)
+	reached, known := c.publishedTopics(state)
 	for i := range all {
 		all[i].Deserted = known && !reached[all[i].Topic]
 	}
@@ -63,8 +63,8 @@ func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 
 // publishedTopics returns the topics to which tables are published now. They are known only on the
 // leader, and only while every pipeline is streaming.
-func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
-	if !cluster.IsLeader(state) || !r.AllPipelinesAreStreaming(state) {
+func (c *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
+	if !cluster.IsLeader(state) || !c.AllPipelinesAreStreaming(state) {
 		return nil, false
 	}
 
@@ -75,7 +75,7 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 	}
 
 	topics = map[string]bool{}
-	for _, m := range r.Pipelines {
+	for _, m := range c.Pipelines {
 		// Nobody misses the messages of an online schema change's copy.
 		tables := slices.Concat(covered[m.Name], shadows[m.Name])
 		for _, u := range uncapturedTables(m.Source) { // a table with a capture problem may still be published

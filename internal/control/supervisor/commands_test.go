@@ -14,13 +14,13 @@ import (
 )
 
 // startSupervisor runs the supervisor until stop is called.
-func (tr *supervisorFixture) startSupervisor(t *testing.T) (stop func()) {
+func (f *supervisorFixture) startSupervisor(t *testing.T) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		tr.Run(ctx)
+		f.Run(ctx)
 	}()
 	return func() {
 		cancel()
@@ -29,10 +29,10 @@ func (tr *supervisorFixture) startSupervisor(t *testing.T) (stop func()) {
 }
 
 // runUntilInterrupted makes each run last until it is interrupted.
-func (tr *supervisorFixture) runUntilInterrupted() {
-	tr.run = func(ctx context.Context, _ pipeline.Lease) error {
-		tr.runs = append(tr.runs, time.Now())
-		tr.status.SetState(pipeline.Streaming, nil)
+func (f *supervisorFixture) runUntilInterrupted() {
+	f.run = func(ctx context.Context, _ pipeline.Lease) error {
+		f.runs = append(f.runs, time.Now())
+		f.status.SetState(pipeline.Streaming, nil)
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}

@@ -51,15 +51,15 @@ type Pipeline struct {
 type Pipelines []Pipeline
 
 // Find returns the pipeline with a name, or nil.
-func (all Pipelines) Find(name string) *Pipeline {
-	return slicesx.Find(all, func(p Pipeline) bool { return p.Name == name })
+func (ps Pipelines) Find(name string) *Pipeline {
+	return slicesx.Find(ps, func(p Pipeline) bool { return p.Name == name })
 }
 
 // RemovedFromConfig returns the pipelines that are in the Raft state but not in the config file,
 // because they were renamed or deleted. Postgres still retains WAL for their slots.
-func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
+func (ps Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
 	for _, p := range stored {
-		if all.Find(p.Name) == nil && (p.Declared || p.Position != "") {
+		if ps.Find(p.Name) == nil && (p.Declared || p.Position != "") {
 			removed = append(removed, p)
 		}
 	}
@@ -68,8 +68,8 @@ func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []r
 
 // BackfillMode returns the pipeline's setting for automatic backfills, or backfill.Off if the
 // pipeline is not in the config file.
-func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
-	if p := all.Find(name); p != nil {
+func (ps Pipelines) BackfillMode(name string) backfill.AutoStartMode {
+	if p := ps.Find(name); p != nil {
 		return p.Backfills.Mode
 	}
 	return backfill.Off
@@ -78,10 +78,10 @@ func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
 // TablesMissingFromConfig returns the captured tables that no rule in this node's config file
 // mentions. If this node became the leader, it could not publish these tables. Their pipeline would
 // be blocked, or would not run at all if the file omits it.
-func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Tables {
+func (ps Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range captured {
-		if p := all.Find(name); p != nil && len(tables) > 0 {
+		if p := ps.Find(name); p != nil && len(tables) > 0 {
 			tables = p.Unmentioned(tables)
 		}
 		if len(tables) > 0 {
@@ -93,8 +93,8 @@ func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Ta
 
 // Require is like Find, but returns a refusal with a suggestion if there is no such
 // pipeline.
-func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
-	if p := all.Find(name); p != nil {
+func (ps Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
+	if p := ps.Find(name); p != nil {
 		return p, nil
 	}
 
@@ -104,7 +104,7 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
 	}
 
-	names := slicesx.Map(all, func(p Pipeline) string { return p.Name })
+	names := slicesx.Map(ps, func(p Pipeline) string { return p.Name })
 	fix := typo.DidYouMean(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }

@@ -119,12 +119,12 @@ type pendingLoss struct { //nolint:errname // it only annotates an error
 	lost *source.LostError
 }
 
-func (e pendingLoss) Unwrap() error { return e.error }
+func (l pendingLoss) Unwrap() error { return l.error }
 
-func (e pendingLoss) As(target any) bool {
+func (l pendingLoss) As(target any) bool {
 	lost, ok := target.(**source.LostError)
 	if ok {
-		*lost = e.lost
+		*lost = l.lost
 	}
 	return ok
 }

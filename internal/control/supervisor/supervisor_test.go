@@ -57,11 +57,11 @@ func newSupervisorFixture(run func(n int) error) *supervisorFixture {
 }
 
 // superviseFor runs the supervisor for d of simulated time.
-func (tr *supervisorFixture) superviseFor(t *testing.T, d time.Duration) {
+func (f *supervisorFixture) superviseFor(t *testing.T, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	tr.Run(ctx)
+	f.Run(ctx)
 }
 
 func TestSupervisor_RestartsWithBackoff(t *testing.T) {

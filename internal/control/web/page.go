@@ -110,7 +110,7 @@ type problemView struct {
 	Login string // see pageLayout.Login; "" unless a token would show more of the problem
 }
 
-func (f *pageLayout) viewProblems(problems []health.Problem) []problemView {
+func (l *pageLayout) viewProblems(problems []health.Problem) []problemView {
 	views := make([]problemView, len(problems))
 
 	for i := range problems {
@@ -118,11 +118,11 @@ func (f *pageLayout) viewProblems(problems []health.Problem) []problemView {
 		views[i].Problem = *p
 
 		if !p.Since.IsZero() {
-			views[i].Began = f.formatMoment(p.Since)
+			views[i].Began = l.formatMoment(p.Since)
 		}
 		if p.Redacted {
 			views[i].Detail = strings.TrimPrefix(p.Detail+". The rest can quote row data, and needs a token.", ". ")
-			views[i].Login = f.Login
+			views[i].Login = l.Login
 		}
 	}
 
@@ -130,18 +130,18 @@ func (f *pageLayout) viewProblems(problems []health.Problem) []problemView {
 }
 
 // formatTime formats a time in UTC, as the logs of servers have it. It omits the date of today.
-func (f *pageLayout) formatTime(t time.Time) string {
-	if t = t.UTC(); t.Format(time.DateOnly) == f.now.UTC().Format(time.DateOnly) {
+func (l *pageLayout) formatTime(t time.Time) string {
+	if t = t.UTC(); t.Format(time.DateOnly) == l.now.UTC().Format(time.DateOnly) {
 		return t.Format(time.TimeOnly) + " UTC"
 	}
 	return t.Format(time.DateTime) + " UTC"
 }
 
 // formatAge formats the time since t, which another node's clock may have put into the future.
-func (f *pageLayout) formatAge(t time.Time) string {
-	return human.Seconds(max(0, f.now.Sub(t).Round(time.Second).Seconds())) + " ago"
+func (l *pageLayout) formatAge(t time.Time) string {
+	return human.Seconds(max(0, l.now.Sub(t).Round(time.Second).Seconds())) + " ago"
 }
 
-func (f *pageLayout) formatMoment(t time.Time) string {
-	return f.formatTime(t) + " (" + f.formatAge(t) + ")"
+func (l *pageLayout) formatMoment(t time.Time) string {
+	return l.formatTime(t) + " (" + l.formatAge(t) + ")"
 }

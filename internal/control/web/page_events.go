@@ -39,13 +39,13 @@ func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
 
 // viewEvents returns up to limit events, the newest first. Unless store is "", it returns only the
 // events of that store.
-func (f *pageLayout) viewEvents(events []api.Event, store string, limit int) (views []eventView) {
+func (l *pageLayout) viewEvents(events []api.Event, store string, limit int) (views []eventView) {
 	tones := map[api.EventKind]string{api.EventProblem: toneBad, api.EventGap: toneWarn, api.EventResolved: toneGood}
 
 	for i := range slices.Backward(events) {
 		e := &events[i]
 		if len(views) < limit && (store == "" || e.ConcernsStore(store)) {
-			views = append(views, eventView{e, f.formatTime(e.Time), f.formatAge(e.Time), e.Time.UTC().Format(time.RFC3339), tones[e.Kind]})
+			views = append(views, eventView{e, l.formatTime(e.Time), l.formatAge(e.Time), e.Time.UTC().Format(time.RFC3339), tones[e.Kind]})
 		}
 	}
 

@@ -26,8 +26,8 @@ func (g *fieldGroup) add(label, value, note string) {
 }
 
 // storeFields returns the details of a store.
-func (f *pageLayout) storeFields(r *storeRow) []fieldGroup {
-	groups := []fieldGroup{f.progressFields(r), f.checkFields(r.Store), setupFields(r.Store)}
+func (l *pageLayout) storeFields(r *storeRow) []fieldGroup {
+	groups := []fieldGroup{l.progressFields(r), l.checkFields(r.Store), setupFields(r.Store)}
 
 	if e := r.Embeddings; e != nil {
 		g := fieldGroup{Title: "Embeddings"}
@@ -41,7 +41,7 @@ func (f *pageLayout) storeFields(r *storeRow) []fieldGroup {
 	return groups
 }
 
-func (f *pageLayout) progressFields(r *storeRow) fieldGroup {
+func (l *pageLayout) progressFields(r *storeRow) fieldGroup {
 	g := fieldGroup{Title: "Progress"}
 
 	if r.Freshness() == api.FreshnessUnknown {
@@ -61,10 +61,10 @@ func (f *pageLayout) progressFields(r *storeRow) fieldGroup {
 		g.add(label, describeLoadProgress(load), why)
 	}
 	if r.Throttle != nil {
-		g.add("Throttled since", f.formatMoment(r.Throttle.Since), "because "+r.Throttle.Why)
+		g.add("Throttled since", l.formatMoment(r.Throttle.Since), "because "+r.Throttle.Why)
 	}
 	if r.PausedSince != nil {
-		g.add("Paused since", f.formatMoment(*r.PausedSince), "")
+		g.add("Paused since", l.formatMoment(*r.PausedSince), "")
 	}
 
 	return g
@@ -80,7 +80,7 @@ func describeLoadProgress(load *api.StoreLoadProgress) string {
 	return human.Pluralize(int(load.Documents), "document") + " so far"
 }
 
-func (f *pageLayout) checkFields(s *api.Store) fieldGroup {
+func (l *pageLayout) checkFields(s *api.Store) fieldGroup {
 	g := fieldGroup{Title: "Checks"}
 	if s.WriteOnly {
 		g.add("Comparisons", "none", "the target cannot be read back")
@@ -90,7 +90,7 @@ func (f *pageLayout) checkFields(s *api.Store) fieldGroup {
 		g.add("Last spot check", human.Seconds(spot.AgeSeconds)+" ago", "of "+human.Pluralize(spot.Sampled, "document"))
 	}
 	if d := s.Damage; d != nil {
-		g.add("Damage", fmt.Sprintf("%d of %d sampled documents were missing", d.Missing, d.Sampled), f.describeDamageState(d))
+		g.add("Damage", fmt.Sprintf("%d of %d sampled documents were missing", d.Missing, d.Sampled), l.describeDamageState(d))
 	}
 
 	addPassFields(&g, s.Reconciliation)
@@ -102,9 +102,9 @@ func (f *pageLayout) checkFields(s *api.Store) fieldGroup {
 	case v.IsRunning():
 		g.add("Verification", "running", human.Pluralize(int(v.Checked), "document")+" so far")
 	case v != nil && v.Superseded:
-		g.add("Last verification", f.formatMoment(v.Ended), "a later pass has left nothing to repair")
+		g.add("Last verification", l.formatMoment(v.Ended), "a later pass has left nothing to repair")
 	case v != nil:
-		g.add("Last verification", f.formatMoment(v.Ended), health.FormatVerificationResult(v))
+		g.add("Last verification", l.formatMoment(v.Ended), health.FormatVerificationResult(v))
 	}
 
 	if len(g.Fields) == 0 {
@@ -113,8 +113,8 @@ func (f *pageLayout) checkFields(s *api.Store) fieldGroup {
 	return g
 }
 
-func (f *pageLayout) describeDamageState(d *api.Damage) string {
-	found := "found at " + f.formatTime(d.Since)
+func (l *pageLayout) describeDamageState(d *api.Damage) string {
+	found := "found at " + l.formatTime(d.Since)
 
 	switch {
 	case d.State == api.DamageRepairing:
@@ -122,7 +122,7 @@ func (f *pageLayout) describeDamageState(d *api.Damage) string {
 	case d.State == api.DamageUnrepairable:
 		return found + "; a repair has not helped"
 	case d.RepairAt != nil:
-		return found + "; the repair starts at " + f.formatTime(*d.RepairAt)
+		return found + "; the repair starts at " + l.formatTime(*d.RepairAt)
 	}
 	return found
 }

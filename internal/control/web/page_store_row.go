@@ -36,11 +36,11 @@ const (
 
 // storeRows returns the stores with the worst first, and otherwise in the order of their names. A
 // store that is merely behind keeps its place, so that rows do not jump with every bulk change.
-func (f *pageLayout) storeRows(stores []api.Store, history map[string][]api.Minute) []storeRow {
+func (l *pageLayout) storeRows(stores []api.Store, history map[string][]api.Minute) []storeRow {
 	rows := make([]storeRow, len(stores))
 	for i := range stores {
-		rows[i] = f.newStoreRow(&stores[i])
-		rows[i].Chart = newSparkline(history[api.ChartKeyForStore(stores[i].Name)], f.now)
+		rows[i] = l.newStoreRow(&stores[i])
+		rows[i].Chart = newSparkline(history[api.ChartKeyForStore(stores[i].Name)], l.now)
 	}
 
 	worstFirst := []string{toneBad, toneWarn, toneBusy, toneGood}
@@ -50,11 +50,11 @@ func (f *pageLayout) storeRows(stores []api.Store, history map[string][]api.Minu
 	return rows
 }
 
-func (f *pageLayout) newStoreRow(s *api.Store) storeRow {
+func (l *pageLayout) newStoreRow(s *api.Store) storeRow {
 	row := storeRow{Store: s, Share: -1, Rate: *cmp.Or(s.WritesPerSecond, new(-1.0))}
 
-	for i := range f.Verdict.Problems {
-		if p := &f.Verdict.Problems[i]; p.Affects(s.Name) {
+	for i := range l.Verdict.Problems {
+		if p := &l.Verdict.Problems[i]; p.Affects(s.Name) {
 			row.Problems = append(row.Problems, *p)
 		}
 	}

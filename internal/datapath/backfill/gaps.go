@@ -171,15 +171,15 @@ func newTxWaiter(s source.Readable, logger *slog.Logger) *txWaiter {
 }
 
 // run loops until ctx ends. Each time it receives a list of missed changes, it waits for the
-// transactions that are currently open, and then sends the list back on s.answers.
-func (s *txWaiter) run(ctx context.Context) {
+// transactions that are currently open, and then sends the list back on w.answers.
+func (w *txWaiter) run(ctx context.Context) {
 	var failed wait.ErrorDeduper
 	for {
 		select {
-		case gaps := <-s.requests:
-			err := s.awaitOpenTransactions(ctx)
+		case gaps := <-w.requests:
+			err := w.awaitOpenTransactions(ctx)
 			if failed.IsNewError(err) && ctx.Err() == nil {
-				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
+				w.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
 					"because the query for the database's open transactions failed", "err", err)
 			}
 
@@ -188,15 +188,15 @@ func (s *txWaiter) run(ctx context.Context) {
 				gaps = nil
 			}
 			// Never blocks, because the next request is sent only after this answer is received.
-			s.answers <- txWaitResult{gaps, err}
+			w.answers <- txWaitResult{gaps, err}
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (s *txWaiter) awaitOpenTransactions(ctx context.Context) error {
-	reader, err := s.source.Read(ctx)
+func (w *txWaiter) awaitOpenTransactions(ctx context.Context) error {
+	reader, err := w.source.Read(ctx)
 	if err != nil {
 		return err
 	}

@@ -43,31 +43,31 @@ func newManyTables(tables int) *manyTables {
 	return w
 }
 
-func (w *manyTables) start(t *testing.T, change func(*backfill.Config)) (end func()) {
+func (mt *manyTables) start(t *testing.T, change func(*backfill.Config)) (end func()) {
 	t.Helper()
-	return w.run(t, func(c *backfill.Config) {
-		c.Source, c.Repository = w, w
+	return mt.run(t, func(c *backfill.Config) {
+		c.Source, c.Repository = mt, mt
 		c.Refresh = func(string) time.Duration {
-			w.rules.Add(1)
+			mt.rules.Add(1)
 			return 0
 		}
 		change(c)
 	})
 }
 
-func (w *manyTables) View() backfill.View {
-	w.views.Add(1)
-	return w.simulation.View()
+func (mt *manyTables) View() backfill.View {
+	mt.views.Add(1)
+	return mt.simulation.View()
 }
 
-func (w *manyTables) Save(ctx context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+func (mt *manyTables) Save(ctx context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
 	advance(raftWriteTime)
-	return w.simulation.Save(ctx, one, closed)
+	return mt.simulation.Save(ctx, one, closed)
 }
 
-func (w *manyTables) Read(context.Context) (source.Reader, error) {
-	w.connections.Add(1)
-	return planningReader{reader{w.simulation}, w}, nil
+func (mt *manyTables) Read(context.Context) (source.Reader, error) {
+	mt.connections.Add(1)
+	return planningReader{reader{mt.simulation}, mt}, nil
 }
 
 type planningReader struct {
@@ -97,23 +97,23 @@ func (r planningReader) Next(ctx context.Context, page source.Page, b *source.Ba
 }
 
 // wantRowsBeforeSweeps checks that each table's last sweep follows all its rows.
-func (w *manyTables) wantRowsBeforeSweeps(t *testing.T) {
+func (mt *manyTables) wantRowsBeforeSweeps(t *testing.T) {
 	t.Helper()
 	rows, swept := map[string][]kafkasync.Message{}, map[string]bool{}
 
-	for _, m := range w.messages {
+	for _, m := range mt.messages {
 		if m.Sweep == 0 {
 			rows[m.Table] = append(rows[m.Table], m)
 			continue
 		}
 
 		since := slices.DeleteFunc(rows[m.Table], func(row kafkasync.Message) bool { return row.Seq <= m.Sweep })
-		ids := w.tables[m.Table]
+		ids := mt.tables[m.Table]
 		swept[m.Table] = len(since) == len(ids) &&
 			(len(ids) == 0 || number(string(since[0].Key)) == ids[0] && since[1].Seq < m.Seq)
 	}
 
-	for _, c := range w.view.Covered {
+	for _, c := range mt.view.Covered {
 		if !swept[c.Table] {
 			t.Fatalf("got %+v of %s, want all rows and then a sweep", rows[c.Table], c.Table)
 		}

@@ -49,44 +49,44 @@ func newRecentSimulation(rows int) *recentSimulation {
 	return w
 }
 
-func (w *recentSimulation) start(t *testing.T, change func(*backfill.Config)) (end func()) {
+func (s *recentSimulation) start(t *testing.T, change func(*backfill.Config)) (end func()) {
 	t.Helper()
-	return w.run(t, func(c *backfill.Config) {
-		c.Source, c.Horizons, c.Repository, c.Rate = w, w, w, 1000
+	return s.run(t, func(c *backfill.Config) {
+		c.Source, c.Horizons, c.Repository, c.Rate = s, s, s, 1000
 		if change != nil {
 			change(c)
 		}
 	})
 }
 
-func (w *recentSimulation) locked(do func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *recentSimulation) locked(do func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	do()
 }
 
-func (w *recentSimulation) View() backfill.View {
-	view := w.simulation.View()
-	w.locked(func() { view.Checkpoint = w.view.Checkpoint })
+func (s *recentSimulation) View() backfill.View {
+	view := s.simulation.View()
+	s.locked(func() { view.Checkpoint = s.view.Checkpoint })
 	return view
 }
 
-func (w *recentSimulation) Horizons() (all []source.Horizon) {
-	w.locked(func() { all = slices.Clone(w.horizons) })
+func (s *recentSimulation) Horizons() (all []source.Horizon) {
+	s.locked(func() { all = slices.Clone(s.horizons) })
 	return all
 }
 
-func (w *recentSimulation) SaveHorizons(_ context.Context, _ string, all []source.Horizon) error {
-	w.locked(func() { w.horizons = slices.Sorted(slices.Values(all)) })
+func (s *recentSimulation) SaveHorizons(_ context.Context, _ string, all []source.Horizon) error {
+	s.locked(func() { s.horizons = slices.Sorted(slices.Values(all)) })
 	return nil
 }
 
-func (w *recentSimulation) CurrentHorizon() (h source.Horizon) {
-	w.locked(func() { h = w.current })
+func (s *recentSimulation) CurrentHorizon() (h source.Horizon) {
+	s.locked(func() { h = s.current })
 	return h
 }
 
-func (w *recentSimulation) HorizonAt(known []source.Horizon, p source.Position) (found source.Horizon) {
+func (s *recentSimulation) HorizonAt(known []source.Horizon, p source.Position) (found source.Horizon) {
 	for _, h := range known {
 		if n := number(string(h)); n <= number(string(p)) && n > number(string(found)) {
 			found = h
@@ -95,8 +95,8 @@ func (w *recentSimulation) HorizonAt(known []source.Horizon, p source.Position) 
 	return found
 }
 
-func (w *recentSimulation) Read(context.Context) (source.Reader, error) {
-	return recentReader{reader{w.simulation}, w}, nil
+func (s *recentSimulation) Read(context.Context) (source.Reader, error) {
+	return recentReader{reader{s.simulation}, s}, nil
 }
 
 type recentReader struct {
@@ -125,28 +125,28 @@ func (r recentReader) NextRecent(_ context.Context, page source.RecentPage, b *s
 }
 
 // sent describes the messages from an index on, such as "items 5". The caller holds mu.
-func (w *recentSimulation) sent(from int) (all []string) {
-	for _, m := range w.messages[from:] {
+func (s *recentSimulation) sent(from int) (all []string) {
+	for _, m := range s.messages[from:] {
 		all = append(all, strings.TrimPrefix(m.Table, "public.")+" "+string(m.Key))
 	}
 	return all
 }
 
 // wantFirst waits for the first messages, and compares them in sorted order.
-func (w *recentSimulation) wantFirst(t *testing.T, want ...string) {
+func (s *recentSimulation) wantFirst(t *testing.T, want ...string) {
 	t.Helper()
-	w.waitFor(t, time.Minute, "the first messages", func() bool { return len(w.messages) >= len(want) })
-	w.locked(func() {
-		if got := slices.Sorted(slices.Values(w.sent(0)[:len(want)])); !slices.Equal(got, want) {
+	s.waitFor(t, time.Minute, "the first messages", func() bool { return len(s.messages) >= len(want) })
+	s.locked(func() {
+		if got := slices.Sorted(slices.Values(s.sent(0)[:len(want)])); !slices.Equal(got, want) {
 			t.Errorf("got %q first, want %q", got, want)
 		}
 	})
 }
 
-func (w *recentSimulation) wantRepaired(t *testing.T) {
+func (s *recentSimulation) wantRepaired(t *testing.T) {
 	t.Helper()
-	w.waitFor(t, 24*time.Hour, "the repair", func() bool { return len(w.view.Gaps) == 0 })
-	if err := w.checkAllRowsThenSweep(0); err != nil {
+	s.waitFor(t, 24*time.Hour, "the repair", func() bool { return len(s.view.Gaps) == 0 })
+	if err := s.checkAllRowsThenSweep(0); err != nil {
 		t.Error(err)
 	}
 }

@@ -89,7 +89,7 @@ func gap(table string) source.Gap {
 }
 
 // run starts a Runner, and returns a function that stops it as a failover would.
-func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func()) {
+func (s *simulation) run(t *testing.T, change func(*backfill.Config)) (end func()) {
 	t.Helper()
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {
@@ -97,7 +97,7 @@ func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func(
 	}
 
 	cfg := backfill.Config{
-		Pipeline: "shop", Source: w, Router: router, Repository: w, Mode: backfill.All,
+		Pipeline: "shop", Source: s, Router: router, Repository: s, Mode: backfill.All,
 		Logger:  slog.New(slog.DiscardHandler),
 		Refresh: func(string) time.Duration { return 0 },
 		Again:   func(err error) bool { return errors.Is(err, errAgain) },
@@ -113,7 +113,7 @@ func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func(
 
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- runner.Run(ctx, outlet{w}) }()
+	go func() { done <- runner.Run(ctx, outlet{s}) }()
 	return sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
@@ -126,10 +126,10 @@ var errAgain = errors.New("read it again")
 
 // The database.
 
-func (w *simulation) Read(context.Context) (source.Reader, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return reader{w}, w.connectErr
+func (s *simulation) Read(context.Context) (source.Reader, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return reader{s}, s.connectErr
 }
 
 type reader struct{ *simulation }
@@ -232,12 +232,12 @@ func (r reader) BuildRowWithZeroKey(_ context.Context, table string, b *source.B
 	return nil
 }
 
-func (w *simulation) row(table string, id int64) source.Change {
-	if w.last == nil || w.last.Name != table {
-		w.last = &source.Table{Name: table, Columns: []string{"id"}, PrimaryKey: []string{"id"}}
+func (s *simulation) row(table string, id int64) source.Change {
+	if s.last == nil || s.last.Name != table {
+		s.last = &source.Table{Name: table, Columns: []string{"id"}, PrimaryKey: []string{"id"}}
 	}
 	return source.Change{
-		Table: w.last,
+		Table: s.last,
 		Op:    kafkasync.Refreshed, Committed: time.Now(),
 		New: []source.Value{{Kind: source.Int, Bytes: strconv.AppendInt(nil, id, 10)}},
 	}
@@ -311,70 +311,70 @@ func (o outlet) ReplicationLag() time.Duration {
 
 // The cluster.
 
-func (w *simulation) CheckNodesSupportBackfills(context.Context, bool) error { return nil }
+func (s *simulation) CheckNodesSupportBackfills(context.Context, bool) error { return nil }
 
-func (w *simulation) View() backfill.View {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *simulation) View() backfill.View {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return backfill.View{
-		Backfills: slices.Clone(w.view.Backfills), Gaps: slices.Clone(w.view.Gaps),
-		Covered: w.view.Covered,
+		Backfills: slices.Clone(s.view.Backfills), Gaps: slices.Clone(s.view.Gaps),
+		Covered: s.view.Covered,
 	}
 }
 
-func (w *simulation) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *simulation) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	at := slices.IndexFunc(w.view.Backfills, func(o backfill.Backfill) bool { return o.ID == one.ID })
+	at := slices.IndexFunc(s.view.Backfills, func(o backfill.Backfill) bool { return o.ID == one.ID })
 	switch {
-	case one.ID != 0 && (at < 0 || w.view.Backfills[at].Revision != one.Revision):
+	case one.ID != 0 && (at < 0 || s.view.Backfills[at].Revision != one.Revision):
 		return one, backfill.ErrChanged
 	case one.ID != 0 && one.State == "":
-		w.view.Backfills = slices.Delete(w.view.Backfills, at, at+1)
+		s.view.Backfills = slices.Delete(s.view.Backfills, at, at+1)
 	case one.ID != 0:
 		one.Revision++
-		w.view.Backfills[at] = one
+		s.view.Backfills[at] = one
 	case one.State != "":
-		w.lastID++
-		one.ID, one.Revision = w.lastID, 1
-		w.view.Backfills = append(w.view.Backfills, one)
+		s.lastID++
+		one.ID, one.Revision = s.lastID, 1
+		s.view.Backfills = append(s.view.Backfills, one)
 	}
 
-	w.closed = append(w.closed, closed...)
-	w.view.Gaps = slices.DeleteFunc(w.view.Gaps, func(g source.Gap) bool { return slices.Contains(closed, g) })
+	s.closed = append(s.closed, closed...)
+	s.view.Gaps = slices.DeleteFunc(s.view.Gaps, func(g source.Gap) bool { return slices.Contains(closed, g) })
 	return one, nil
 }
 
 // publishedCount returns the number of published messages.
-func (w *simulation) publishedCount() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.messages)
+func (s *simulation) publishedCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.messages)
 }
 
 // reads returns the number of pages that were read.
-func (w *simulation) reads() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.pages
+func (s *simulation) reads() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pages
 }
 
 // touch stores a backfill of the touched items that match a condition.
-func (w *simulation) touch(t *testing.T, where string) {
+func (s *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	err := backfill.QueueTouchBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where})
+	err := backfill.QueueTouchBackfill(t.Context(), s, new(route.Router), route.TouchQuery{Table: items, Where: where})
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
 // setState sets the state of the only backfill, as an operator would.
-func (w *simulation) setState(t *testing.T, state backfill.State) {
+func (s *simulation) setState(t *testing.T, state backfill.State) {
 	t.Helper()
-	one := w.View().Backfills[0]
+	one := s.View().Backfills[0]
 	one.State = state
-	if _, err := w.Save(t.Context(), one, nil); err != nil {
+	if _, err := s.Save(t.Context(), one, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -383,19 +383,19 @@ func (w *simulation) setState(t *testing.T, state backfill.State) {
 func advance(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 
 // waitFor advances the bubble's virtual time until the condition holds.
-func (w *simulation) waitFor(t *testing.T, limit time.Duration, what string, is func() bool) {
+func (s *simulation) waitFor(t *testing.T, limit time.Duration, what string, is func() bool) {
 	t.Helper()
 	began := time.Now()
 	for end := began.Add(limit); ; advance(max(10*time.Millisecond, time.Since(began)/200)) {
 		synctest.Wait()
-		w.mu.Lock()
+		s.mu.Lock()
 		done := is()
-		w.mu.Unlock()
+		s.mu.Unlock()
 		if done {
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatalf("%s: not within %s; %d messages, %+v; %v", what, limit, len(w.messages), w.View(), w.early)
+			t.Fatalf("%s: not within %s; %d messages, %+v; %v", what, limit, len(s.messages), s.View(), s.early)
 		}
 	}
 }
@@ -403,26 +403,26 @@ func (w *simulation) waitFor(t *testing.T, limit time.Duration, what string, is 
 // checkAllRowsThenSweep checks the messages of a backfill of all items, starting at index from.
 // Every row must be followed by a sweep whose sequence number was reserved before those of all
 // rows.
-func (w *simulation) checkAllRowsThenSweep(from int) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *simulation) checkAllRowsThenSweep(from int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	sweep := slices.IndexFunc(w.messages[from:], func(m kafkasync.Message) bool {
+	sweep := slices.IndexFunc(s.messages[from:], func(m kafkasync.Message) bool {
 		return m.Table == items && m.Sweep > 0
 	})
 	if sweep < 0 {
-		return fmt.Errorf("got no sweep in %d messages, want one", len(w.messages)-from)
+		return fmt.Errorf("got no sweep in %d messages, want one", len(s.messages)-from)
 	}
 
-	since := w.messages[from+sweep].Sweep
+	since := s.messages[from+sweep].Sweep
 	published := map[string]bool{}
-	for _, m := range w.messages[from : from+sweep] {
+	for _, m := range s.messages[from : from+sweep] {
 		if m.Seq > since {
 			published[string(m.Key)] = true
 		}
 	}
 
-	for _, id := range w.tables[items] {
+	for _, id := range s.tables[items] {
 		if !published[strconv.FormatInt(id, 10)] {
 			return fmt.Errorf("the sweep came, and row %d has not", id)
 		}

@@ -15,40 +15,40 @@ import (
 
 // addGap stores a gap in items. As in the cluster's state, a gap without a start position replaces
 // the earlier gaps.
-func (w *simulation) addGap(token source.Position, cause string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.view.Gaps = []source.Gap{{Table: items, To: token, Cause: cause}}
+func (s *simulation) addGap(token source.Position, cause string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.view.Gaps = []source.Gap{{Table: items, To: token, Cause: cause}}
 }
 
 // setRows sets the rows of items to a range of ids.
-func (w *simulation) setRows(from, to int64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.tables[items] = nil
+func (s *simulation) setRows(from, to int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tables[items] = nil
 	for id := from; id <= to; id++ {
-		w.tables[items] = append(w.tables[items], id)
+		s.tables[items] = append(s.tables[items], id)
 	}
 }
 
 // sweeps returns how many sweeps of items were published.
-func (w *simulation) sweeps() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.swept
+func (s *simulation) sweeps() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.swept
 }
 
 // requestBackfill starts a backfill of a whole table, as an operator would.
-func (w *simulation) requestBackfill(t *testing.T, table string) {
+func (s *simulation) requestBackfill(t *testing.T, table string) {
 	t.Helper()
 	one := backfill.Backfill{Table: table, Why: backfill.Requested, State: backfill.Running}
-	if _, err := w.Save(t.Context(), one, nil); err != nil {
+	if _, err := s.Save(t.Context(), one, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // gapsClosed is a condition for waitFor, which holds mu.
-func (w *simulation) gapsClosed() bool { return len(w.view.Gaps) == 0 }
+func (s *simulation) gapsClosed() bool { return len(s.view.Gaps) == 0 }
 
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.

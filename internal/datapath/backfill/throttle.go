@@ -216,8 +216,8 @@ type backoff struct {
 }
 
 // doubled returns the longer backoff that applies after another page has overloaded the database.
-func (r backoff) doubled() backoff {
-	duration := min(max(minBackoff, 2*r.duration), maxBackoff)
+func (b backoff) doubled() backoff {
+	duration := min(max(minBackoff, 2*b.duration), maxBackoff)
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 

@@ -31,8 +31,8 @@ const (
 )
 
 // turnsOf returns the key in deferredRows.turns, which all tables of a generation share.
-func (n lane) turnsOf(e *tableDependency) setID {
-	return setID{lookupID: lookupID{Group: e.id.Group}, lane: n}
+func (l lane) turnsOf(e *tableDependency) setID {
+	return setID{lookupID: lookupID{Group: e.id.Group}, lane: l}
 }
 
 // isOverdrawn reports whether the repeats of a lane have used up their part of burst.

@@ -16,23 +16,23 @@ import (
 )
 
 // renameCategory changes a category in a transaction of its own, and lets the given time pass.
-func (r *trackerFixture) renameCategory(id int, then time.Duration) {
-	r.change(tableOf(categories), kafkasync.Updated, fmt.Sprint(id, " 0 0 0"), fmt.Sprint(id, " 0 1 0"),
+func (f *trackerFixture) renameCategory(id int, then time.Duration) {
+	f.change(tableOf(categories), kafkasync.Updated, fmt.Sprint(id, " 0 0 0"), fmt.Sprint(id, " 0 1 0"),
 		fmt.Sprint(id, time.Now()))
-	r.advance(then)
+	f.advance(then)
 }
 
 // deferRow overdraws the budget for over three minutes, and defers category 1.
-func (r *trackerFixture) deferRow() {
-	r.t.Helper()
-	r.load.DocumentCost = 5500 * time.Millisecond
-	r.start()
+func (f *trackerFixture) deferRow() {
+	f.t.Helper()
+	f.load.DocumentCost = 5500 * time.Millisecond
+	f.start()
 
 	for range 3 {
-		r.renameCategory(1, time.Second)
+		f.renameCategory(1, time.Second)
 	}
-	r.wantList("messages", &r.sent, "101 for a", "101 for a")
-	r.locked(func() { r.sent = nil })
+	f.wantList("messages", &f.sent, "101 for a", "101 for a")
+	f.locked(func() { f.sent = nil })
 }
 
 func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {

@@ -102,43 +102,43 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 }
 
 // newTracker replaces the tracker, as a new process does.
-func (r *trackerFixture) newTracker(rate float64, tempDir string) {
-	r.Tracker = dependency.New(dependency.Config{
-		Cluster: "ks", Router: r.router, Records: r, Database: r, Deferred: r, Logger: slog.New(slog.DiscardHandler),
+func (f *trackerFixture) newTracker(rate float64, tempDir string) {
+	f.Tracker = dependency.New(dependency.Config{
+		Cluster: "ks", Router: f.router, Records: f, Database: f, Deferred: f, Logger: slog.New(slog.DiscardHandler),
 		RepeatShare: 0.05, Rate: rate, TempDir: tempDir,
 	})
 }
 
 // start begins a run, which ends with the test.
-func (r *trackerFixture) start() {
-	ctx, cancel := context.WithCancel(r.t.Context())
-	r.stop = func() {
+func (f *trackerFixture) start() {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	f.stop = func() {
 		cancel()
-		<-r.ended
+		<-f.ended
 	}
 
-	if err := r.SelectTablesToCapture(ctx, r); err != nil {
-		r.t.Fatal(err)
+	if err := f.SelectTablesToCapture(ctx, f); err != nil {
+		f.t.Fatal(err)
 	}
 
-	r.BeginTracking(ctx)
+	f.BeginTracking(ctx)
 	ended := make(chan error, 1)
-	r.ended = ended
-	go func() { ended <- r.Run(ctx, r) }()
+	f.ended = ended
+	go func() { ended <- f.Run(ctx, f) }()
 	synctest.Wait()
 }
 
 // locked runs do under the fixture's lock.
-func (r *trackerFixture) locked(do func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (f *trackerFixture) locked(do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	do()
 }
 
 // advance lets simulated time pass, and waits until the tracker is idle.
-func (r *trackerFixture) advance(d time.Duration) {
-	r.changed.Broadcast() // the test may have edited the generations
-	wait.For(r.t.Context(), d)
+func (f *trackerFixture) advance(d time.Duration) {
+	f.changed.Broadcast() // the test may have edited the generations
+	wait.For(f.t.Context(), d)
 	synctest.Wait()
 }
 
@@ -160,32 +160,32 @@ func tableOf(name string, oldUnknown ...string) *source.Table {
 }
 
 // change passes a change to the tracker, and returns the keys and consumers of its direct messages.
-func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
-	r.buf.Reset()
+func (f *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
+	f.buf.Reset()
 	change := &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}
-	for _, m := range r.AppendDocumentMessages(nil, &r.buf, change) {
+	for _, m := range f.AppendDocumentMessages(nil, &f.buf, change) {
 		direct = append(direct, string(m.Key)+" for "+m.For)
 	}
 	return direct
 }
 
-func (r *trackerFixture) Generations() (generations []dependency.Generation) {
-	r.locked(func() { generations = slices.Clone(r.generations) })
+func (f *trackerFixture) Generations() (generations []dependency.Generation) {
+	f.locked(func() { generations = slices.Clone(f.generations) })
 	return generations
 }
 
-func (r *trackerFixture) RequestPass(
+func (f *trackerFixture) RequestPass(
 	_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope,
 ) error {
-	r.locked(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
+	f.locked(func() { f.passes = append(f.passes, why+" @"+after.Pos) })
 	return nil
 }
 
-func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
-	r.locked(func() { r.described++ })
+func (f *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
+	f.locked(func() { f.described++ })
 	found := map[string]source.Description{}
 	for _, table := range tables {
-		r.locked(func() { r.describedTables = append(r.describedTables, table) })
+		f.locked(func() { f.describedTables = append(f.describedTables, table) })
 		found[table] = source.Description{Definition: source.Definition{
 			Columns:    []string{"id", "name"},
 			PrimaryKey: []string{"id"},
@@ -194,20 +194,20 @@ func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[strin
 	return found, nil
 }
 
-func (r *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) error {
+func (f *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) error {
 	var visible time.Time
-	r.locked(func() { visible = r.visibleAt })
+	f.locked(func() { visible = f.visibleAt })
 	wait.For(ctx, time.Until(visible))
 	return context.Cause(ctx)
 }
 
-func (r *trackerFixture) Find(
+func (f *trackerFixture) Find(
 	ctx context.Context, root string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error,
 ) (err error) {
 	var takes time.Duration
-	r.locked(func() {
-		r.batches = append(r.batches, len(rows))
-		takes, err = r.lookupTime, r.lookupErr
+	f.locked(func() {
+		f.batches = append(f.batches, len(rows))
+		takes, err = f.lookupTime, f.lookupErr
 	})
 
 	if !wait.For(ctx, takes) {
@@ -220,9 +220,9 @@ func (r *trackerFixture) Find(
 	var keys [][]source.Value
 	for _, one := range rows {
 		id := string(one[0].Bytes)
-		n := max(1, r.finds[id], r.finds[root+" "+id])
+		n := max(1, f.finds[id], f.finds[root+" "+id])
 		if len(keys)+n > source.MaxFoundKeys {
-			r.locked(func() { r.large.attempts++ })
+			f.locked(func() { f.large.attempts++ })
 			return source.ErrLookupLarge
 		}
 		keys = append(keys, slices.Repeat([][]source.Value{row("10" + id)}, n)...)
@@ -230,70 +230,70 @@ func (r *trackerFixture) Find(
 	return found(keys)
 }
 
-func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
-	if !wait.For(ctx, r.sendTime) {
+func (f *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
+	if !wait.For(ctx, f.sendTime) {
 		return context.Cause(ctx)
 	}
-	if slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return m.For == r.rejected }) {
+	if slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return m.For == f.rejected }) {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "Kafka rejects the message"}
 	}
 
-	r.locked(func() {
-		r.sends++
+	f.locked(func() {
+		f.sends++
 		for i, m := range messages {
 			messages[i].Seq = time.Now().UnixMicro()
 			if m.Delay > 0 {
-				r.delayed = append(r.delayed, len(r.sent))
+				f.delayed = append(f.delayed, len(f.sent))
 			}
-			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
-			r.lastSent[m.For] = time.Now()
+			f.sent = append(f.sent, string(m.Key)+" for "+m.For)
+			f.lastSent[m.For] = time.Now()
 		}
 	})
 	return nil
 }
 
-func (r *trackerFixture) NewAffectedDocumentFinder(func() source.Position) source.Finder { return r }
+func (f *trackerFixture) NewAffectedDocumentFinder(func() source.Position) source.Finder { return f }
 
-func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
-func (r *trackerFixture) Close(context.Context)                         {}
-func (r *trackerFixture) Position() source.Position                     { return "1" }
-func (r *trackerFixture) HasSkippedChanges() bool                       { return r.skippedChanges }
-func (r *trackerFixture) LeaseEpoch() uint64                            { return 1 }
-func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
-func (r *trackerFixture) CapturedTables() []source.Coverage             { return r.covered }
-func (r *trackerFixture) QueryOnlyTables() []string                     { return r.captured }
+func (f *trackerFixture) Changed() <-chan struct{}                      { return f.changed.Next() }
+func (f *trackerFixture) Close(context.Context)                         {}
+func (f *trackerFixture) Position() source.Position                     { return "1" }
+func (f *trackerFixture) HasSkippedChanges() bool                       { return f.skippedChanges }
+func (f *trackerFixture) LeaseEpoch() uint64                            { return 1 }
+func (f *trackerFixture) Commit(context.Context, source.Position) error { return nil }
+func (f *trackerFixture) CapturedTables() []source.Coverage             { return f.covered }
+func (f *trackerFixture) QueryOnlyTables() []string                     { return f.captured }
 
-func (r *trackerFixture) SaveQueryOnlyTables(_ context.Context, tables []string) error {
-	r.captured = tables
+func (f *trackerFixture) SaveQueryOnlyTables(_ context.Context, tables []string) error {
+	f.captured = tables
 	return nil
 }
 
 // wantList compares one of the fixture's lists with want.
-func (r *trackerFixture) wantList(what string, list *[]string, want ...string) {
-	r.t.Helper()
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (f *trackerFixture) wantList(what string, list *[]string, want ...string) {
+	f.t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if !slices.Equal(*list, want) {
-		r.t.Errorf("got the %s %q, want %q", what, *list, want)
+		f.t.Errorf("got the %s %q, want %q", what, *list, want)
 	}
 }
 
-func (r *trackerFixture) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
-	r.locked(func() {
-		load = r.load
-		if r.loadOf != nil {
-			load = r.loadOf(gen.Group)
+func (f *trackerFixture) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
+	f.locked(func() {
+		load = f.load
+		if f.loadOf != nil {
+			load = f.loadOf(gen.Group)
 		}
 	})
 	return load
 }
 
-func (r *trackerFixture) CanDefer(context.Context) bool { return !r.oldNodes }
-func (r *trackerFixture) DeferredRows() string          { return r.saved }
+func (f *trackerFixture) CanDefer(context.Context) bool { return !f.oldNodes }
+func (f *trackerFixture) DeferredRows() string          { return f.saved }
 
-func (r *trackerFixture) SaveDeferredRows(ctx context.Context, encoded string) error {
-	if wait.For(ctx, r.saveTime) {
-		r.locked(func() { r.saved = encoded })
+func (f *trackerFixture) SaveDeferredRows(ctx context.Context, encoded string) error {
+	if wait.For(ctx, f.saveTime) {
+		f.locked(func() { f.saved = encoded })
 	}
 	return context.Cause(ctx)
 }

@@ -45,65 +45,65 @@ func newLargeTenantFixture(t *testing.T) *largeTenantFixture {
 }
 
 // start runs a new tracker, which knows only what Raft has.
-func (r *largeTenantFixture) start() {
-	r.Tracker = dependency.New(dependency.Config{
-		Cluster: "ks", Router: r.router, Records: r, Database: r, Deferred: r, Logger: slog.New(slog.DiscardHandler),
-		RepeatShare: 0.05, Rate: slowRate, TempDir: r.t.TempDir(),
+func (f *largeTenantFixture) start() {
+	f.Tracker = dependency.New(dependency.Config{
+		Cluster: "ks", Router: f.router, Records: f, Database: f, Deferred: f, Logger: slog.New(slog.DiscardHandler),
+		RepeatShare: 0.05, Rate: slowRate, TempDir: f.t.TempDir(),
 	})
 
-	ctx, cancel := context.WithCancel(r.t.Context())
+	ctx, cancel := context.WithCancel(f.t.Context())
 	ended := make(chan error, 1)
-	r.stop = func() {
+	f.stop = func() {
 		cancel()
 		<-ended
 	}
 
-	if err := r.SelectTablesToCapture(ctx, r); err != nil {
-		r.t.Fatal(err)
+	if err := f.SelectTablesToCapture(ctx, f); err != nil {
+		f.t.Fatal(err)
 	}
 
-	r.BeginTracking(ctx)
-	go func() { ended <- r.Run(ctx, r) }()
+	f.BeginTracking(ctx)
+	go func() { ended <- f.Run(ctx, f) }()
 	synctest.Wait()
 }
 
-func (r *largeTenantFixture) NewAffectedDocumentFinder(func() source.Position) source.Finder {
-	return r
+func (f *largeTenantFixture) NewAffectedDocumentFinder(func() source.Position) source.Finder {
+	return f
 }
 
-func (r *largeTenantFixture) List(
+func (f *largeTenantFixture) List(
 	ctx context.Context, root string, l *source.Lookup, rows [][]source.Value,
 	timeout time.Duration, add func([]source.Value) error,
 ) error {
-	r.locked(func() { r.read = append(r.read, root+": "+l.SQL) })
-	return r.trackerFixture.List(ctx, root, l, rows, timeout, add)
+	f.locked(func() { f.read = append(f.read, root+": "+l.SQL) })
+	return f.trackerFixture.List(ctx, root, l, rows, timeout, add)
 }
 
-func (r *largeTenantFixture) Walk(ctx context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
-	r.locked(func() { r.read = append(r.read, w.Table+": "+w.Lookup.SQL) })
-	return r.trackerFixture.Walk(ctx, w)
+func (f *largeTenantFixture) Walk(ctx context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
+	f.locked(func() { f.read = append(f.read, w.Table+": "+w.Lookup.SQL) })
+	return f.trackerFixture.Walk(ctx, w)
 }
 
-func (r *largeTenantFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
-	r.locked(func() {
+func (f *largeTenantFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
+	f.locked(func() {
 		for i := range messages {
-			r.named[messages[i].Table]++
+			f.named[messages[i].Table]++
 		}
 	})
-	return r.trackerFixture.Send(ctx, messages)
+	return f.trackerFixture.Send(ctx, messages)
 }
 
 // join adds a tenant that also becomes the sample.
-func (r *largeTenantFixture) join() {
-	r.locked(func() {
-		r.generations[0].Trace = categoriesOfTenants("t_0", "t_a", "t_b")
-		r.generations[0].Sample = "t_0"
+func (f *largeTenantFixture) join() {
+	f.locked(func() {
+		f.generations[0].Trace = categoriesOfTenants("t_0", "t_a", "t_b")
+		f.generations[0].Sample = "t_0"
 	})
-	r.advance(time.Second)
+	f.advance(time.Second)
 
 	// This change requests a pass unless the tracker has learned of the tenant.
-	r.change(tableOf("t_0.categories"), kafkasync.Updated, "2 0 0 0", "2 0 1 0", "2")
-	r.advance(time.Second)
+	f.change(tableOf("t_0.categories"), kafkasync.Updated, "2 0 0 0", "2 0 1 0", "2")
+	f.advance(time.Second)
 }
 
 func TestLargeLookup_OfTenantGoesOnWhenAnotherJoins(t *testing.T) {

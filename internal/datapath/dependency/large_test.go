@@ -44,18 +44,18 @@ func largeKey(category []source.Value, n int) string {
 }
 
 // List returns each row's keys backwards, and one of them twice.
-func (r *trackerFixture) List(
+func (f *trackerFixture) List(
 	ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value,
 	timeout time.Duration, add func([]source.Value) error,
 ) error {
 	var db largeLookups
-	r.locked(func() {
-		r.large.lists++
-		db = r.large
+	f.locked(func() {
+		f.large.lists++
+		db = f.large
 	})
 
 	for _, one := range rows {
-		documents := max(1, r.finds[string(one[0].Bytes)])
+		documents := max(1, f.finds[string(one[0].Bytes)])
 		for n := documents; n >= 0; n-- {
 			if err := add(row(largeKey(one, n%documents) + strings.Repeat("0", db.padding))); err != nil {
 				return err
@@ -74,14 +74,14 @@ func (r *trackerFixture) List(
 }
 
 // Walk reads a table in which every other row is affected.
-func (r *trackerFixture) Walk(_ context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
-	r.locked(func() { r.large.walks++ })
-	if r.large.maxWalk > 0 && w.Limit > r.large.maxWalk {
+func (f *trackerFixture) Walk(_ context.Context, w source.Walk) (keys [][]source.Value, next string, _ error) {
+	f.locked(func() { f.large.walks++ })
+	if f.large.maxWalk > 0 && w.Limit > f.large.maxWalk {
 		return nil, "", source.ErrLookupLarge
 	}
 
 	from, _ := strconv.Atoi(w.After)
-	rows := 2 * r.finds[string(w.Rows[0][0].Bytes)]
+	rows := 2 * f.finds[string(w.Rows[0][0].Bytes)]
 	for n := from; n < min(from+w.Limit, rows); n++ {
 		if n%2 == 0 {
 			keys = append(keys, row(largeKey(w.Rows[0], n/2)))
@@ -103,29 +103,29 @@ func newLargeFixture(t *testing.T, rate float64) *trackerFixture {
 }
 
 // crash keeps only what Raft has.
-func (r *trackerFixture) crash() {
-	r.stop()
-	r.newTracker(slowRate, r.t.TempDir())
-	r.start()
+func (f *trackerFixture) crash() {
+	f.stop()
+	f.newTracker(slowRate, f.t.TempDir())
+	f.start()
 }
 
-func (r *trackerFixture) countSent() (n int) {
-	r.locked(func() { n = len(r.sent) })
+func (f *trackerFixture) countSent() (n int) {
+	f.locked(func() { n = len(f.sent) })
 	return n
 }
 
 // wantAllSentSince checks that each document of category 1 is among the messages from an index on,
 // and that nothing is left.
-func (r *trackerFixture) wantAllSentSince(from, maxMessages int) {
-	r.t.Helper()
-	r.advance(time.Hour)
-	r.stop()
+func (f *trackerFixture) wantAllSentSince(from, maxMessages int) {
+	f.t.Helper()
+	f.advance(time.Hour)
+	f.stop()
 
-	keys := slices.Compact(slices.Sorted(slices.Values(r.sent[from:])))
-	if len(keys) != many || len(r.sent) > maxMessages || len(r.passes) > 0 || r.saved != "" {
-		r.t.Errorf("got %d documents, %d messages, the passes %q and %d saved bytes, "+
+	keys := slices.Compact(slices.Sorted(slices.Values(f.sent[from:])))
+	if len(keys) != many || len(f.sent) > maxMessages || len(f.passes) > 0 || f.saved != "" {
+		f.t.Errorf("got %d documents, %d messages, the passes %q and %d saved bytes, "+
 			"want %d, at most %d, none and none",
-			len(keys), len(r.sent), r.passes, len(r.saved), many, maxMessages)
+			len(keys), len(f.sent), f.passes, len(f.saved), many, maxMessages)
 	}
 }
 

@@ -12,11 +12,11 @@ import (
 )
 
 // addGenerations adds traced generations, each with its own root table.
-func (r *trackerFixture) addGenerations(n int) {
-	r.locked(func() {
+func (f *trackerFixture) addGenerations(n int) {
+	f.locked(func() {
 		for range n {
-			name := fmt.Sprint("t", len(r.generations))
-			r.generations = append(r.generations,
+			name := fmt.Sprint("t", len(f.generations))
+			f.generations = append(f.generations,
 				dependency.Generation{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
 		}
 	})

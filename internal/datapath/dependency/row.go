@@ -99,17 +99,17 @@ func (l *columnLayout) checksum(c *source.Change) uint64 {
 
 // isFilteredOut reports whether a row certainly fails one of the query's constant conditions, both
 // before and after a change.
-func (e *tableDependency) isFilteredOut(c *source.Change, remembered []source.Value) bool {
+func (d *tableDependency) isFilteredOut(c *source.Change, remembered []source.Value) bool {
 	if c.Op == kafkasync.Truncated || c.Concealed {
 		return false
 	}
 
 	oldFails := c.Op == kafkasync.Created
 	newFails := c.Op == kafkasync.Deleted
-	for i, column := range e.layout.filters {
-		now, old := e.layout.newAndOldValue(c, remembered, column)
-		oldFails = oldFails || e.filters[i].Rejects(old)
-		newFails = newFails || e.filters[i].Rejects(now)
+	for i, column := range d.layout.filters {
+		now, old := d.layout.newAndOldValue(c, remembered, column)
+		oldFails = oldFails || d.filters[i].Rejects(old)
+		newFails = newFails || d.filters[i].Rejects(now)
 	}
 	return oldFails && newFails
 }

@@ -83,17 +83,17 @@ func (t *tenantTables) resolve(name string, named *trackedTable) *trackedTable {
 }
 
 // forTenant returns the dependency on one tenant's table.
-func (e *tableDependency) forTenant(table, owner string) *tableDependency {
-	own := &tableDependency{table: table, tenant: owner, reads: e.reads, filters: e.filters, gen: e.gen, usage: e.usage, scans: e.scans}
-	_, root := source.SplitName(e.gen.Table)
+func (d *tableDependency) forTenant(table, owner string) *tableDependency {
+	own := &tableDependency{table: table, tenant: owner, reads: d.reads, filters: d.filters, gen: d.gen, usage: d.usage, scans: d.scans}
+	_, root := source.SplitName(d.gen.Table)
 	own.root = source.FullName(owner, root)
 
-	if e.lookup != nil {
-		own.lookup = tenant.Lookup(e.lookup, owner)
+	if d.lookup != nil {
+		own.lookup = tenant.Lookup(d.lookup, owner)
 	}
-	if e.workerBuilder != nil {
-		own.streamBuilder = e.streamBuilder.ForTable(own.root)
-		own.workerBuilder = e.workerBuilder.ForTable(own.root)
+	if d.workerBuilder != nil {
+		own.streamBuilder = d.streamBuilder.ForTable(own.root)
+		own.workerBuilder = d.workerBuilder.ForTable(own.root)
 	}
 
 	own.prepare()

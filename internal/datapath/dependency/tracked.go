@@ -102,27 +102,27 @@ type tableDependency struct {
 }
 
 // prepare sets the fields that follow from the dependency's lookup and generation.
-func (e *tableDependency) prepare() {
-	e.lookupJobs = jobGroup{gen: e.gen, edge: e}
-	e.repeatJobs = jobGroup{gen: e.gen, edge: e, repeats: true}
-	e.now = make([]source.Value, len(e.joinColumns()))
-	e.old = make([]source.Value, len(e.joinColumns()))
+func (d *tableDependency) prepare() {
+	d.lookupJobs = jobGroup{gen: d.gen, edge: d}
+	d.repeatJobs = jobGroup{gen: d.gen, edge: d, repeats: true}
+	d.now = make([]source.Value, len(d.joinColumns()))
+	d.old = make([]source.Value, len(d.joinColumns()))
 
-	if e.lookup != nil && e.workerBuilder != nil {
-		e.id = newLookupID(e)
+	if d.lookup != nil && d.workerBuilder != nil {
+		d.id = newLookupID(d)
 	}
 }
 
-func (e *tableDependency) joinColumns() []string {
-	if e.lookup == nil {
+func (d *tableDependency) joinColumns() []string {
+	if d.lookup == nil {
 		return nil
 	}
-	return e.lookup.Inputs
+	return d.lookup.Inputs
 }
 
-func (e *tableDependency) readJoinColumns(c *source.Change, remembered []source.Value) {
-	for i, column := range e.layout.joinColumns {
-		e.now[i], e.old[i] = e.layout.newAndOldValue(c, remembered, column)
+func (d *tableDependency) readJoinColumns(c *source.Change, remembered []source.Value) {
+	for i, column := range d.layout.joinColumns {
+		d.now[i], d.old[i] = d.layout.newAndOldValue(c, remembered, column)
 	}
 }
 

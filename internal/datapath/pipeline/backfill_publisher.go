@@ -68,28 +68,28 @@ func (p *Pipeline) newBackfillPublisher(
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
 // for a topic with tombstones. Its errors affect the pipeline as described for Publish.
-func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
-	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
+func (p *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
+	if err := p.seq.assignNumbers(ctx, p.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return o.publishAndHandleError(ctx, messages)
+	return p.publishAndHandleError(ctx, messages)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
 // the rows, so that each later change of a row is published with a higher number.
-func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
-	return o.seq.reserve(ctx, o.lease, n, time.Now())
+func (p *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
+	return p.seq.reserve(ctx, p.lease, n, time.Now())
 }
 
 // ReserveAfterChanges reserves one sequence number, and returns it once Kafka has every change with
 // a lower number. A consumer that then reads to the end of its topic has seen all of them.
-func (o *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, error) {
-	seq, err := o.ReserveSequenceNumbers(ctx, 1)
+func (p *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, error) {
+	seq, err := p.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
-	begun := o.seq.begun.Load()
-	if err := wait.Until(ctx, func() (bool, error) { return o.seq.acked.Load() >= begun, nil }); err != nil {
+	begun := p.seq.begun.Load()
+	if err := wait.Until(ctx, func() (bool, error) { return p.seq.acked.Load() >= begun, nil }); err != nil {
 		return 0, fmt.Errorf("waiting for Kafka to acknowledge earlier changes: %w", err)
 	}
 	return seq, nil
@@ -104,23 +104,23 @@ func (o *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 // An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
 // the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
 // content.
-func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
+func (p *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	began := time.Now()
 	parts := slices.Collect(slices.Chunk(messages, partSize))
 
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > minDuration+maxTotalPause {
-			return o.publishSkippingDeletedRows(ctx, messages[i*partSize:])
+			return p.publishSkippingDeletedRows(ctx, messages[i*partSize:])
 		}
-		if err := o.publishSkippingDeletedRows(ctx, part); err != nil {
+		if err := p.publishSkippingDeletedRows(ctx, part); err != nil {
 			return err
 		}
 
 		took := time.Since(partBegan)
 		passed := time.Since(began)
 		pause := minDuration*time.Duration(i+1)/time.Duration(len(parts)) - passed
-		if o.ReplicationLag() > 0 {
+		if p.ReplicationLag() > 0 {
 			pause = max(pause, min(pauseFactor*took, minDuration+maxTotalPause-passed))
 		}
 		if !wait.For(ctx, pause) {
@@ -130,77 +130,77 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 	return nil
 }
 
-func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, messages []kafkasync.Message) error {
-	unlock, err := wait.Acquire(ctx, o.tombstones.locked, nil)
+func (p *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, messages []kafkasync.Message) error {
+	unlock, err := wait.Acquire(ctx, p.tombstones.locked, nil)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	messages, err = o.tombstones.dropDeletedRows(messages, time.Now())
+	messages, err = p.tombstones.dropDeletedRows(messages, time.Now())
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return o.publishAndHandleError(ctx, messages)
+	return p.publishAndHandleError(ctx, messages)
 }
 
-func (o *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
-	if err := o.publish(ctx, messages); err != nil {
+func (p *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
+	if err := p.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps
 		// running. During a certificate rotation, new connections may fail while the change
 		// stream's existing connection still works with the old certificate.
-		if o.sink != nil && kafkasync.ClassOf(err) != kafkasync.Stop {
-			o.fail(err)
+		if p.sink != nil && kafkasync.ClassOf(err) != kafkasync.Stop {
+			p.fail(err)
 			return err
 		}
 
-		closed := o.Close() // a sink is unusable after an error
-		o.sink = nil
+		closed := p.Close() // a sink is unusable after an error
+		p.sink = nil
 		return errors.Join(err, closed)
 	}
 
-	o.status.countBackfilledRows(messages)
+	p.status.countBackfilledRows(messages)
 	return nil
 }
 
-func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Message) error {
-	if o.sink == nil {
-		opened, err := o.open(ctx)
+func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Message) error {
+	if p.sink == nil {
+		opened, err := p.open(ctx)
 		if err != nil {
 			return err
 		}
-		o.sink = opened
-		o.delayedTopics = newDelayedTopicRegistry(opened, o.lease, o.topicIDs)
-		o.unwatch = o.status.watchSink(opened)
+		p.sink = opened
+		p.delayedTopics = newDelayedTopicRegistry(opened, p.lease, p.topicIDs)
+		p.unwatch = p.status.watchSink(opened)
 	}
 
-	if err := o.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
+	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
 	}
-	return o.sink.Publish(ctx, messages)
+	return p.sink.Publish(ctx, messages)
 }
 
 // Close closes the sink. The run calls it after publishing has stopped.
-func (o *BackfillPublisher) Close() error {
-	if o.sink == nil {
+func (p *BackfillPublisher) Close() error {
+	if p.sink == nil {
 		return nil
 	}
-	o.unwatch()
-	return o.sink.Close()
+	p.unwatch()
+	return p.sink.Close()
 }
 
 // IsRowAwaitingDelayMessage reports whether m's row may have changed so recently that the change's
 // message has not yet been delivered a second time. That delay message follows after a few minutes.
-func (o *BackfillPublisher) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
-	return o.recentlyChanged.mayContain(m)
+func (p *BackfillPublisher) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
+	return p.recentlyChanged.mayContain(m)
 }
 
 // PublishedInsertCount returns the number of inserts into a table that this process has published.
-func (o *BackfillPublisher) PublishedInsertCount(table string) uint64 {
-	return o.status.insertCount(table)
+func (p *BackfillPublisher) PublishedInsertCount(table string) uint64 {
+	return p.status.insertCount(table)
 }
 
 // ReplicationLag returns the age of the oldest change that is not published; 0 if there is none.
-func (o *BackfillPublisher) ReplicationLag() time.Duration { return o.status.lagDuration(time.Now()) }
+func (p *BackfillPublisher) ReplicationLag() time.Duration { return p.status.lagDuration(time.Now()) }

@@ -58,86 +58,86 @@ func newRecentTombstones() *recentTombstones {
 // recordBeforePublishing records which rows the messages delete or reinsert, and must be called
 // before the messages are published. If there are such rows and a backfill is publishing, it waits
 // for that publish to end, so that a tombstone reaches Kafka after the backfill's copy of the row.
-func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
-	deleted := now.Sub(g.newest) < 2*tombstoneRetention
+func (t *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
+	deleted := now.Sub(t.newest) < 2*tombstoneRetention
 	first := 0
-	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinsertsDeletedRow(&messages[first])) {
+	for first < len(messages) && messages[first].Value != nil && (!deleted || !t.reinsertsDeletedRow(&messages[first])) {
 		first++
 	}
 	if first == len(messages) {
 		return nil
 	}
 
-	unlock, err := wait.Acquire(ctx, g.locked, nil)
+	unlock, err := wait.Acquire(ctx, t.locked, nil)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	g.add(messages[first:], now)
+	t.add(messages[first:], now)
 	return nil
 }
 
-func (g *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
+func (t *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		m := &messages[i]
 		if m.Value != nil {
-			if d := g.find(m); d != nil && m.Op != kafkasync.Deleted {
+			if d := t.find(m); d != nil && m.Op != kafkasync.Deleted {
 				d.reinserted = true
 			}
 			continue
 		}
 
-		g.topics[m.Topic] = now
-		g.newest = now
-		g.dropExpiredKeys(now)
-		if len(g.recent) >= maxTombstones {
-			g.overflowedAt = now
+		t.topics[m.Topic] = now
+		t.newest = now
+		t.dropExpiredKeys(now)
+		if len(t.recent) >= maxTombstones {
+			t.overflowedAt = now
 			continue
 		}
-		g.recent[tombstoneKey{m.Topic, string(m.Key)}] = &deletion{at: now}
+		t.recent[tombstoneKey{m.Topic, string(m.Key)}] = &deletion{at: now}
 	}
 }
 
 // find returns the latest deletion of a message's row, or nil if the row was not deleted recently.
-func (g *recentTombstones) find(m *kafkasync.Message) *deletion {
+func (t *recentTombstones) find(m *kafkasync.Message) *deletion {
 	name := tombstoneKey{m.Topic, string(m.Key)}
-	if d := g.recent[name]; d != nil {
+	if d := t.recent[name]; d != nil {
 		return d
 	}
-	return g.older[name]
+	return t.older[name]
 }
 
 // reinsertsDeletedRow reports whether m's row was recently deleted, and m is the first message to
 // show that the row exists again.
-func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
+func (t *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	if m.Op == kafkasync.Deleted {
 		return false
 	}
-	d := g.find(m)
+	d := t.find(m)
 	return d != nil && !d.reinserted
 }
 
 // dropExpiredKeys rotates the two key sets once per tombstoneRetention: the older set is dropped,
 // and the recent set takes its place.
-func (g *recentTombstones) dropExpiredKeys(now time.Time) {
-	if g.recent == nil || now.Sub(g.rotatedAt) >= tombstoneRetention {
-		g.older = g.recent
-		g.recent = map[tombstoneKey]*deletion{}
-		g.rotatedAt = now
+func (t *recentTombstones) dropExpiredKeys(now time.Time) {
+	if t.recent == nil || now.Sub(t.rotatedAt) >= tombstoneRetention {
+		t.older = t.recent
+		t.recent = map[tombstoneKey]*deletion{}
+		t.rotatedAt = now
 	}
 }
 
 // dropDeletedRows removes the messages of rows that were deleted after the backfill read them. It
 // filters the slice in place.
-func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
-	if len(g.topics) == 0 {
+func (t *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+	if len(t.topics) == 0 {
 		return messages, nil
 	}
 
 	kept := messages[:0]
 	for rest := messages; len(rest) > 0; { // small tables are published together
 		n := leadingRunLength(rest, sameTopic)
-		left, err := g.dropDeletedRowsOfTopic(rest[:n], now)
+		left, err := t.dropDeletedRowsOfTopic(rest[:n], now)
 		if err != nil {
 			return nil, err
 		}
@@ -149,19 +149,19 @@ func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 }
 
 // dropDeletedRowsOfTopic is dropDeletedRows for the messages of one topic, the oldest first.
-func (g *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
-	last, has := g.topics[messages[0].Topic]
+func (t *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+	last, has := t.topics[messages[0].Topic]
 	if !has || now.Sub(last) > 2*tombstoneRetention {
 		return messages, nil
 	}
 
-	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(g.overflowedAt) < tombstoneRetention {
+	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(t.overflowedAt) < tombstoneRetention {
 		return nil, ErrReadAgain
 	}
 
 	kept := messages[:0]
 	for _, m := range messages {
-		switch d := g.find(&m); {
+		switch d := t.find(&m); {
 		case d == nil || d.reinserted:
 			kept = append(kept, m)
 		case m.Sweep != 0 || d.at.Before(m.Committed):

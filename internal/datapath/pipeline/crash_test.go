@@ -132,10 +132,10 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 }
 
 // write commits the scenario's transactions, as the application does.
-func (w *crashFixture) write(ctx context.Context, txs []sourcetest.Tx) {
-	defer close(w.written)
+func (f *crashFixture) write(ctx context.Context, txs []sourcetest.Tx) {
+	defer close(f.written)
 	for i, tx := range txs {
-		w.db.Commit(tx)
+		f.db.Commit(tx)
 		if i >= 2 && after(ctx, 90*time.Millisecond) != nil {
 			return
 		}
@@ -143,56 +143,56 @@ func (w *crashFixture) write(ctx context.Context, txs []sourcetest.Tx) {
 }
 
 // checkConfirmed checks that no position is confirmed before the cluster has committed it.
-func (w *crashFixture) checkConfirmed() {
-	w.cluster.mu.Lock()
-	committed := w.cluster.position
-	w.cluster.mu.Unlock()
-	confirmed := w.db.ConfirmedPosition()
-	have, err := w.db.CountChangesBefore(committed)
-	want, err2 := w.db.CountChangesBefore(confirmed)
+func (f *crashFixture) checkConfirmed() {
+	f.cluster.mu.Lock()
+	committed := f.cluster.position
+	f.cluster.mu.Unlock()
+	confirmed := f.db.ConfirmedPosition()
+	have, err := f.db.CountChangesBefore(committed)
+	want, err2 := f.db.CountChangesBefore(confirmed)
 	if err != nil || err2 != nil || want > have {
-		w.ledger.mu.Lock()
-		defer w.ledger.mu.Unlock()
-		w.ledger.reportViolation("confirmed %q while only %q is committed", confirmed, committed)
+		f.ledger.mu.Lock()
+		defer f.ledger.mu.Unlock()
+		f.ledger.reportViolation("confirmed %q while only %q is committed", confirmed, committed)
 	}
 }
 
-func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
-	if err := w.crash.point("Opening the sink, before"); err != nil {
+func (f *crashFixture) openSink(context.Context) (sink.Sink, error) {
+	if err := f.crash.point("Opening the sink, before"); err != nil {
 		return nil, err
 	}
-	if err := w.crash.point("Opening the sink, after"); err != nil {
+	if err := f.crash.point("Opening the sink, after"); err != nil {
 		return nil, err
 	}
 	return &ledgerSink{
-		ledger:  w.ledger,
-		ceiling: (&fakeLease{c: w.cluster}).SequenceNumberLimit,
-		knows:   w.cluster.knows,
-		point:   w.crash.point,
+		ledger:  f.ledger,
+		ceiling: (&fakeLease{c: f.cluster}).SequenceNumberLimit,
+		knows:   f.cluster.knows,
+		point:   f.crash.point,
 		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },
 	}, nil
 }
 
 // finished reports whether everything is written, published, committed and confirmed.
-func (w *crashFixture) finished() bool {
+func (f *crashFixture) finished() bool {
 	select {
-	case <-w.written:
-		return w.ledger.complete() && w.db.ConfirmedPosition() == w.db.EndPosition()
+	case <-f.written:
+		return f.ledger.complete() && f.db.ConfirmedPosition() == f.db.EndPosition()
 	default:
 		return false
 	}
 }
 
 // runOnce is one run under one lease; it ends by the crash, or when all is finished.
-func (w *crashFixture) runOnce(t *testing.T) error {
+func (f *crashFixture) runOnce(t *testing.T) error {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	w.crash.begin(cancel)
-	w.db.Disconnect() // closes the connections of a killed process
+	f.crash.begin(cancel)
+	f.db.Disconnect() // closes the connections of a killed process
 
-	p := newPipeline(t, w.db, w.openSink)
+	p := newPipeline(t, f.db, f.openSink)
 	ended := make(chan error, 1)
-	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
+	go func() { ended <- p.Run(ctx, f.cluster.grant()) }()
 
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -201,7 +201,7 @@ func (w *crashFixture) runOnce(t *testing.T) error {
 		case err := <-ended:
 			return err
 		case <-tick.C:
-			if w.finished() {
+			if f.finished() {
 				cancel(errDone)
 			}
 		}

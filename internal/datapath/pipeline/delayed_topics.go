@@ -48,14 +48,14 @@ func newDelayedTopicRegistry(out sink.Sink, raftStore DelayedTopicStore, topicID
 
 // saveNewTopicsInRaft records in Raft the topic and delay of each message. It skips
 // messages without a delay, and combinations that it has recorded before.
-func (p *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
+func (r *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
 	var pairs []kafkasync.Pair
 	var last topicDelay // consecutive messages usually share a topic
 	for i := range msgs {
 		one := topicDelay{msgs[i].Topic, msgs[i].Delay}
-		if one.delay > 0 && one != last && !p.stored[one] {
+		if one.delay > 0 && one != last && !r.stored[one] {
 			pairs = append(pairs, kafkasync.Pair{Topic: one.topic, Delay: one.delay})
-			p.stored[one] = true
+			r.stored[one] = true
 		}
 		last = one
 	}
@@ -63,15 +63,15 @@ func (p *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []k
 		return nil
 	}
 
-	if err := p.register(ctx, pairs); err != nil {
-		clear(p.stored) // registering a topic again is harmless
+	if err := r.register(ctx, pairs); err != nil {
+		clear(r.stored) // registering a topic again is harmless
 		return fmt.Errorf("registering topics for delay messages: %w", err)
 	}
 	return nil
 }
 
-func (p *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.Pair) error {
-	if err := p.sink.PrepareDelayedTopics(ctx, pairs); err != nil {
+func (r *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.Pair) error {
+	if err := r.sink.PrepareDelayedTopics(ctx, pairs); err != nil {
 		return err
 	}
 
@@ -79,7 +79,7 @@ func (p *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.P
 	errs := make([]error, len(pairs))
 	var all sync.WaitGroup
 	for i, pair := range pairs {
-		all.Go(func() { errs[i] = p.raftStore.RegisterDelayedTopic(ctx, pair) })
+		all.Go(func() { errs[i] = r.raftStore.RegisterDelayedTopic(ctx, pair) })
 	}
 	all.Wait()
 	return cmp.Or(errs...)

@@ -51,15 +51,15 @@ type ddlSource struct {
 	source.Stream
 }
 
-func (a ddlSource) Open(
+func (s ddlSource) Open(
 	ctx context.Context, from source.Position, memory source.PipelineState,
 ) (_ source.Stream, err error) {
-	a.Stream, err = a.Source.Open(ctx, from, memory)
-	return a, err
+	s.Stream, err = s.Source.Open(ctx, from, memory)
+	return s, err
 }
 
-func (a ddlSource) Next(ctx context.Context, b *source.Batch) error {
-	err := a.Stream.Next(ctx, b)
+func (s ddlSource) Next(ctx context.Context, b *source.Batch) error {
+	err := s.Stream.Next(ctx, b)
 	if len(b.Changes) > 0 {
 		b.Changes, b.Altered = nil, []source.Alteration{{Table: b.Changes[0].Table.Name}}
 	}

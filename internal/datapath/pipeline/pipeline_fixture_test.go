@@ -63,23 +63,23 @@ type blockingSink struct {
 
 func newBlockingSink() *blockingSink { return &blockingSink{release: make(chan error)} }
 
-func (h *blockingSink) publish(ctx context.Context, msgs []kafkasync.Message) error {
-	h.mu.Lock()
+func (s *blockingSink) publish(ctx context.Context, msgs []kafkasync.Message) error {
+	s.mu.Lock()
 	for i := range msgs {
-		h.began = append(h.began, string(msgs[i].Key))
+		s.began = append(s.began, string(msgs[i].Key))
 	}
-	h.mu.Unlock()
+	s.mu.Unlock()
 
 	select {
-	case err := <-h.release:
+	case err := <-s.release:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (h *blockingSink) keys() []string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Clone(h.began)
+func (s *blockingSink) keys() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.began)
 }

@@ -15,7 +15,7 @@ type fakeWatched struct {
 	since time.Time
 }
 
-func (t *fakeWatched) Behind() (int64, time.Time) { return t.bytes, t.since }
+func (w *fakeWatched) Behind() (int64, time.Time) { return w.bytes, w.since }
 
 // fakeReplica is a stream that has read all of a replica's binlog.
 type fakeReplica struct {

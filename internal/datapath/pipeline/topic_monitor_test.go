@@ -52,22 +52,22 @@ func newTopicLossFixture(c *crash) *topicLossFixture {
 }
 
 // run runs the pipeline until during has returned, or until it fails, and returns its error.
-func (w *topicLossFixture) run(t *testing.T, during func()) error {
+func (f *topicLossFixture) run(t *testing.T, during func()) error {
 	t.Helper()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	w.crash.begin(cancel)
-	w.db.Disconnect()
+	f.crash.begin(cancel)
+	f.db.Disconnect()
 
 	p, err := pipeline.New(pipeline.Config{
-		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: discardLogger(),
-		OnlyForStores: w.onlyForStores,
+		Name: "shop", Source: f.db, Router: router{}, Carried: f.carried, Dependents: f.stores, Logger: discardLogger(),
+		OnlyForStores: f.onlyForStores,
 		Topics: func(context.Context) ([]string, error) {
-			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
+			return slices.Sorted(maps.Keys(f.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
 		},
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
-			out, err := w.kafka.Open(ctx)
-			return stallingSink{out, &w.stalls}, err
+			out, err := f.kafka.Open(ctx)
+			return stallingSink{out, &f.stalls}, err
 		},
 	})
 	if err != nil {
@@ -75,8 +75,8 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 	}
 
 	ended := make(chan error, 1)
-	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
-	w.wait(t, 5*time.Second) // it has checked its topics
+	go func() { ended <- p.Run(ctx, f.cluster.grant()) }()
+	f.wait(t, 5*time.Second) // it has checked its topics
 	during()
 	synctest.Wait()
 
@@ -90,11 +90,11 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 }
 
 // write commits n items and waits until they are published, or the run has failed.
-func (w *topicLossFixture) write(t *testing.T, n int) {
+func (f *topicLossFixture) write(t *testing.T, n int) {
 	t.Helper()
 	for range n {
-		w.written++
-		w.db.Commit(insert(w.written))
+		f.written++
+		f.db.Commit(insert(f.written))
 	}
 	if err := after(t.Context(), time.Second); err != nil {
 		t.Fatal(err)
@@ -102,8 +102,8 @@ func (w *topicLossFixture) write(t *testing.T, n int) {
 }
 
 // lossGaps returns the gaps caused by losses in Kafka.
-func (w *topicLossFixture) lossGaps() (gaps []source.Gap) {
-	for _, g := range w.cluster.gaps {
+func (f *topicLossFixture) lossGaps() (gaps []source.Gap) {
+	for _, g := range f.cluster.gaps {
 		if g.Cause != source.CauseInitialSnapshot {
 			gaps = append(gaps, g)
 		}
@@ -204,7 +204,7 @@ func TestTopicMonitor_RetriesFirstCheckSoon(t *testing.T) {
 	})
 }
 
-func (w *topicLossFixture) wait(t *testing.T, d time.Duration) {
+func (f *topicLossFixture) wait(t *testing.T, d time.Duration) {
 	t.Helper()
 	if err := after(t.Context(), d); err != nil {
 		t.Fatal(err)

@@ -111,12 +111,12 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 // gapSource is a source that finds a gap whenever it is opened.
 type gapSource struct{ *sourcetest.Memory }
 
-func (l gapSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
+func (s gapSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	gaps := []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}
 	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), gaps); err != nil {
 		return nil, err
 	}
-	return l.Memory.Open(ctx, from, memory)
+	return s.Memory.Open(ctx, from, memory)
 }
 
 func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
@@ -154,9 +154,9 @@ func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 // manyTouches is a router for which each change touches rows of both tables.
 type manyTouches struct{ touchingRouter }
 
-func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (m manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Items, Where: "(id = 1)"})
-	return r.touchingRouter.Append(dst, buf, c)
+	return m.touchingRouter.Append(dst, buf, c)
 }
 
 // Each request would wait for an unresponsive node again.

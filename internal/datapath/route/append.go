@@ -43,25 +43,25 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 }
 
 // appendChangedRow appends the messages about the changed row itself.
-func (p *tableMessageLayout) appendChangedRow(
+func (l *tableMessageLayout) appendChangedRow(
 	dst []kafkasync.Message, buf *Buffer, c *source.Change,
 ) (_ []kafkasync.Message, err error) {
 	before := len(dst)
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
-		dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, nil)
+		dst, err = l.appendRowMessage(dst, buf, c, c.Op, c.New, nil)
 	case kafkasync.Updated:
-		if !p.rowIdentityChanged(c) {
-			dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, c.Old)
+		if !l.rowIdentityChanged(c) {
+			dst, err = l.appendRowMessage(dst, buf, c, c.Op, c.New, c.Old)
 			break
 		}
-		if dst, err = p.appendDelete(dst, buf, c); err == nil {
-			dst, err = p.appendRowMessage(dst, buf, c, kafkasync.Created, c.New, c.Old)
+		if dst, err = l.appendDelete(dst, buf, c); err == nil {
+			dst, err = l.appendRowMessage(dst, buf, c, kafkasync.Created, c.New, c.Old)
 		}
 	case kafkasync.Deleted:
-		dst, err = p.appendDelete(dst, buf, c)
+		dst, err = l.appendDelete(dst, buf, c)
 	case kafkasync.Truncated:
-		dst = p.appendTruncate(dst, buf, c)
+		dst = l.appendTruncate(dst, buf, c)
 	default:
 		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
@@ -69,7 +69,7 @@ func (p *tableMessageLayout) appendChangedRow(
 		return dst, err
 	}
 
-	if p.isTouchTarget && c.Op != kafkasync.Truncated {
+	if l.isTouchTarget && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
 			buf.sentRows.addIfNew(&dst[i])
 		}
@@ -79,8 +79,8 @@ func (p *tableMessageLayout) appendChangedRow(
 
 // validateChange returns an error if a change lacks the rows that its operation requires, which
 // only a bug in the source can cause. Later code relies on the length of these rows.
-func (p *tableMessageLayout) validateChange(c *source.Change) error {
-	columns := len(p.table.Columns)
+func (l *tableMessageLayout) validateChange(c *source.Change) error {
+	columns := len(l.table.Columns)
 	hasNew := len(c.New) == columns
 	hasOld := len(c.Old) == columns
 
@@ -98,7 +98,7 @@ func (p *tableMessageLayout) validateChange(c *source.Change) error {
 
 	if !ok {
 		return fmt.Errorf("a change to %s with operation %s has %d columns in the new row and %d in the old row, but the table has %d",
-			p.table.Name, c.Op, len(c.New), len(c.Old), columns)
+			l.table.Name, c.Op, len(c.New), len(c.Old), columns)
 	}
 	return nil
 }
@@ -106,12 +106,12 @@ func (p *tableMessageLayout) validateChange(c *source.Change) error {
 // rowIdentityChanged reports whether an update changed an identity column, which makes the result a
 // different row. A column whose old or new value is missing from the WAL or binlog counts as
 // unchanged.
-func (p *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
+func (l *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
 	if c.Old == nil {
 		return false
 	}
 
-	for _, i := range p.identity {
+	for _, i := range l.identity {
 		was, is := &c.Old[i], &c.New[i]
 		if was.Kind == source.Absent || is.Kind == source.Absent {
 			continue
@@ -123,12 +123,12 @@ func (p *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
 	return false
 }
 
-func (p *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	dst, err := p.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
+func (l *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	dst, err := l.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
 	if err != nil {
 		return dst, err
 	}
-	if !p.rule.Tombstones {
+	if !l.rule.Tombstones {
 		return dst, nil
 	}
 
@@ -137,15 +137,15 @@ func (p *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, 
 	return append(dst, tombstone), nil
 }
 
-func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
-	if p.rule.Truncate == SkipTruncate {
+func (l *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
+	if l.rule.Truncate == SkipTruncate {
 		return dst
 	}
 
 	at := len(buf.bytes)
-	buf.bytes = append(buf.bytes, p.truncatePayload...)
+	buf.bytes = append(buf.bytes, l.truncatePayload...)
 
-	dst = append(dst, p.messageTemplate)
+	dst = append(dst, l.messageTemplate)
 	m := &dst[len(dst)-1]
 	m.Value = buf.bytesFromOffset(at)
 	m.Op = c.Op
@@ -158,20 +158,20 @@ func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer
 
 // appendRowMessage appends the message of one row. Columns that are absent in row are taken from
 // fallback.
-func (p *tableMessageLayout) appendRowMessage(
+func (l *tableMessageLayout) appendRowMessage(
 	dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value,
 ) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
-	if err := p.appendKey(buf, row, fallback); err != nil {
+	if err := l.appendKey(buf, row, fallback); err != nil {
 		return dst, err
 	}
 
 	middle := len(buf.bytes)
-	if err := p.appendPayload(buf, row, fallback); err != nil {
+	if err := l.appendPayload(buf, row, fallback); err != nil {
 		return dst, err
 	}
 
-	dst = append(dst, p.messageTemplate)
+	dst = append(dst, l.messageTemplate)
 	m := &dst[len(dst)-1]
 	m.Key = buf.bytes[at:middle:middle]
 	m.Value = buf.bytesFromOffset(middle)
@@ -183,15 +183,15 @@ func (p *tableMessageLayout) appendRowMessage(
 }
 
 // appendPayload appends the payload, omitting the columns that are missing from the WAL or binlog.
-func (p *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.Value) error {
-	if p.encoder != nil {
-		return p.appendSchemaEncodedPayload(buf, row, fallback)
+func (l *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.Value) error {
+	if l.encoder != nil {
+		return l.appendSchemaEncodedPayload(buf, row, fallback)
 	}
 
 	out := append(buf.bytes, '{')
 	first := true
-	for i := range p.payload {
-		f := &p.payload[i]
+	for i := range l.payload {
+		f := &l.payload[i]
 		v := columnValueOrFallback(f.column, row, fallback)
 		if v.Kind == source.Absent {
 			continue
@@ -203,8 +203,8 @@ func (p *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.V
 		first = false
 
 		var problem string
-		if out, problem = appendJSON(append(out, f.name...), v, p.enc); problem != "" {
-			return p.unencodableValueError(f.column, problem)
+		if out, problem = appendJSON(append(out, f.name...), v, l.enc); problem != "" {
+			return l.unencodableValueError(f.column, problem)
 		}
 	}
 

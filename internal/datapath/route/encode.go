@@ -134,36 +134,36 @@ func isNumber(b []byte) bool {
 
 // appendKey appends the message key of a row: a single column as a bare value, and several as a
 // JSON array.
-func (p *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value) error {
-	if p.keyTexts != nil {
-		return p.appendKeyFromTemplate(buf, row, fallback)
+func (l *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value) error {
+	if l.keyTexts != nil {
+		return l.appendKeyFromTemplate(buf, row, fallback)
 	}
 
-	if len(p.key) == 1 {
-		i := p.key[0]
-		v, err := p.keyColumnValue(i, row, fallback)
+	if len(l.key) == 1 {
+		i := l.key[0]
+		v, err := l.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
 
-		out, problem := appendUnquotedKeyValue(buf.bytes, v, p.enc)
+		out, problem := appendUnquotedKeyValue(buf.bytes, v, l.enc)
 		if problem != "" {
-			return p.unencodableValueError(i, problem)
+			return l.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 		return nil
 	}
 
 	open := byte('[')
-	for _, i := range p.key {
-		v, err := p.keyColumnValue(i, row, fallback)
+	for _, i := range l.key {
+		v, err := l.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
 
-		out, problem := appendJSON(append(buf.bytes, open), v, p.enc)
+		out, problem := appendJSON(append(buf.bytes, open), v, l.enc)
 		if problem != "" {
-			return p.unencodableValueError(i, problem)
+			return l.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 		open = ','
@@ -175,14 +175,14 @@ func (p *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value
 
 // keyColumnValue returns the value of a key column, or a fault if it is absent or NULL. A key is
 // never guessed, because the row might be published under another row's key.
-func (p *tableMessageLayout) keyColumnValue(column int, row, fallback []source.Value) (*source.Value, error) {
+func (l *tableMessageLayout) keyColumnValue(column int, row, fallback []source.Value) (*source.Value, error) {
 	v := columnValueOrFallback(column, row, fallback)
 	switch v.Kind {
 	case source.Absent:
-		return nil, p.unusableKeyError(column, "the WAL or binlog does not contain",
+		return nil, l.unusableKeyError(column, "the WAL or binlog does not contain",
 			"are in the replica identity (Postgres) or the row image (MySQL)")
 	case source.Null:
-		return nil, p.unusableKeyError(column, "NULL was found in", "are NOT NULL")
+		return nil, l.unusableKeyError(column, "NULL was found in", "are NOT NULL")
 	default:
 		return v, nil
 	}
@@ -231,22 +231,22 @@ func (e RowError) Unwrap() error { return e.Fault }
 // unusableKeyError returns the error for an unusable key column. The suggested remedy is to change
 // the rule, because altering the table would not help the rows that are already in the WAL or
 // binlog.
-func (p *tableMessageLayout) unusableKeyError(column int, what, want string) error {
+func (l *tableMessageLayout) unusableKeyError(column int, what, want string) error {
 	return RowError{&kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
+		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, l.table.Columns[column], l.table.Name),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, p.table.Name),
+		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, l.table.Name),
 	}}
 }
 
 // unencodableValueError returns the error for a value that cannot be encoded. The error omits the
 // value, which may contain anything.
-func (p *tableMessageLayout) unencodableValueError(column int, problem string) error {
+func (l *tableMessageLayout) unencodableValueError(column int, problem string) error {
 	return RowError{&kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),
+		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", l.table.Columns[column], l.table.Name, problem),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", p.table.Name),
+		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", l.table.Name),
 	}}
 }

@@ -115,12 +115,12 @@ func (r *Router) initEncoder(p *tableMessageLayout, columns []Column, types map[
 }
 
 // appendSchemaEncodedPayload appends the payload in the Format of the rule.
-func (p *tableMessageLayout) appendSchemaEncodedPayload(buf *Buffer, row, fallback []source.Value) error {
-	for i := range p.payload {
-		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, fallback)
+func (l *tableMessageLayout) appendSchemaEncodedPayload(buf *Buffer, row, fallback []source.Value) error {
+	for i := range l.payload {
+		l.values[i] = *columnValueOrFallback(l.payload[i].column, row, fallback)
 	}
 
-	out, err := p.encoder.Append(buf.bytes, p.values)
+	out, err := l.encoder.Append(buf.bytes, l.values)
 	if err != nil {
 		return err
 	}
@@ -179,20 +179,20 @@ func (r *Router) keyTemplateLiterals(table string, rule *rule) []string {
 }
 
 // appendKeyFromTemplate appends a row's message key, built from the template in Rule.KeyFormat.
-func (p *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
-	for n, i := range p.key {
-		v, err := p.keyColumnValue(i, row, fallback)
+func (l *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
+	for n, i := range l.key {
+		v, err := l.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
 
-		out, problem := appendUnquotedKeyValue(append(buf.bytes, p.keyTexts[n]...), v, p.enc)
+		out, problem := appendUnquotedKeyValue(append(buf.bytes, l.keyTexts[n]...), v, l.enc)
 		if problem != "" {
-			return p.unencodableValueError(i, problem)
+			return l.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 	}
 
-	buf.bytes = append(buf.bytes, p.keyTexts[len(p.key)]...)
+	buf.bytes = append(buf.bytes, l.keyTexts[len(l.key)]...)
 	return nil
 }

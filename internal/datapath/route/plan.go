@@ -118,19 +118,19 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 	return p
 }
 
-func (p *tableMessageLayout) columnIndexes(names []string) []int {
-	return slicesx.Map(names, func(name string) int { return slices.Index(p.table.Columns, name) })
+func (l *tableMessageLayout) columnIndexes(names []string) []int {
+	return slicesx.Map(names, func(name string) int { return slices.Index(l.table.Columns, name) })
 }
 
 // appendTruncatePayload appends the JSON value of the message that announces a TRUNCATE, such as
 // {"id":null}. It sets each payload field that identifies a row to null. If the payload has no key
 // column, it sets all fields to null.
-func (p *tableMessageLayout) appendTruncatePayload(dst []byte) []byte {
-	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
-	all := !slices.ContainsFunc(p.payload, isID)
+func (l *tableMessageLayout) appendTruncatePayload(dst []byte) []byte {
+	isID := func(f field) bool { return slices.Contains(l.identity, f.column) }
+	all := !slices.ContainsFunc(l.payload, isID)
 
 	open := byte('{')
-	for _, f := range p.payload {
+	for _, f := range l.payload {
 		if all || isID(f) {
 			dst = append(append(append(dst, open), f.name...), "null"...)
 			open = ','

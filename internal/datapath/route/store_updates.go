@@ -40,31 +40,31 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 // AppendUpdateForKey appends an update message for the row with the given key. trigger is the
 // change that makes the message necessary, and supplies only the transaction's position, ID and
 // commit time. Nothing is appended if that transaction already has a message for the row.
-func (w *UpdateMessageBuilder) AppendUpdateForKey(
+func (b *UpdateMessageBuilder) AppendUpdateForKey(
 	dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value,
 ) ([]kafkasync.Message, error) {
-	if len(key) != len(w.kinds) {
+	if len(key) != len(b.kinds) {
 		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns",
-			w.plan.table.Name, len(key), len(w.kinds))
+			b.plan.table.Name, len(key), len(b.kinds))
 	}
 
-	for i, kind := range w.kinds {
-		w.row[i] = key[i]
+	for i, kind := range b.kinds {
+		b.row[i] = key[i]
 		if kind != 0 {
-			w.row[i].Kind = kind
+			b.row[i].Kind = kind
 		}
 	}
 
-	return w.plan.appendUpdateOnce(dst, buf, trigger, w.row)
+	return b.plan.appendUpdateOnce(dst, buf, trigger, b.row)
 }
 
 // appendUpdateOnce appends an update message for a row that trigger affects, unless trigger's
 // transaction already has a message for that row.
-func (p *tableMessageLayout) appendUpdateOnce(
+func (l *tableMessageLayout) appendUpdateOnce(
 	dst []kafkasync.Message, buf *Buffer, trigger *source.Change, row []source.Value,
 ) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
-	dst, err := p.appendRowMessage(dst, buf, trigger, kafkasync.Updated, row, nil)
+	dst, err := l.appendRowMessage(dst, buf, trigger, kafkasync.Updated, row, nil)
 	if err != nil {
 		return dst, err
 	}

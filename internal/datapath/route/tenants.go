@@ -32,9 +32,9 @@ func (r *Router) TenantTopic(table string) (string, error) {
 
 // namesOf returns the names under which stores may need a table: its own, and those that it has
 // among the tenants of a store.
-func (n *StoreRequirements) namesOf(table string) []string {
+func (r *StoreRequirements) namesOf(table string) []string {
 	names := []string{table}
-	for _, tenants := range n.Tenants {
+	for _, tenants := range r.Tenants {
 		if name, tenant := tenants.Generalize(table); tenant != "" {
 			names = append(names, name)
 		}
@@ -44,14 +44,14 @@ func (n *StoreRequirements) namesOf(table string) []string {
 
 // isFormerTenantTable reports whether a table would be captured for a store if its tenant were
 // not in tenants.except, or if the store still existed.
-func (n *storeRules) isFormerTenantTable(table string) bool {
-	return source.IsAmongTables(table, n.patterns)
+func (r *storeRules) isFormerTenantTable(table string) bool {
+	return source.IsAmongTables(table, r.patterns)
 }
 
-// tenantPatterns returns the names with a wildcard among the tables of n.
-func (n *StoreRequirements) tenantPatterns() (patterns []string) {
-	names := slices.Concat(n.Roots, n.Released)
-	for name := range n.Reads {
+// tenantPatterns returns the names with a wildcard among the tables of r.
+func (r *StoreRequirements) tenantPatterns() (patterns []string) {
+	names := slices.Concat(r.Roots, r.Released)
+	for name := range r.Reads {
 		names = append(names, name)
 	}
 
@@ -71,11 +71,11 @@ func (r *Router) IsPublishedOnlyForTenants(table string) bool {
 
 // ForTable returns a builder for another tenant's table of the same name. The two builders must not
 // be used concurrently.
-func (w *UpdateMessageBuilder) ForTable(table string) *UpdateMessageBuilder {
-	plan := *w.plan
+func (b *UpdateMessageBuilder) ForTable(table string) *UpdateMessageBuilder {
+	plan := *b.plan
 	plan.messageTemplate.Table = table
 
-	other := *w
+	other := *b
 	other.plan = &plan
 	return &other
 }

@@ -42,15 +42,15 @@ type conditions struct {
 
 // Add adds a query to the set. If the conditions for the query's table become too many or too long,
 // they are replaced by a query for all rows.
-func (l *TouchQuerySet) Add(query TouchQuery) {
+func (s *TouchQuerySet) Add(query TouchQuery) {
 	at := touchTarget{query.Table, query.Through}
-	c := l.conditions[at]
+	c := s.conditions[at]
 	if c == nil {
-		if l.conditions == nil {
-			l.conditions = map[touchTarget]*conditions{}
+		if s.conditions == nil {
+			s.conditions = map[touchTarget]*conditions{}
 		}
 		c = &conditions{texts: map[string]struct{}{}}
-		l.conditions[at] = c
+		s.conditions[at] = c
 	}
 
 	if _, known := c.texts[query.Where]; known || c.texts == nil {
@@ -65,19 +65,19 @@ func (l *TouchQuerySet) Add(query TouchQuery) {
 }
 
 // Merge adds all elements of another set.
-func (l *TouchQuerySet) Merge(other *TouchQuerySet) {
+func (s *TouchQuerySet) Merge(other *TouchQuerySet) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
-			l.Add(TouchQuery{Table: at.table, Through: at.through})
+			s.Add(TouchQuery{Table: at.table, Through: at.through})
 		}
 		for where := range c.texts {
-			l.Add(TouchQuery{at.table, where, at.through})
+			s.Add(TouchQuery{at.table, where, at.through})
 		}
 	}
 }
 
 // Empty reports whether the set is empty.
-func (l *TouchQuerySet) Empty() bool { return len(l.conditions) == 0 }
+func (s *TouchQuerySet) Empty() bool { return len(s.conditions) == 0 }
 
 // CombineTouchQueries merges the collected queries by joining the WHERE conditions for each
 // table with OR, and returns them sorted. If a query selects all rows of a table, the result also

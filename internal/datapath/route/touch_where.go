@@ -56,9 +56,9 @@ func newWhereTemplate(touch *TouchRule, columns, spacePadded []string, targetFor
 	return c
 }
 
-func (c *whereTemplate) quoteColumn(column string) string {
+func (t *whereTemplate) quoteColumn(column string) string {
 	quote := `"`
-	if c.mySQL {
+	if t.mySQL {
 		quote = "`"
 	}
 	return quote + strings.ReplaceAll(column, quote, quote+quote) + quote
@@ -68,24 +68,24 @@ func (c *whereTemplate) quoteColumn(column string) string {
 // condition that selects the rows to republish. Columns that are absent in row are taken from
 // fallback. It reports false if no row can match, as when an integer column would be compared with
 // 'about-us'.
-func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql string, possible bool) {
+func (t *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql string, possible bool) {
 	var text strings.Builder
-	for i, column := range c.columns {
-		text.WriteString(c.texts[i])
+	for i, column := range t.columns {
+		text.WriteString(t.texts[i])
 
 		v := *columnValueOrFallback(column, row, fallback)
-		if c.padded[i] {
+		if t.padded[i] {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
 		}
-		if v.Kind == source.Text && !c.mySQL {
-			if v, possible = convertTextToColumnType(v, c.forms[i]); !possible {
+		if v.Kind == source.Text && !t.mySQL {
+			if v, possible = convertTextToColumnType(v, t.forms[i]); !possible {
 				return "", false
 			}
 		}
-		text.WriteString(c.sqlLiteral(&v))
+		text.WriteString(t.sqlLiteral(&v))
 	}
 
-	text.WriteString(c.texts[len(c.columns)])
+	text.WriteString(t.texts[len(t.columns)])
 	return text.String(), true
 }
 
@@ -124,17 +124,17 @@ func convertTextToColumnType(v source.Value, to source.TextFormat) (source.Value
 }
 
 // sqlLiteral returns a value as an SQL literal.
-func (c *whereTemplate) sqlLiteral(v *source.Value) string {
+func (t *whereTemplate) sqlLiteral(v *source.Value) string {
 	text := string(v.Bytes)
 	switch {
 	case v.Kind == source.Null:
 		return "NULL"
-	case v.Kind == source.Binary && c.mySQL:
+	case v.Kind == source.Binary && t.mySQL:
 		return "x'" + hex.EncodeToString(v.Bytes) + "'"
 	case v.Kind == source.Binary:
 		return `'\x` + hex.EncodeToString(v.Bytes) + "'"
 	case v.Kind == source.Text, v.Kind == source.Float && !isNumber(v.Bytes):
-		if c.mySQL { // a backslash is an escape character in MySQL strings
+		if t.mySQL { // a backslash is an escape character in MySQL strings
 			text = strings.ReplaceAll(text, `\`, `\\`)
 		}
 		return "'" + strings.ReplaceAll(text, "'", "''") + "'"

@@ -198,21 +198,21 @@ func (s *Schema) readAvro(r *valueDecoder, row []source.Value) {
 	}
 }
 
-func (r *valueDecoder) readAvroValue(t source.Type) source.Value {
+func (d *valueDecoder) readAvroValue(t source.Type) source.Value {
 	switch t.Base {
 	case source.TypeBigInt, source.TypeUnsigned:
-		return integerValue(r.readLong())
+		return integerValue(d.readLong())
 	case source.TypeFloat:
-		return r.readDouble()
+		return d.readDouble()
 	case source.TypeBool:
-		return r.readBool()
+		return d.readBool()
 	case source.TypeBinary:
-		return source.Value{Kind: source.Binary, Bytes: r.readBytes(uint64(r.readLong()))}
+		return source.Value{Kind: source.Binary, Bytes: d.readBytes(uint64(d.readLong()))}
 	case source.TypeText:
-		return source.Value{Kind: source.Text, Bytes: r.readBytes(uint64(r.readLong()))}
+		return source.Value{Kind: source.Text, Bytes: d.readBytes(uint64(d.readLong()))}
 	case source.TypeDecimal:
-		return source.Value{Kind: source.Text, Bytes: decimalText(r.readBytes(uint64(r.readLong())), t.Scale)}
+		return source.Value{Kind: source.Text, Bytes: decimalText(d.readBytes(uint64(d.readLong())), t.Scale)}
 	default:
-		return source.Value{Kind: source.Text, Bytes: formatAvroTime(t.Base, r.readLong())}
+		return source.Value{Kind: source.Text, Bytes: formatAvroTime(t.Base, d.readLong())}
 	}
 }

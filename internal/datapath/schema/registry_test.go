@@ -68,54 +68,54 @@ func newRegistryProxy(t *testing.T) *registryProxy {
 }
 
 // registry returns the registry of a process that has just started.
-func (g *registryProxy) registry() *Registry {
-	g.t.Helper()
-	r, err := New(g.cfg, slog.New(slog.NewTextHandler(&g.log, nil)))
+func (rp *registryProxy) registry() *Registry {
+	rp.t.Helper()
+	r, err := New(rp.cfg, slog.New(slog.NewTextHandler(&rp.log, nil)))
 	if err != nil {
-		g.t.Fatal(err)
+		rp.t.Fatal(err)
 	}
 	return r
 }
 
-func (g *registryProxy) setCompatibility(p *route.PayloadLayout, level sr.CompatibilityLevel) {
-	g.t.Helper()
-	got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p))
+func (rp *registryProxy) setCompatibility(p *route.PayloadLayout, level sr.CompatibilityLevel) {
+	rp.t.Helper()
+	got := rp.registry().client.api.SetCompatibility(rp.t.Context(), sr.SetCompatibility{Level: level}, Subject(p))
 	if got[0].Err != nil {
-		g.t.Fatal(got[0].Err)
+		rp.t.Fatal(got[0].Err)
 	}
 }
 
 // roundTrip encodes a row and decodes it with the schema that its value names. It returns the JSON,
 // or the error with its class.
-func (g *registryProxy) roundTrip(r *Registry, p *route.PayloadLayout, row ...source.Value) string {
-	g.t.Helper()
-	e, err := r.Encoder(g.t.Context(), p)
+func (rp *registryProxy) roundTrip(r *Registry, p *route.PayloadLayout, row ...source.Value) string {
+	rp.t.Helper()
+	e, err := r.Encoder(rp.t.Context(), p)
 	if err != nil {
 		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
 	}
-	return g.roundTripWith(e, row...)
+	return rp.roundTripWith(e, row...)
 }
 
-func (g *registryProxy) roundTripWith(e route.Encoder, row ...source.Value) string {
-	g.t.Helper()
+func (rp *registryProxy) roundTripWith(e route.Encoder, row ...source.Value) string {
+	rp.t.Helper()
 	written, err := e.Append(nil, row)
 	if err != nil {
 		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
 	}
 
-	reader, err := NewReader(Config{URL: devtest.Registry(g.t).URL()})
+	reader, err := NewReader(Config{URL: devtest.Registry(rp.t).URL()})
 	if err != nil {
-		g.t.Fatal(err)
+		rp.t.Fatal(err)
 	}
-	text, err := reader.DecodeToJSON(g.t.Context(), written)
+	text, err := reader.DecodeToJSON(rp.t.Context(), written)
 	if err != nil {
-		g.t.Fatal(err)
+		rp.t.Fatal(err)
 	}
 	return string(text)
 }
 
-func (g *registryProxy) findings(p *route.PayloadLayout) (text string) {
-	for _, f := range g.registry().Check(g.t.Context(), []route.PayloadLayout{*p}) {
+func (rp *registryProxy) findings(p *route.PayloadLayout) (text string) {
+	for _, f := range rp.registry().Check(rp.t.Context(), []route.PayloadLayout{*p}) {
 		text += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
 	return text

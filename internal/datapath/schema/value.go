@@ -203,45 +203,45 @@ type valueDecoder struct {
 	broken bool
 }
 
-func (r *valueDecoder) markMalformed() {
-	r.rest = nil
-	r.broken = true
+func (d *valueDecoder) markMalformed() {
+	d.rest = nil
+	d.broken = true
 }
 
-func (r *valueDecoder) readBytes(n uint64) []byte {
-	if n > uint64(len(r.rest)) {
-		r.markMalformed()
+func (d *valueDecoder) readBytes(n uint64) []byte {
+	if n > uint64(len(d.rest)) {
+		d.markMalformed()
 		return nil
 	}
-	taken := r.rest[:n]
-	r.rest = r.rest[n:]
+	taken := d.rest[:n]
+	d.rest = d.rest[n:]
 	return taken
 }
 
-func (r *valueDecoder) readUvarint() uint64 {
-	n, size := binary.Uvarint(r.rest)
+func (d *valueDecoder) readUvarint() uint64 {
+	n, size := binary.Uvarint(d.rest)
 	if size <= 0 {
-		r.markMalformed()
+		d.markMalformed()
 		return 0
 	}
-	r.readBytes(uint64(size))
+	d.readBytes(uint64(size))
 	return n
 }
 
 // readLong reads a number in Avro's zigzag encoding.
-func (r *valueDecoder) readLong() int64 {
-	n := r.readUvarint()
+func (d *valueDecoder) readLong() int64 {
+	n := d.readUvarint()
 	return int64(n>>1) ^ -int64(n&1)
 }
 
-func (r *valueDecoder) readDouble() source.Value {
+func (d *valueDecoder) readDouble() source.Value {
 	var bits [8]byte
-	copy(bits[:], r.readBytes(8))
+	copy(bits[:], d.readBytes(8))
 	return source.Value{Kind: source.Float, Bytes: source.AppendFloat(nil, math.Float64frombits(binary.LittleEndian.Uint64(bits[:])), 64)}
 }
 
-func (r *valueDecoder) readBool() source.Value {
-	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.readUvarint() != 0)}
+func (d *valueDecoder) readBool() source.Value {
+	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, d.readUvarint() != 0)}
 }
 
 func integerValue(n int64) source.Value {

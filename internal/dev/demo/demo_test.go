@@ -82,47 +82,47 @@ func startDemo(t *testing.T, program string, args ...string) *demoProcess {
 }
 
 // readUntil returns the output up to the first line that contains text.
-func (s *demoProcess) readUntil(t *testing.T, text string) string {
+func (p *demoProcess) readUntil(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
 	for {
-		line, err := s.printed.ReadString('\n')
+		line, err := p.printed.ReadString('\n')
 		all.WriteString(line)
 		switch {
 		case strings.Contains(line, text):
 			return all.String()
 		case err != nil:
-			_ = s.cmd.Process.Kill()
-			_ = s.cmd.Wait() // stderr is written to until Wait returns
-			t.Fatalf("got %q, %v and on stderr %q, want a line with %q", all.String(), err, s.stderr.String(), text)
+			_ = p.cmd.Process.Kill()
+			_ = p.cmd.Wait() // stderr is written to until Wait returns
+			t.Fatalf("got %q, %v and on stderr %q, want a line with %q", all.String(), err, p.stderr.String(), text)
 		}
 	}
 }
 
 // end sends a signal and returns the exit status and the rest of the output.
-func (s *demoProcess) end(t *testing.T, signal os.Signal) (int, string) {
+func (p *demoProcess) end(t *testing.T, signal os.Signal) (int, string) {
 	t.Helper()
-	if err := s.cmd.Process.Signal(signal); err != nil {
+	if err := p.cmd.Process.Signal(signal); err != nil {
 		t.Fatal(err)
 	}
-	rest, err := io.ReadAll(s.printed)
+	rest, err := io.ReadAll(p.printed)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	var exit *exec.ExitError
-	if err := s.cmd.Wait(); err != nil && !errors.As(err, &exit) {
+	if err := p.cmd.Wait(); err != nil && !errors.As(err, &exit) {
 		t.Fatal(err)
 	}
-	return s.cmd.ProcessState.ExitCode(), string(rest)
+	return p.cmd.ProcessState.ExitCode(), string(rest)
 }
 
 // leftovers lists the demo's remaining files, and the command lines of its processes that still
 // run.
-func (s *demoProcess) leftovers(t *testing.T) []string {
+func (p *demoProcess) leftovers(t *testing.T) []string {
 	t.Helper()
 	var found []string
-	entries, err := os.ReadDir(s.tmp)
+	entries, err := os.ReadDir(p.tmp)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func (s *demoProcess) leftovers(t *testing.T) []string {
 	for _, path := range lines {
 		line, err := os.ReadFile(path)
 		// an error means that the process has exited
-		if err == nil && bytes.Contains(line, []byte(s.tmp)) {
+		if err == nil && bytes.Contains(line, []byte(p.tmp)) {
 			found = append(found, strings.ReplaceAll(string(line), "\x00", " "))
 		}
 	}

@@ -76,12 +76,12 @@ func (d *demo) printSummaryRow(name, figure string, style func(string) string, m
 
 // checkMessagesMatchChanges returns an error if a changed row got no message, or if a message
 // arrived for an unchanged row.
-func (a deliveryTally) checkMessagesMatchChanges() error {
+func (t deliveryTally) checkMessagesMatchChanges() error {
 	switch {
-	case a.lost > 0:
-		return fmt.Errorf("%s of %s changed rows did not arrive", human.WithCommas(a.lost), human.WithCommas(a.rows))
-	case a.unexpected > 0:
-		return fmt.Errorf("%s messages arrived for rows that were not changed", human.WithCommas(a.unexpected))
+	case t.lost > 0:
+		return fmt.Errorf("%s of %s changed rows did not arrive", human.WithCommas(t.lost), human.WithCommas(t.rows))
+	case t.unexpected > 0:
+		return fmt.Errorf("%s messages arrived for rows that were not changed", human.WithCommas(t.unexpected))
 	default:
 		return nil
 	}

@@ -18,16 +18,16 @@ type unpackedPackageDir struct {
 }
 
 // command returns the command line for one of the unpacked programs.
-func (t unpackedPackageDir) command(program string, args ...string) ([]string, error) {
-	path, err := t.firstGlobMatch(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
+func (d unpackedPackageDir) command(program string, args ...string) ([]string, error) {
+	path, err := d.firstGlobMatch(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
 	if err != nil {
 		return nil, err
 	}
 
-	if t.isConda() {
+	if d.isConda() {
 		return append([]string{path}, args...), nil
 	}
-	loader, libs, err := t.dynamicLoader()
+	loader, libs, err := d.dynamicLoader()
 	if err != nil {
 		return nil, err
 	}
@@ -35,44 +35,44 @@ func (t unpackedPackageDir) command(program string, args ...string) ([]string, e
 }
 
 // isConda reports whether usr is a conda environment, whose programs use the system's loader.
-func (t unpackedPackageDir) isConda() bool { return exists(t.filePath("usr/conda-meta")) }
+func (d unpackedPackageDir) isConda() bool { return exists(d.filePath("usr/conda-meta")) }
 
 // dynamicLoader returns the path of the unpacked dynamic loader, and its library search path.
-func (t unpackedPackageDir) dynamicLoader() (path, libs string, err error) {
-	if path, err = t.firstGlobMatch("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
+func (d unpackedPackageDir) dynamicLoader() (path, libs string, err error) {
+	if path, err = d.firstGlobMatch("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
 		return "", "", err
 	}
 
 	triplet := filepath.Base(filepath.Dir(path))
-	return path, t.filePath(filepath.Join("usr/lib", triplet)) + ":" + t.filePath(filepath.Join("lib", triplet)), nil
+	return path, d.filePath(filepath.Join("usr/lib", triplet)) + ":" + d.filePath(filepath.Join("lib", triplet)), nil
 }
 
 // wrapPrograms replaces each program in the subdirectory bin with a script that runs it with the
 // unpacked dynamic loader and libraries. The scripts refer to dir, where the tree will be moved.
 // They are needed where programs start each other, or find their files by argv[0].
-func (t unpackedPackageDir) wrapPrograms(bin, dir string) error {
-	loader, libs, err := t.dynamicLoader()
+func (d unpackedPackageDir) wrapPrograms(bin, dir string) error {
+	loader, libs, err := d.dynamicLoader()
 	if err != nil {
 		return err
 	}
 
 	programs := filepath.Join(filepath.Dir(bin), "programs")
-	if err := errors.Join(os.Rename(t.filePath(bin), t.filePath(programs)), os.Mkdir(t.filePath(bin), 0o755)); err != nil {
+	if err := errors.Join(os.Rename(d.filePath(bin), d.filePath(programs)), os.Mkdir(d.filePath(bin), 0o755)); err != nil {
 		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
 	}
 
-	found, err := os.ReadDir(t.filePath(programs))
+	found, err := os.ReadDir(d.filePath(programs))
 	if err != nil {
 		return fmt.Errorf("listing the programs: %w", err)
 	}
 
 	for _, f := range found {
-		program := t.filePath(filepath.Join(programs, f.Name()))
+		program := d.filePath(filepath.Join(programs, f.Name()))
 		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, program)
-		script = strings.ReplaceAll(script, t.root, dir)
+		script = strings.ReplaceAll(script, d.root, dir)
 
 		//nolint:gosec // another user runs it
-		if err := os.WriteFile(t.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil {
+		if err := os.WriteFile(d.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil {
 			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
 		}
 	}
@@ -81,14 +81,14 @@ func (t unpackedPackageDir) wrapPrograms(bin, dir string) error {
 
 // redirectLinks makes absolute symlinks, such as those into /etc, lead to the unpacked files. dir
 // is where the tree will be moved.
-func (t unpackedPackageDir) redirectLinks(dir string) error {
-	return filepath.WalkDir(t.root, func(path string, entry fs.DirEntry, err error) error {
+func (d unpackedPackageDir) redirectLinks(dir string) error {
+	return filepath.WalkDir(d.root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.Type() != fs.ModeSymlink {
 			return err
 		}
 
 		target, err := os.Readlink(path)
-		if err != nil || !filepath.IsAbs(target) || !exists(t.filePath(target)) {
+		if err != nil || !filepath.IsAbs(target) || !exists(d.filePath(target)) {
 			return err
 		}
 		return errors.Join(os.Remove(path), os.Symlink(filepath.Join(dir, target), path))
@@ -96,11 +96,11 @@ func (t unpackedPackageDir) redirectLinks(dir string) error {
 }
 
 // filePath returns the path of an unpacked file.
-func (t unpackedPackageDir) filePath(name string) string { return filepath.Join(t.root, name) }
+func (d unpackedPackageDir) filePath(name string) string { return filepath.Join(d.root, name) }
 
-func (t unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
+func (d unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
 	for _, pattern := range patterns {
-		found, err := filepath.Glob(t.filePath(pattern))
+		found, err := filepath.Glob(d.filePath(pattern))
 		if err != nil {
 			return "", fmt.Errorf("looking for %s: %w", pattern, err)
 		}
@@ -108,5 +108,5 @@ func (t unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
 			return found[0], nil
 		}
 	}
-	return "", fmt.Errorf("looking for %s in %s: it is not there", patterns[len(patterns)-1], t.root)
+	return "", fmt.Errorf("looking for %s in %s: it is not there", patterns[len(patterns)-1], d.root)
 }

@@ -68,8 +68,8 @@ func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cl
 }
 
 // clearServerPID tells the cleanup process that the server has exited and need not be stopped.
-func (g *cleanupProcess) clearServerPID() error {
-	if _, err := g.pipe.WriteString("\n"); err != nil {
+func (p *cleanupProcess) clearServerPID() error {
+	if _, err := p.pipe.WriteString("\n"); err != nil {
 		return fmt.Errorf("telling the guard that the server ended: %w", err)
 	}
 	return nil
@@ -77,8 +77,8 @@ func (g *cleanupProcess) clearServerPID() error {
 
 // close makes the cleanup process do its work now, and waits for it to exit. Further calls do
 // nothing.
-func (g *cleanupProcess) close() error {
-	if err := g.pipe.Close(); errors.Is(err, os.ErrClosed) {
+func (p *cleanupProcess) close() error {
+	if err := p.pipe.Close(); errors.Is(err, os.ErrClosed) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("closing the guard's pipe: %w", err)
@@ -86,7 +86,7 @@ func (g *cleanupProcess) close() error {
 
 	// Ignore the exit status. The script may fail harmlessly, for example if the directory has
 	// already been removed.
-	if err := g.cmd.Wait(); err != nil && !isExitError(err) {
+	if err := p.cmd.Wait(); err != nil && !isExitError(err) {
 		return fmt.Errorf("waiting for the guard: %w", err)
 	}
 	return nil

@@ -220,18 +220,18 @@ func (w *World) KeysOnly() source.Documents { return keysOnly{w} }
 
 type keysOnly struct{ *World }
 
-func (w keysOnly) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
-	if !wait.For(ctx, w.Probing) {
+func (o keysOnly) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if !wait.For(ctx, o.Probing) {
 		return context.Cause(ctx)
 	}
-	source.RecordTime(ctx, w.Probing, 0)
+	source.RecordTime(ctx, o.Probing, 0)
 
-	w.Mu.Lock()
-	defer w.Mu.Unlock()
+	o.Mu.Lock()
+	defer o.Mu.Unlock()
 
 	for i, id := range keys {
-		w.Probes++
-		if w.Rows[id] == "" {
+		o.Probes++
+		if o.Rows[id] == "" {
 			continue
 		}
 		if err := each(i, nil, nil); err != nil {

@@ -88,35 +88,35 @@ func newFetchWaitTuner(backlog rdkafka.FetchSettings, setByUser bool) *fetchWait
 }
 
 // observe decides from the bytes read since the last decision whether the member is idle.
-func (p *fetchWaitTuner) observe(now time.Time) {
+func (t *fetchWaitTuner) observe(now time.Time) {
 	switch {
-	case p.bytesRead.Load() >= MinFetchBytes:
-		p.isIdle = false
-	case now.Sub(p.periodStart) >= quietAfter:
-		p.isIdle = true
+	case t.bytesRead.Load() >= MinFetchBytes:
+		t.isIdle = false
+	case now.Sub(t.periodStart) >= quietAfter:
+		t.isIdle = true
 	default:
 		return
 	}
 
-	p.bytesRead.Store(0)
-	p.periodStart = now
+	t.bytesRead.Store(0)
+	t.periodStart = now
 }
 
 // settings returns the settings for the next fetches.
-func (p *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
-	s := p.busy
-	if now.UnixNano() < p.tieredStorageUntil.Load() {
+func (t *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
+	s := t.busy
+	if now.UnixNano() < t.tieredStorageUntil.Load() {
 		s.Wait = max(s.Wait, tieredStorageFetchWait)
 		return s
 	}
 
-	if p.isIdle && p.mode != FetchUrgent && p.mode != FetchPrompt {
-		s = p.idle
+	if t.isIdle && t.mode != FetchUrgent && t.mode != FetchPrompt {
+		s = t.idle
 	}
-	if p.mode == FetchPrompt {
+	if t.mode == FetchPrompt {
 		s.Queue = 1
 	}
-	if p.mode == FetchCollected {
+	if t.mode == FetchCollected {
 		s.Wait = max(s.Wait, collectWait)
 		s.MinBytes = collectBytes
 		// Whenever one partition of a held fetch grows, the broker checks all of them again

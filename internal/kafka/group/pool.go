@@ -79,10 +79,10 @@ func (p *Pool) Admin(brokers []string, group string, s Settings) *PoolAdmin {
 type requestLimiter chan struct{}
 
 // acquire waits for a request's turn, or until ctx ends. The caller calls done after the request.
-func (g requestLimiter) acquire(ctx context.Context) (done func()) {
+func (l requestLimiter) acquire(ctx context.Context) (done func()) {
 	select {
-	case g <- struct{}{}:
-		release := sync.OnceFunc(func() { <-g })
+	case l <- struct{}{}:
+		release := sync.OnceFunc(func() { <-l })
 		slow := time.AfterFunc(slowRequest, release)
 		return func() {
 			slow.Stop()
@@ -183,13 +183,13 @@ type throttledCommitReader struct {
 	member rdkafka.CommittedOffsetsReader
 }
 
-func (q throttledCommitReader) Committed(
+func (r throttledCommitReader) Committed(
 	ctx context.Context, positions []rdkafka.Position, limit time.Duration,
 ) ([]rdkafka.Position, error) {
 	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
-	defer q.gate.acquire(queueing)()
-	return q.member.Committed(ctx, positions, limit)
+	defer r.gate.acquire(queueing)()
+	return r.member.Committed(ctx, positions, limit)
 }
 
 // sharedClientHolder holds the current client of one type. The zero value is ready.

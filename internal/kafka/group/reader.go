@@ -55,19 +55,19 @@ func (k *Kafka) Unassign(positions []rdkafka.Position) error {
 }
 
 // TakeFetchedRecords implements PartitionReader.
-func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
-	f.k.detour.mu.RLock()
-	defer f.k.detour.mu.RUnlock()
+func (k *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
+	k.k.detour.mu.RLock()
+	defer k.k.detour.mu.RUnlock()
 
 	for {
-		if err := cmp.Or(f.spare, f.Partition).ReadFetchedRecords(buffer, maxRecords, size); err != nil {
+		if err := cmp.Or(k.spare, k.Partition).ReadFetchedRecords(buffer, maxRecords, size); err != nil {
 			return err
 		}
 
-		r := &f.record
+		r := &k.record
 		bytes := 0
 		for i := range buffer.Len() {
-			if buffer.Offset(i) < f.taken {
+			if buffer.Offset(i) < k.taken {
 				continue
 			}
 
@@ -81,13 +81,13 @@ func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRe
 			}
 
 			bytes += len(r.Value)
-			f.next.Offset = r.Offset + 1
+			k.next.Offset = r.Offset + 1
 			each(r)
 		}
-		f.k.fetchWait.bytesRead.Add(int64(bytes + buffer.Len()*recordWeight))
+		k.k.fetchWait.bytesRead.Add(int64(bytes + buffer.Len()*recordWeight))
 
 		// The caller waits for new records if it gets none, so read on after a skipped buffer.
-		if _, ended := buffer.PartitionEndOffset(); ended || buffer.Len() == 0 || buffer.Offset(buffer.Len()-1) >= f.taken {
+		if _, ended := buffer.PartitionEndOffset(); ended || buffer.Len() == 0 || buffer.Offset(buffer.Len()-1) >= k.taken {
 			return nil
 		}
 	}

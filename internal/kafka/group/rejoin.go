@@ -19,14 +19,14 @@ const unansweredPolls = 3
 // Check must be called after each periodic request for the group's offsets, with that request's
 // error or nil. It returns an error if the member's Kafka client keeps failing although Kafka is
 // up. The caller must then rejoin the group with a new client.
-func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnership, polled error) error {
+func (d *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnership, polled error) error {
 	if !errors.Is(polled, rdkafka.ErrFetchCommitted) {
-		c.unanswered = 0
+		d.unanswered = 0
 		return nil
 	}
 
-	c.unanswered++
-	if c.unanswered < unansweredPolls {
+	d.unanswered++
+	if d.unanswered < unansweredPolls {
 		return nil
 	}
 

@@ -101,16 +101,16 @@ func (q *Queues) Add(m *kafkasync.Message) {
 }
 
 // push queues a message. A full queue drops its oldest.
-func (l *queue) push(rank int, m *kafkasync.Message) {
-	messages := l.byRank[rank]
-	l.byRank[rank] = append(messages[max(0, len(messages)+1-pace.Combined):], *m)
+func (q *queue) push(rank int, m *kafkasync.Message) {
+	messages := q.byRank[rank]
+	q.byRank[rank] = append(messages[max(0, len(messages)+1-pace.Combined):], *m)
 }
 
-func (l *queue) demoteNewestTxn() {
-	edits := l.byRank[rankEdit]
-	for n := len(edits) - 1; n >= 0 && l.inNewestTxn(edits[n]); n-- {
-		l.push(rankSmall, &edits[n])
-		l.byRank[rankEdit] = edits[:n]
+func (q *queue) demoteNewestTxn() {
+	edits := q.byRank[rankEdit]
+	for n := len(edits) - 1; n >= 0 && q.inNewestTxn(edits[n]); n-- {
+		q.push(rankSmall, &edits[n])
+		q.byRank[rankEdit] = edits[:n]
 	}
 }
 
@@ -120,13 +120,13 @@ func (q *Queues) startTail() {
 	q.tails++
 }
 
-func (l *queue) inNewestTxn(m kafkasync.Message) bool {
-	return m.Pos == l.pos && m.Committed.Equal(l.committed)
+func (q *queue) inNewestTxn(m kafkasync.Message) bool {
+	return m.Pos == q.pos && m.Committed.Equal(q.committed)
 }
 
 // isComplete returns false if m may belong to the start of a bulk change that is still arriving.
-func (l *queue) isComplete(m *kafkasync.Message) bool {
-	return l.seen <= Few || !l.inNewestTxn(*m) || time.Since(l.seenAt) >= txnGap
+func (q *queue) isComplete(m *kafkasync.Message) bool {
+	return q.seen <= Few || !q.inNewestTxn(*m) || time.Since(q.seenAt) >= txnGap
 }
 
 // has reports whether take would return a message. arrived is signaled when another is queued.

@@ -140,7 +140,7 @@ func (k PartitionKey) At(offset int64) Position {
 }
 
 // Key returns the partition's key.
-func (s *PartitionOffsets) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
+func (o *PartitionOffsets) Key() PartitionKey { return PartitionKey{o.Topic, o.Number} }
 
 // withResponseTimeout returns a context that ends after responseTimeout. Call end when the request
 // is done. If the timeout has expired, end adds ErrTimedOut to *err.

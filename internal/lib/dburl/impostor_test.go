@@ -126,30 +126,30 @@ func startImpostor(t *testing.T, isPostgres bool, files string) *impostor {
 }
 
 // serve holds the lock, so that the test reads logins only once the connection has ended.
-func (m *impostor) serve(conn net.Conn) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (im *impostor) serve(conn net.Conn) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
 	defer conn.Close()
 
 	negotiate := negotiateMySQL
-	if m.postgres {
+	if im.postgres {
 		negotiate = negotiatePostgres
 	}
 
-	upgrades, err := negotiate(conn, m.certificate != nil)
+	upgrades, err := negotiate(conn, im.certificate != nil)
 	if err == nil && upgrades {
 		secure := tls.Server(conn, &tls.Config{
-			Certificates: []tls.Certificate{*m.certificate}, SessionTicketsDisabled: true,
+			Certificates: []tls.Certificate{*im.certificate}, SessionTicketsDisabled: true,
 			CurvePreferences: []tls.CurveID{tls.X25519}, // the default is slow under the race detector
 		})
-		if m.postgres {
+		if im.postgres {
 			_, err = negotiatePostgres(secure, false)
 		} else {
 			_, err = secure.Read(make([]byte, 1))
 		}
 	}
 	if err == nil {
-		m.logins = append(m.logins, upgrades)
+		im.logins = append(im.logins, upgrades)
 	}
 }
 
@@ -198,53 +198,53 @@ func negotiateMySQL(conn net.Conn, offersTLS bool) (upgrades bool, err error) {
 }
 
 // loginsTo connects to a server with this certificate.
-func (m *impostor) loginsTo(url string, certificate *tls.Certificate) []bool {
-	m.mu.Lock()
-	m.certificate, m.logins = certificate, nil
-	m.mu.Unlock()
+func (im *impostor) loginsTo(url string, certificate *tls.Certificate) []bool {
+	im.mu.Lock()
+	im.certificate, im.logins = certificate, nil
+	im.mu.Unlock()
 
 	// Every attempt fails, because the impostor hangs up after a login.
-	if m.postgres {
+	if im.postgres {
 		if c, err := pgserver.NewConnector(pgserver.Config{URL: url}, "test", nil); err == nil {
-			_, _ = c.Open(m.t.Context())
+			_, _ = c.Open(im.t.Context())
 		}
 	} else {
 		options := mysql.Options{Selector: struct{ source.Selector }{}, Logger: slog.New(slog.DiscardHandler)}
 		if s, err := mysql.New(mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1}, options); err == nil {
-			_ = s.CheckReachable(m.t.Context())
+			_ = s.CheckReachable(im.t.Context())
 		}
 	}
 
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.logins
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	return im.logins
 }
 
 // protectionOf returns what the source demands with a URL from a parsed config file. ok is false if
 // the source does not even log in to the genuine server.
-func (m *impostor) protectionOf(url string) (p protection, ok bool) {
+func (im *impostor) protectionOf(url string) (p protection, ok bool) {
 	const unusable = -1
 	_, parameters, _ := strings.Cut(strings.Replace(url, "user=cdc&", "", 1), "?")
-	if p, ok := m.measured[parameters]; ok {
+	if p, ok := im.measured[parameters]; ok {
 		return p, p != unusable
 	}
 
 	c := issueCertificates()
-	switch logins := m.loginsTo(url, &c.genuine); {
+	switch logins := im.loginsTo(url, &c.genuine); {
 	case len(logins) == 0:
 		p = unusable
 	case !logins[0]:
 		p = plaintext
-	case len(m.loginsTo(url, nil)) > 0:
+	case len(im.loginsTo(url, nil)) > 0:
 		p = opportunistic
-	case len(m.loginsTo(url, &c.selfSigned)) > 0:
+	case len(im.loginsTo(url, &c.selfSigned)) > 0:
 		p = encrypted
-	case len(m.loginsTo(url, &c.otherHost)) > 0:
+	case len(im.loginsTo(url, &c.otherHost)) > 0:
 		p = trustedCA
 	default:
 		p = trustedHost
 	}
 
-	m.measured[parameters] = p
+	im.measured[parameters] = p
 	return p, p != unusable
 }

@@ -20,20 +20,20 @@ func (i interval) String() string {
 type intervals []interval
 
 // add adds one interval. The common case, extending the last interval, does not allocate.
-func (s intervals) add(i interval) intervals {
+func (ivs intervals) add(i interval) intervals {
 	// Merge i with the intervals that overlap it or adjoin it.
-	from := sort.Search(len(s), func(n int) bool { return s[n].last >= i.first-1 })
-	to := from + sort.Search(len(s)-from, func(n int) bool { return s[from+n].first > i.last+1 })
+	from := sort.Search(len(ivs), func(n int) bool { return ivs[n].last >= i.first-1 })
+	to := from + sort.Search(len(ivs)-from, func(n int) bool { return ivs[from+n].first > i.last+1 })
 	if from < to {
-		i.first, i.last = min(i.first, s[from].first), max(i.last, s[to-1].last)
+		i.first, i.last = min(i.first, ivs[from].first), max(i.last, ivs[to-1].last)
 	}
-	return slices.Replace(s, from, to, i)
+	return slices.Replace(ivs, from, to, i)
 }
 
-// minus returns the numbers of s that are not in other.
-func (s intervals) minus(other intervals) intervals {
+// minus returns the numbers of ivs that are not in other.
+func (ivs intervals) minus(other intervals) intervals {
 	var remaining intervals
-	for _, i := range s {
+	for _, i := range ivs {
 		at := sort.Search(len(other), func(n int) bool { return other[n].last >= i.first })
 		for _, taken := range other[at:] {
 			if taken.first > i.last {

@@ -17,48 +17,48 @@ type Idle[C io.Closer] struct {
 
 // Take returns the most recently used connection of the current epoch, or else the zero value. The
 // caller then opens a connection. Either way, it passes epoch to Put.
-func (p *Idle[C]) Take() (conn C, epoch uint64) {
+func (i *Idle[C]) Take() (conn C, epoch uint64) {
 	var expired []C
 	defer func() { closeAll(expired) }() // outside the lock
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	i.mu.Lock()
+	defer i.mu.Unlock()
 
-	epoch = p.Current()
-	if epoch != p.epoch {
-		expired = p.conns
-		p.conns = nil
-		p.epoch = epoch
+	epoch = i.Current()
+	if epoch != i.epoch {
+		expired = i.conns
+		i.conns = nil
+		i.epoch = epoch
 	}
 
-	if n := len(p.conns); n > 0 {
-		conn = p.conns[n-1]
-		p.conns = slices.Delete(p.conns, n-1, n)
+	if n := len(i.conns); n > 0 {
+		conn = i.conns[n-1]
+		i.conns = slices.Delete(i.conns, n-1, n)
 	}
 	return conn, epoch
 }
 
 // Put returns a connection to the pool, or closes it if its epoch is over.
-func (p *Idle[C]) Put(conn C, epoch uint64) {
-	p.mu.Lock()
-	keep := epoch == p.epoch
+func (i *Idle[C]) Put(conn C, epoch uint64) {
+	i.mu.Lock()
+	keep := epoch == i.epoch
 	if keep {
-		p.conns = append(p.conns, conn)
+		i.conns = append(i.conns, conn)
 	}
-	p.mu.Unlock()
+	i.mu.Unlock()
 	if !keep {
 		_ = conn.Close()
 	}
 }
 
 // Clear closes the idle connections. Those in use are closed by Put.
-func (p *Idle[C]) Clear() {
-	p.mu.Lock()
-	conns := p.conns
-	p.End(p.epoch)
-	p.conns = nil
-	p.epoch = 0
-	p.mu.Unlock()
+func (i *Idle[C]) Clear() {
+	i.mu.Lock()
+	conns := i.conns
+	i.End(i.epoch)
+	i.conns = nil
+	i.epoch = 0
+	i.mu.Unlock()
 	closeAll(conns)
 }
 

@@ -138,13 +138,13 @@ type ErrorDeduper struct{ last string }
 
 // IsNewError reports whether err differs from the error of the previous call. It returns false for
 // nil.
-func (n *ErrorDeduper) IsNewError(err error) bool {
-	before := n.last
-	n.last = ""
+func (d *ErrorDeduper) IsNewError(err error) bool {
+	before := d.last
+	d.last = ""
 	if err != nil {
-		n.last = StableErrorText(err)
+		d.last = StableErrorText(err)
 	}
-	return n.last != before && err != nil
+	return d.last != before && err != nil
 }
 
 // StableErrorText returns the part of an error's text that stays the same when the error recurs. It
@@ -190,8 +190,8 @@ type DutyCycle struct{ last time.Duration }
 // NextPause returns how long to pause after a run. It uses the shorter of the last two runs,
 // because a single slow run has probably waited for a lock or a stalled server, and does not
 // reflect the task's cost.
-func (s *DutyCycle) NextPause(took time.Duration) time.Duration {
-	usual := min(took, s.last)
-	s.last = took
+func (c *DutyCycle) NextPause(took time.Duration) time.Duration {
+	usual := min(took, c.last)
+	c.last = took
 	return 50 * usual
 }

@@ -40,14 +40,14 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 }
 
 // Handle applies a batch that has no backlog behind it.
-func (r *fixture) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	return r.handler.Apply(ctx, &group.Cursor{Backlog: memtest.NoBacklog{}}, batch)
+func (f *fixture) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	return f.handler.Apply(ctx, &group.Cursor{Backlog: memtest.NoBacklog{}}, batch)
 }
 
-func (r *fixture) handle(batch ...kafkasync.Message) {
-	r.t.Helper()
-	if err := r.Handle(r.t.Context(), batch); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) handle(batch ...kafkasync.Message) {
+	f.t.Helper()
+	if err := f.Handle(f.t.Context(), batch); err != nil {
+		f.t.Fatal(err)
 	}
 }
 

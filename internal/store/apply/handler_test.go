@@ -53,74 +53,74 @@ func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
 	})
 }
 
-func (r *consumerFixture) Write(
+func (f *consumerFixture) Write(
 	ctx context.Context, generation string, docs []target.Document,
 ) (map[string]error, error) {
-	r.respondMu.Lock()
-	respond := r.respond
-	r.respondMu.Unlock()
+	f.respondMu.Lock()
+	respond := f.respond
+	f.respondMu.Unlock()
 
 	if err := respond(docs); err != nil {
 		return nil, err
 	}
-	return r.fixture.Write(ctx, generation, docs)
+	return f.fixture.Write(ctx, generation, docs)
 }
 
-func (r *consumerFixture) respondWith(respond func([]target.Document) error) {
-	r.respondMu.Lock()
-	defer r.respondMu.Unlock()
-	r.respond = respond
+func (f *consumerFixture) respondWith(respond func([]target.Document) error) {
+	f.respondMu.Lock()
+	defer f.respondMu.Unlock()
+	f.respond = respond
 }
 
 // change sets a row in a transaction of its own, and returns the message to publish.
-func (r *consumerFixture) change(i int, row string) kafkasync.Message {
-	r.SetRows(i, i+1, row)
-	m := singleRowMessage(i, r.messages)
+func (f *consumerFixture) change(i int, row string) kafkasync.Message {
+	f.SetRows(i, i+1, row)
+	m := singleRowMessage(i, f.messages)
 	m.Topic, m.Partition, m.Value = "t", 1, []byte("{}")
-	r.messages++
+	f.messages++
 	return m
 }
 
 // update changes the rows in [from, to) to each of the values in turn.
-func (r *consumerFixture) update(from, to int, values ...string) {
+func (f *consumerFixture) update(from, to int, values ...string) {
 	var all []kafkasync.Message
 	for _, row := range values {
 		for i := from; i < to; i++ {
-			all = append(all, r.change(i, row))
+			all = append(all, f.change(i, row))
 		}
 	}
-	r.kafka.Publish(all...)
+	f.kafka.Publish(all...)
 }
 
 // whileStopped makes a backlog of the messages that publish publishes.
-func (r *consumerFixture) whileStopped(publish func()) {
-	r.kafka.Stop()
+func (f *consumerFixture) whileStopped(publish func()) {
+	f.kafka.Stop()
 	publish()
-	r.kafka.Restart()
+	f.kafka.Restart()
 }
 
-func (r *consumerFixture) requireCaughtUp() {
-	r.t.Helper()
-	ids, documents := r.handler.cfg.Memory.Used(), r.writing.Memory.Used()
-	r.kafka.WantCommitted("t", 1, r.messages)
-	if r.CountDifferences() > 0 || ids != 0 || documents != 0 {
-		r.t.Errorf("got %d stale documents, and %d and %d bytes in use; want none",
-			r.CountDifferences(), ids, documents)
+func (f *consumerFixture) requireCaughtUp() {
+	f.t.Helper()
+	ids, documents := f.handler.cfg.Memory.Used(), f.writing.Memory.Used()
+	f.kafka.WantCommitted("t", 1, f.messages)
+	if f.CountDifferences() > 0 || ids != 0 || documents != 0 {
+		f.t.Errorf("got %d stale documents, and %d and %d bytes in use; want none",
+			f.CountDifferences(), ids, documents)
 	}
 }
 
 // requestSize returns how many documents the next request may have. It stores none.
-func (r *consumerFixture) requestSize() (n int) {
-	r.respondMu.Lock()
-	previous := r.respond
-	r.respondMu.Unlock()
-	defer r.respondWith(previous)
+func (f *consumerFixture) requestSize() (n int) {
+	f.respondMu.Lock()
+	previous := f.respond
+	f.respondMu.Unlock()
+	defer f.respondWith(previous)
 
-	r.respondWith(func(docs []target.Document) error {
+	f.respondWith(func(docs []target.Document) error {
 		n = len(docs)
 		return target.ErrDataLost
 	})
-	_, _ = r.handler.cfg.Writer.Append(context.Background(), make([]target.Document, write.MaxKeys)) // fails on purpose
+	_, _ = f.handler.cfg.Writer.Append(context.Background(), make([]target.Document, write.MaxKeys)) // fails on purpose
 	return n
 }
 

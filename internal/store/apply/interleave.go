@@ -142,38 +142,38 @@ func (h *Handler) writeOldest(ctx context.Context, own *strand) bool {
 	return c.err == nil
 }
 
-func (v *interleaver) add(s *strand) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.strands = append(v.strands, s)
+func (i *interleaver) add(s *strand) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.strands = append(i.strands, s)
 }
 
-func (v *interleaver) remove(s *strand) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.removeLocked(s)
+func (i *interleaver) remove(s *strand) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.removeLocked(s)
 }
 
-func (v *interleaver) removeLocked(s *strand) {
-	v.strands = slices.DeleteFunc(v.strands, func(other *strand) bool { return other == s })
+func (i *interleaver) removeLocked(s *strand) {
+	i.strands = slices.DeleteFunc(i.strands, func(other *strand) bool { return other == s })
 }
 
 // take returns a write of the oldest documents, or nil if all of own are already taken.
-func (v *interleaver) take(own *strand, abort func()) *combinedWrite {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (i *interleaver) take(own *strand, abort func()) *combinedWrite {
+	i.mu.Lock()
+	defer i.mu.Unlock()
 
 	if len(own.docs) == 0 {
 		return nil
 	}
 
 	c := &combinedWrite{abort: abort, done: make(chan struct{})}
-	for len(v.strands) > 0 && len(c.docs) < write.MaxKeys {
-		s := slices.MinFunc(v.strands, func(a, b *strand) int { return cmp.Compare(a.docs[0].version, b.docs[0].version) })
+	for len(i.strands) > 0 && len(c.docs) < write.MaxKeys {
+		s := slices.MinFunc(i.strands, func(a, b *strand) int { return cmp.Compare(a.docs[0].version, b.docs[0].version) })
 		s.moveOldestTo(c)
 
 		if len(s.docs) == 0 {
-			v.removeLocked(s)
+			i.removeLocked(s)
 			s.wake()
 		}
 	}

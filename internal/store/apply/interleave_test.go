@@ -62,45 +62,45 @@ func withTenants(t *testing.T, test func(*testing.T, *tenantsFixture)) {
 	})
 }
 
-func (r *tenantsFixture) Load(ctx context.Context, ids []string, each func(int, []source.Field, error) error) error {
+func (f *tenantsFixture) Load(ctx context.Context, ids []string, each func(int, []source.Field, error) error) error {
 	tenants := map[string]bool{}
 	for _, id := range ids {
 		tenants[tenant.Of(id)] = true
 	}
-	r.queries.Add(int64(len(tenants)))
+	f.queries.Add(int64(len(tenants)))
 
-	return r.fixture.Load(ctx, ids, each)
+	return f.fixture.Load(ctx, ids, each)
 }
 
 var errRefused = errors.New("refused")
 
-func (r *tenantsFixture) Write(
+func (f *tenantsFixture) Write(
 	ctx context.Context, generation string, docs []target.Document,
 ) (map[string]error, error) {
 	for _, d := range docs {
-		if d.ID == r.rejected {
+		if d.ID == f.rejected {
 			return nil, errRefused
 		}
 	}
-	return r.fixture.Write(ctx, generation, docs)
+	return f.fixture.Write(ctx, generation, docs)
 }
 
 // handleAll applies all batches at once, that of partition 0 with the context first. It fails the
 // test if a batch succeeds, and so has its offset committed, before all its documents are written.
-func (r *tenantsFixture) handleAll(first context.Context) []error {
+func (f *tenantsFixture) handleAll(first context.Context) []error {
 	errs := make([]error, testPartitions)
 
 	var handlers sync.WaitGroup
-	for p, batch := range r.batches {
+	for p, batch := range f.batches {
 		ctx := first
 		if p > 0 {
 			ctx = context.WithoutCancel(first)
 		}
 
 		handlers.Go(func() {
-			errs[p] = r.Handle(ctx, batch)
-			if n := r.countMissing(batch); errs[p] == nil && n > 0 {
-				r.t.Errorf("partition %d: got success with %d documents missing, want none missing", p, n)
+			errs[p] = f.Handle(ctx, batch)
+			if n := f.countMissing(batch); errs[p] == nil && n > 0 {
+				f.t.Errorf("partition %d: got success with %d documents missing, want none missing", p, n)
 			}
 		})
 	}
@@ -108,12 +108,12 @@ func (r *tenantsFixture) handleAll(first context.Context) []error {
 	return errs
 }
 
-func (r *tenantsFixture) countMissing(batch []kafkasync.Message) (n int) {
-	r.Mu.Lock()
-	defer r.Mu.Unlock()
+func (f *tenantsFixture) countMissing(batch []kafkasync.Message) (n int) {
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
 
 	for i := range batch {
-		if id, _, _ := r.handler.documentOf(&batch[i]); r.Docs[string(id)].Body == nil {
+		if id, _, _ := f.handler.documentOf(&batch[i]); f.Docs[string(id)].Body == nil {
 			n++
 		}
 	}

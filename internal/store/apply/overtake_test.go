@@ -82,9 +82,9 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 }
 
 // occupyWriters takes the slots for bulk writes, as other partitions' backlogs would.
-func (r *fixture) occupyWriters() {
+func (f *fixture) occupyWriters() {
 	for range write.MaxWriters {
-		r.handler.cfg.Slots <- struct{}{}
+		f.handler.cfg.Slots <- struct{}{}
 	}
 }
 

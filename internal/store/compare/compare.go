@@ -124,7 +124,7 @@ func Document(ctx context.Context, stored target.View, id string, body []byte) (
 type comparison struct{ want, got documentState }
 
 // changedByOtherProgram reports whether another program has written or changed the document.
-func (p comparison) changedByOtherProgram() bool { return p.got.exists && p.got.hash == 0 }
+func (c comparison) changedByOtherProgram() bool { return c.got.exists && c.got.hash == 0 }
 
 type documentState struct {
 	exists bool

@@ -15,9 +15,9 @@ import (
 )
 
 // deleteEveryFifth deletes documents from the target, as another program would.
-func (r *fixture) deleteEveryFifth(rows int) {
+func (f *fixture) deleteEveryFifth(rows int) {
 	for i := 0; i < rows; i += 5 {
-		delete(r.Docs, memtest.Key(i))
+		delete(f.Docs, memtest.Key(i))
 	}
 }
 
@@ -132,11 +132,11 @@ func TestPass_CountsTargetOnlyIfGuardNeedsIt(t *testing.T) {
 }
 
 // swapAfter replaces the table by one that has only its first rows, once so many rows were loaded.
-func (r *fixture) swapAfter(loads, rows, kept int) {
-	r.AfterLoad = func() {
-		if r.Loads >= loads {
-			r.AfterLoad = func() {}
-			r.SetRows(kept, rows, "")
+func (f *fixture) swapAfter(loads, rows, kept int) {
+	f.AfterLoad = func() {
+		if f.Loads >= loads {
+			f.AfterLoad = func() {}
+			f.SetRows(kept, rows, "")
 		}
 	}
 }
@@ -183,19 +183,19 @@ func TestDeleteGuard_KeepsHalfIfRowsAndFilterBothChangeInMidScan(t *testing.T) {
 
 // runWithKills runs a task until done, and replaces its process after random times of 1.5 to 3
 // minutes. It returns the number of kills.
-func (r *fixture) runWithKills(random *rand.Rand, task func(context.Context) error, done func() bool) (kills int) {
+func (f *fixture) runWithKills(random *rand.Rand, task func(context.Context) error, done func() bool) (kills int) {
 	for ; !done(); kills++ {
 		if kills == 100 {
-			r.t.Fatal("got no end after 100 restarts, want progress after each")
+			f.t.Fatal("got no end after 100 restarts, want progress after each")
 		}
 
 		lifetime := 90*time.Second + time.Duration(random.Int64N(int64(90*time.Second)))
-		ctx, cancel := context.WithTimeout(r.t.Context(), lifetime)
+		ctx, cancel := context.WithTimeout(f.t.Context(), lifetime)
 		if err := task(ctx); err != nil && ctx.Err() == nil {
-			r.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		cancel()
-		r.restart()
+		f.restart()
 	}
 	return kills
 }
@@ -218,14 +218,14 @@ func withSlowScan(t *testing.T, wrong []string, test func(r *fixture, random *ra
 const slowScanRows = 16 * write.MaxKeys
 
 // requireLittleRepeated allows each kill to discard a minute's pages, and the two in flight.
-func (r *fixture) requireLittleRepeated(kills int) {
-	r.t.Helper()
+func (f *fixture) requireLittleRepeated(kills int) {
+	f.t.Helper()
 
-	repeated := r.Loads + r.Probes - 2*slowScanRows
-	if kills < 4 || repeated > kills*5*write.MaxKeys || r.CountDifferences() != 0 {
-		r.t.Errorf("got %d rows read again after %d kills, and %d differences, "+
+	repeated := f.Loads + f.Probes - 2*slowScanRows
+	if kills < 4 || repeated > kills*5*write.MaxKeys || f.CountDifferences() != 0 {
+		f.t.Errorf("got %d rows read again after %d kills, and %d differences, "+
 			"want at most five pages a kill, and none",
-			repeated, kills, r.CountDifferences())
+			repeated, kills, f.CountDifferences())
 	}
 }
 

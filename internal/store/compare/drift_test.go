@@ -28,17 +28,17 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *fixture
 }
 
 // awaitNextPass runs the reconcile task once a second until a pass has ended.
-func (r *fixture) awaitNextPass() record.Pass {
-	r.t.Helper()
-	passes := &r.Record.Live.Passes
+func (f *fixture) awaitNextPass() record.Pass {
+	f.t.Helper()
+	passes := &f.Record.Live.Passes
 
 	id := passes.CurrentOrNextID()
 	began := time.Now()
 	for passes.CurrentOrNextID() == id {
-		if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil || time.Since(began) > 24*time.Hour {
-			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
+		if err := f.run(f.t.Context(), f.reconciler.RunDue); err != nil || time.Since(began) > 24*time.Hour {
+			f.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
-		wait.For(r.t.Context(), time.Second)
+		wait.For(f.t.Context(), time.Second)
 	}
 	return *passes.Last
 }

@@ -38,23 +38,23 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 }
 
 // restart replaces the process, and keeps the record.
-func (r *fixture) restart() {
-	c := r.WriteConfig()
-	sample := NewSample(r.Record.Live, r)
+func (f *fixture) restart() {
+	c := f.WriteConfig()
+	sample := NewSample(f.Record.Live, f)
 	c.OnWritten = sample.RecordWrites
-	loader := write.NewLoader(c, r.World)
+	loader := write.NewLoader(c, f.World)
 
-	r.cfg = &Config{
+	f.cfg = &Config{
 		Generation: c.Generation,
 		Target:     c.Target,
 		Loader:     loader,
 		Writer:     write.NewWriter(c, loader),
-		Leader:     r,
-		Backlog:    r,
-		Pacers:     NewBudgets(r.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
+		Leader:     f,
+		Backlog:    f,
+		Pacers:     NewBudgets(f.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
 		Meter:      c.Meter,
 		MayRun:     c.MayRun,
-		CatchUp:    func(context.Context) error { return r.catchUp() },
+		CatchUp:    func(context.Context) error { return f.catchUp() },
 		LossDelay:  6 * time.Second,
 		OnRetry:    func() {},
 		Logger:     c.Logger,
@@ -62,22 +62,22 @@ func (r *fixture) restart() {
 		OnMissing:  func() {},
 		Wake:       func() {},
 	}
-	r.reconciler = NewReconciler(r.cfg)
-	r.verifier = NewVerifier(r.cfg)
+	f.reconciler = NewReconciler(f.cfg)
+	f.verifier = NewVerifier(f.cfg)
 }
 
-func (r *fixture) AwaitHandled(context.Context) error   { r.barrier(); return nil }
-func (r *fixture) AwaitCommitted(context.Context) error { r.barrier(); return nil }
+func (f *fixture) AwaitHandled(context.Context) error   { f.barrier(); return nil }
+func (f *fixture) AwaitCommitted(context.Context) error { f.barrier(); return nil }
 
-func (r *fixture) ReserveVersion(ctx context.Context) (int64, error) {
-	answer, err := r.Poll(ctx)
-	r.barrier()
+func (f *fixture) ReserveVersion(ctx context.Context) (int64, error) {
+	answer, err := f.Poll(ctx)
+	f.barrier()
 	return 2 * answer.Seq, err
 }
 
 // run calls a task once, with the leader's current answer.
-func (r *fixture) run(ctx context.Context, do func(context.Context, *record.Answer, *record.Generation) error) error {
-	answer, err := r.Poll(ctx)
+func (f *fixture) run(ctx context.Context, do func(context.Context, *record.Answer, *record.Generation) error) error {
+	answer, err := f.Poll(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,10 +85,10 @@ func (r *fixture) run(ctx context.Context, do func(context.Context, *record.Answ
 }
 
 // deliverMessage writes the document of a row, as its message would.
-func (r *fixture) deliverMessage(i int) {
-	r.Seq++
-	if err := r.cfg.Writer.Write(r.t.Context(), target.NewDocuments([]string{memtest.Key(i)}, 2*r.Seq)); err != nil {
-		r.t.Error(err)
+func (f *fixture) deliverMessage(i int) {
+	f.Seq++
+	if err := f.cfg.Writer.Write(f.t.Context(), target.NewDocuments([]string{memtest.Key(i)}, 2*f.Seq)); err != nil {
+		f.t.Error(err)
 	}
 }
 

@@ -19,11 +19,11 @@ type brokenProbes struct {
 	err error
 }
 
-func (d *brokenProbes) KeysOnly() source.Documents {
-	if d.err == nil {
-		return d.Documents.KeysOnly()
+func (p *brokenProbes) KeysOnly() source.Documents {
+	if p.err == nil {
+		return p.Documents.KeysOnly()
 	}
-	return halfLoad{d.Documents.KeysOnly(), d.err}
+	return halfLoad{p.Documents.KeysOnly(), p.err}
 }
 
 type halfLoad struct {
@@ -32,8 +32,8 @@ type halfLoad struct {
 	err error
 }
 
-func (d halfLoad) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
-	return errors.Join(d.Documents.Load(ctx, keys[:len(keys)/2], each), d.err)
+func (l halfLoad) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	return errors.Join(l.Documents.Load(ctx, keys[:len(keys)/2], each), l.err)
 }
 
 func TestOrphans_AreNotDeletedWhileKeyProbeFails(t *testing.T) {

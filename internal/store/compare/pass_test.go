@@ -18,26 +18,26 @@ import (
 
 // reconcile waits for the gap between passes, runs the pass that is due, and returns the last
 // complete one.
-func (r *fixture) reconcile() record.Pass {
-	r.t.Helper()
-	wait.For(r.t.Context(), record.MinPassPause)
-	if err := r.run(r.t.Context(), r.reconciler.RunDue); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) reconcile() record.Pass {
+	f.t.Helper()
+	wait.For(f.t.Context(), record.MinPassPause)
+	if err := f.run(f.t.Context(), f.reconciler.RunDue); err != nil {
+		f.t.Fatal(err)
 	}
 
-	if last := r.Record.Live.Passes.Last; last != nil {
+	if last := f.Record.Live.Passes.Last; last != nil {
 		return *last
 	}
 	return record.Pass{}
 }
 
-func (r *fixture) verify(repair bool) record.Counts {
-	r.t.Helper()
-	r.Record.StartVerification(repair, time.Now())
-	if err := r.run(r.t.Context(), r.verifier.RunDue); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) verify(repair bool) record.Counts {
+	f.t.Helper()
+	f.Record.StartVerification(repair, time.Now())
+	if err := f.run(f.t.Context(), f.verifier.RunDue); err != nil {
+		f.t.Fatal(err)
 	}
-	return r.Record.Verification.Counts
+	return f.Record.Verification.Counts
 }
 
 func TestPass_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {

@@ -14,40 +14,40 @@ import (
 
 // drawSample returns a checker that has drawn its sample from the query. The fixture's leader is
 // one of an earlier release, which stores neither samples nor damage.
-func (r *fixture) drawSample() *SpotChecker {
-	r.t.Helper()
-	r.Record.Live.Trace = nil
-	r.catchUp = func() error { return nil }
+func (f *fixture) drawSample() *SpotChecker {
+	f.t.Helper()
+	f.Record.Live.Trace = nil
+	f.catchUp = func() error { return nil }
 
-	c := NewSpotChecker(r.cfg)
-	if err := r.run(r.t.Context(), c.DrawIfNeeded); err != nil {
-		r.t.Fatal(err)
+	c := NewSpotChecker(f.cfg)
+	if err := f.run(f.t.Context(), c.DrawIfNeeded); err != nil {
+		f.t.Fatal(err)
 	}
 	return c
 }
 
 // spotCheck runs a periodic check to its end, and reports whether a pass is requested.
-func (r *fixture) spotCheck(c *SpotChecker) bool {
-	r.t.Helper()
-	answer, err := r.Poll(r.t.Context())
+func (f *fixture) spotCheck(c *SpotChecker) bool {
+	f.t.Helper()
+	answer, err := f.Poll(f.t.Context())
 	if err == nil {
-		_, err = c.Check(r.t.Context(), answer, answer.Record.Live)
+		_, err = c.Check(f.t.Context(), answer, answer.Record.Live)
 	}
 	if err == nil {
-		err = r.run(r.t.Context(), c.RunDue)
+		err = f.run(f.t.Context(), c.RunDue)
 	}
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
-	requested := r.Record.Live.Passes.Requested
-	r.Record.Live.Passes.Requested = nil
+	requested := f.Record.Live.Passes.Requested
+	f.Record.Live.Passes.Requested = nil
 	return requested != nil && requested.Why == record.WhyDamage
 }
 
-func (r *fixture) deleteDocuments(n int) {
+func (f *fixture) deleteDocuments(n int) {
 	for i := range n {
-		delete(r.Docs, memtest.Key(i))
+		delete(f.Docs, memtest.Key(i))
 	}
 }
 

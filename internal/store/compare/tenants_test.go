@@ -34,21 +34,21 @@ func (oneTenant) ListTables(context.Context, string, []string) ([]source.TableSt
 }
 
 // loadTenant turns an empty fixture into a loaded store with tenants.
-func (r *fixture) loadTenant(rows int) {
-	db := oneTenant{rows: rebindable{r.World}}
+func (f *fixture) loadTenant(rows int) {
+	db := oneTenant{rows: rebindable{f.World}}
 	analyze := func(context.Context, source.Query) (*source.Trace, error) { return &source.Trace{}, nil }
 	q := source.Query{Table: "*.products", Tenants: &source.Tenants{Match: "*", Field: "tenant"}}
 	reader := tenant.NewDirectory(tenant.Database{Loader: db, Catalog: db, Analyze: analyze}, q).NewReader()
 
-	r.cfg.Loader = write.NewLoader(r.WriteConfig(), reader)
-	r.cfg.Writer = write.NewWriter(r.WriteConfig(), r.cfg.Loader)
+	f.cfg.Loader = write.NewLoader(f.WriteConfig(), reader)
+	f.cfg.Writer = write.NewWriter(f.WriteConfig(), f.cfg.Loader)
 
-	r.catchUp = func() error { return nil }
+	f.catchUp = func() error { return nil }
 
-	r.SetRows(0, rows, "name")
-	r.Record.Live.RequestFullPass("the load", source.Commit{})
-	r.reconcile()
-	r.Loads = 0
+	f.SetRows(0, rows, "name")
+	f.Record.Live.RequestFullPass("the load", source.Commit{})
+	f.reconcile()
+	f.Loads = 0
 }
 
 func TestDeleteGuard_HoldsIfTenantIsSwappedInMidScan(t *testing.T) {

@@ -57,24 +57,24 @@ type Verifier struct {
 func NewVerifier(cfg *Config) *Verifier { return &Verifier{cfg: cfg} }
 
 // Checked returns how many documents the running verification has checked.
-func (t *Verifier) Checked() int64 { return t.checked.Load() }
+func (vf *Verifier) Checked() int64 { return vf.checked.Load() }
 
 // RunDue compares the live generation with the query and reports the result to
 // the leader, if 'store verify' or the weekly schedule has requested that.
-func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Live || t.cfg.Target.Reader == nil || !answer.Record.Verification.IsRunning() {
+func (vf *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Live || vf.cfg.Target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 
 	// A retry after an error continues where it stopped, and loses no work.
-	if wanted := answer.Record.Verification; t.latest == nil || t.latest.request.ID != wanted.ID {
-		t.latest = t.newVerification(wanted, known.Verifying)
+	if wanted := answer.Record.Verification; vf.latest == nil || vf.latest.request.ID != wanted.ID {
+		vf.latest = vf.newVerification(wanted, known.Verifying)
 	}
 
-	v := t.latest
-	if !v.request.Automatic && t.cfg.Target.Marker != nil { // compare the servers that applications reach now
-		t.cfg.Loader.Reconnect()
-		t.cfg.Target.Marker.Reconnect()
+	v := vf.latest
+	if !v.request.Automatic && vf.cfg.Target.Marker != nil { // compare the servers that applications reach now
+		vf.cfg.Loader.Reconnect()
+		vf.cfg.Target.Marker.Reconnect()
 	}
 
 	switch err := runScan(ctx, v.cfg.Leader, v.run, v.isAbortedOrReassigned); {
@@ -86,37 +86,37 @@ func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *rec
 
 	r := v.request
 	r.Counts = v.progress.Counts
-	t.cfg.Logger.InfoContext(ctx, "the store was verified",
+	vf.cfg.Logger.InfoContext(ctx, "the store was verified",
 		"checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
 
-	event := record.Event{Generation: t.cfg.Generation, Verified: &r}
+	event := record.Event{Generation: vf.cfg.Generation, Verified: &r}
 	if v.progress.Withheld { // reconciliation reports blocked deletes, and drops them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
-	return t.cfg.Leader.Send(ctx, event)
+	return vf.cfg.Leader.Send(ctx, event)
 }
 
 // newVerification takes up a verification in this process. saved may be nil, or an earlier one's.
-func (t *Verifier) newVerification(request *record.Verification, saved *record.VerificationProgress) *verification {
+func (vf *Verifier) newVerification(request *record.Verification, saved *record.VerificationProgress) *verification {
 	v := &verification{
 		request:  *request,
 		progress: record.VerificationProgress{ID: request.ID},
 		savedAt:  time.Now(),
-		checked:  &t.checked,
+		checked:  &vf.checked,
 		suspects: map[string]comparison{},
 		extra:    map[string]bool{},
 	}
 	if saved != nil && saved.ID == request.ID {
 		v.progress = *saved
 	}
-	t.checked.Store(v.progress.Checked)
+	vf.checked.Store(v.progress.Checked)
 
 	p := newScanPacer(1)
 	if request.Automatic {
 		p = newScanPacer(pace.ScanShare)
 	}
 
-	v.cfg = t.cfg
+	v.cfg = vf.cfg
 	v.at = v.progress.ScanPosition
 	v.pacer = func() *pacer { return p }
 	v.replica.mayWait = v.shouldWaitForReplica

@@ -9,14 +9,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
-func (r *fixture) verifyWeekly() record.Counts {
-	r.t.Helper()
-	wait.For(r.t.Context(), 8*24*time.Hour)
-	r.Record.StartVerificationIfDue(time.Now())
-	if err := r.run(r.t.Context(), r.verifier.RunDue); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) verifyWeekly() record.Counts {
+	f.t.Helper()
+	wait.For(f.t.Context(), 8*24*time.Hour)
+	f.Record.StartVerificationIfDue(time.Now())
+	if err := f.run(f.t.Context(), f.verifier.RunDue); err != nil {
+		f.t.Fatal(err)
 	}
-	return r.Record.Verification.Counts
+	return f.Record.Verification.Counts
 }
 
 func TestWeeklyVerification_RespectsDeleteGuard(t *testing.T) {

@@ -40,9 +40,9 @@ func Mark(kind Kind, effect Effect, err error) error {
 // Errors are the failures of independent steps. Each one is a condition.
 type Errors []error
 
-func (all Errors) Error() string { return errors.Join(all...).Error() }
+func (e Errors) Error() string { return errors.Join(e...).Error() }
 
-func (all Errors) Unwrap() []error { return all }
+func (e Errors) Unwrap() []error { return e }
 
 // Join returns the errors that are not nil, or nil.
 func Join(all ...error) error {

@@ -22,8 +22,8 @@ type plan struct {
 	hasChunks       bool // in one of these fields
 }
 
-func (s *Embedder) newPlan(known *record.Record, generation string, embeds []record.Embed) *plan {
-	p := &plan{embedder: s, generation: generation, embeds: embeds, sources: []string{generation}}
+func (emb *Embedder) newPlan(known *record.Record, generation string, embeds []record.Embed) *plan {
+	p := &plan{embedder: emb, generation: generation, embeds: embeds, sources: []string{generation}}
 
 	live, next := known.Live, known.Next
 	if live != nil && next != nil && next.Name == generation && live.Definition.Place == next.Definition.Place {
@@ -116,10 +116,10 @@ func (p *plan) countStoredChunks(ctx context.Context, docs []target.Document) (m
 }
 
 // AddCost implements target.Embedder.
-func (s *Embedder) AddCost(
+func (emb *Embedder) AddCost(
 	ctx context.Context, cost *target.EmbedCost, known *record.Record, generation string, e record.Embed, docs []target.Document,
 ) error {
-	return s.newPlan(known, generation, []record.Embed{e}).forEachPart(ctx, docs, func(p *part) error {
+	return emb.newPlan(known, generation, []record.Embed{e}).forEachPart(ctx, docs, func(p *part) error {
 		err := p.reuseVectors(ctx)
 		cost.Texts = cost.Texts + len(p.wanted)
 		cost.Missing = cost.Missing + len(p.missing)

@@ -76,8 +76,8 @@ func New(dest target.Target, configs []Config) (*Embedder, error) {
 // providerForField returns the provider that computes the embeddings for the given vector field. It
 // returns nil if the field's model is no longer in the config file. That happens to the old index
 // during a reindex with a new model.
-func (s *Embedder) providerForField(e record.Embed) (found *provider) {
-	for _, p := range s.providers {
+func (emb *Embedder) providerForField(e record.Embed) (found *provider) {
+	for _, p := range emb.providers {
 		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {
 			found = p
 		}
@@ -86,28 +86,28 @@ func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 }
 
 // CanEmbedNow implements target.Embedder.
-func (s *Embedder) CanEmbedNow(leader target.Leader, embeds []record.Embed) bool {
-	return s.trials.failedWithin(trialPause) == nil && !slices.ContainsFunc(embeds, func(e record.Embed) bool {
-		p := s.providerForField(e)
+func (emb *Embedder) CanEmbedNow(leader target.Leader, embeds []record.Embed) bool {
+	return emb.trials.failedWithin(trialPause) == nil && !slices.ContainsFunc(embeds, func(e record.Embed) bool {
+		p := emb.providerForField(e)
 		return p == nil || p.limits.whyCannotEmbed(leader) != nil
 	})
 }
 
 // CheckProvidersAndSaveUsage implements target.Embedder.
-func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader target.Leader) (err error) {
-	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced generation is still running
+func (emb *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader target.Leader) (err error) {
+	if !emb.maintaining.CompareAndSwap(false, true) { // the task of a replaced generation is still running
 		return nil
 	}
-	defer s.maintaining.Store(false)
-	for _, p := range s.providers {
+	defer emb.maintaining.Store(false)
+	for _, p := range emb.providers {
 		err = cmp.Or(err, p.checkAvailability(ctx, leader))
 	}
-	return cmp.Or(err, s.trials.failedWithin(trialErrorAge))
+	return cmp.Or(err, emb.trials.failedWithin(trialErrorAge))
 }
 
 // Counts implements target.Embedder.
-func (s *Embedder) Counts() record.EmbedCounts {
-	c := &s.counts
+func (emb *Embedder) Counts() record.EmbedCounts {
+	c := &emb.counts
 	return record.EmbedCounts{
 		Tokens:   c.tokens.Load(),
 		Embedded: c.embedded.Load(),
@@ -119,7 +119,7 @@ func (s *Embedder) Counts() record.EmbedCounts {
 // EmbedAndWrite implements target.Embedder. It splits docs into parts, embeds the parts
 // concurrently, and writes each part as soon as its vectors are ready. After an error, the parts
 // in progress still complete, because the provider has already billed their texts.
-func (s *Embedder) EmbedAndWrite(
+func (emb *Embedder) EmbedAndWrite(
 	ctx context.Context, leader target.Leader, generation string, embeds []record.Embed, docs []target.Document,
 ) (map[string]error, error) {
 	began := time.Now()
@@ -132,13 +132,13 @@ func (s *Embedder) EmbedAndWrite(
 	)
 	rejected := map[string]error{}
 	total := 0
-	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
+	err := emb.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
 		// An edit does not wait for memory. The store runs only a few writes at once.
 		release := func() {}
 		total += p.size
 		if !c.isSmallWrite || total > maxPartBytes {
 			var err error
-			if release, err = s.reserveMemory(ctx, p.size); err != nil {
+			if release, err = emb.reserveMemory(ctx, p.size); err != nil {
 				return err
 			}
 		}
@@ -169,23 +169,23 @@ func (s *Embedder) EmbedAndWrite(
 }
 
 // reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few.
-func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(), _ error) {
+func (emb *Embedder) reserveMemory(ctx context.Context, size int) (release func(), _ error) {
 	if size <= maxPartBytes {
-		return wait.Acquire(ctx, s.partSlots, nil)
+		return wait.Acquire(ctx, emb.partSlots, nil)
 	}
 
-	s.gathering.Lock()
-	defer s.gathering.Unlock()
+	emb.gathering.Lock()
+	defer emb.gathering.Unlock()
 
 	held := 0
 	release = func() {
 		for range held {
-			<-s.partSlots
+			<-emb.partSlots
 		}
 	}
 
-	for ; held < cap(s.partSlots) && held*maxPartBytes < size; held++ {
-		if _, err := wait.Acquire(ctx, s.partSlots, nil); err != nil {
+	for ; held < cap(emb.partSlots) && held*maxPartBytes < size; held++ {
+		if _, err := wait.Acquire(ctx, emb.partSlots, nil); err != nil {
 			release()
 			return nil, err
 		}

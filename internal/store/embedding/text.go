@@ -29,14 +29,14 @@ type text struct {
 
 // extractTexts returns the texts to embed for each of a document's vector fields; none where the
 // column is NULL or blank.
-func (s *Embedder) extractTexts(ctx context.Context, body []byte, embeds []record.Embed) ([][]*text, error) {
+func (emb *Embedder) extractTexts(ctx context.Context, body []byte, embeds []record.Embed) ([][]*text, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
 
 	texts := make([][]*text, len(embeds))
 	for i, e := range embeds {
 		if e.Chunk.Size > 0 {
-			sections, err := s.sectionsOf(ctx, e.From, fields[e.From])
+			sections, err := emb.sectionsOf(ctx, e.From, fields[e.From])
 			if err != nil {
 				return nil, err
 			}
@@ -61,9 +61,9 @@ func asText(value json.RawMessage) (s string) {
 }
 
 // sectionsOf returns the elements of an array, or else the value itself.
-func (s *Embedder) sectionsOf(ctx context.Context, column string, value json.RawMessage) (sections []json.RawMessage, err error) {
+func (emb *Embedder) sectionsOf(ctx context.Context, column string, value json.RawMessage) (sections []json.RawMessage, err error) {
 	array := value
-	if parser, ok := s.reader.(target.ArrayParser); ok {
+	if parser, ok := emb.reader.(target.ArrayParser); ok {
 		if array, err = parser.ParseArray(ctx, column, asText(value)); err != nil {
 			return nil, err
 		}
@@ -106,8 +106,8 @@ func splitTexts(e record.Embed, prefix string, sections []json.RawMessage) (text
 
 // TextToEmbed returns all the text that a document sends to the provider for one field, and whether
 // it was cut.
-func (s *Embedder) TextToEmbed(ctx context.Context, body []byte, e record.Embed) (content string, wasCut bool, err error) {
-	texts, err := s.extractTexts(ctx, body, []record.Embed{e})
+func (emb *Embedder) TextToEmbed(ctx context.Context, body []byte, e record.Embed) (content string, wasCut bool, err error) {
+	texts, err := emb.extractTexts(ctx, body, []record.Embed{e})
 	if err != nil {
 		return "", false, err
 	}

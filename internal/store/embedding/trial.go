@@ -141,10 +141,10 @@ func trialVector(e record.Embed, content string, values []byte) target.Vector {
 // EmbedTrialDocument adds vectors to one document, with one request to each provider, so that
 // 'kafkasync check' and 'kafkasync init' can test the settings. It embeds only the first chunk. If
 // the document has no text, it gets the vector of the fixed text Probe instead.
-func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *target.Document) error {
-	for _, p := range s.providers {
+func (emb *Embedder) EmbedTrialDocument(ctx context.Context, doc *target.Document) error {
+	for _, p := range emb.providers {
 		e := p.client.cfg.ReplicatedSettings()
-		texts, err := s.extractTexts(ctx, doc.Body, []record.Embed{e})
+		texts, err := emb.extractTexts(ctx, doc.Body, []record.Embed{e})
 		if err != nil {
 			return err
 		}

@@ -52,17 +52,17 @@ func newRemoveAliasAction(index, alias string) aliasAction {
 }
 
 // updateAliases applies all actions atomically.
-func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error {
+func (ix *Index) updateAliases(ctx context.Context, actions []aliasAction) error {
 	if len(actions) == 0 {
 		return nil
 	}
-	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
+	return ix.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
 // postponeTemplateAliases removes the aliases that index templates have put on a new index.
 // It saves them in the index's _meta, so that MakeLive can add them back once the index is fully
 // loaded.
-func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) error {
+func (ix *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) error {
 	plan := index.plannedAliases()
 	if !plan.Unchecked { // Create was repeated, and the index may be live by now
 		return nil
@@ -80,21 +80,21 @@ func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) e
 	}
 
 	if len(actions) > 0 { // saved first, so that a crash loses no alias
-		if err := x.putMeta(ctx, index, aliasesKey, plan); err != nil {
+		if err := ix.putMeta(ctx, index, aliasesKey, plan); err != nil {
 			return err
 		}
 	}
-	if err := x.updateAliases(ctx, actions); err != nil {
+	if err := ix.updateAliases(ctx, actions); err != nil {
 		return err
 	}
 
 	plan.Unchecked = false
-	return x.putMeta(ctx, index, aliasesKey, plan)
+	return ix.putMeta(ctx, index, aliasesKey, plan)
 }
 
 // indexesBehindAlias returns the indexes that the store's alias resolves to.
-func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
-	all, err := x.describeIndexes(ctx, x.alias)
+func (ix *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
+	all, err := ix.describeIndexes(ctx, ix.alias)
 	if errors.Is(err, target.ErrDataLost) {
 		return nil, nil
 	}
@@ -105,15 +105,15 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 // aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
 // index that is newer, or that kafkasync did not create, unless the adopt argument is true.
 // Even then it takes no alias from a third index: that consent may be about a trial's size.
-func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
-	x.aliasMu.Lock()
-	defer x.aliasMu.Unlock()
+func (ix *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
+	ix.aliasMu.Lock()
+	defer ix.aliasMu.Unlock()
 
-	own, err := x.fetchIndexInfo(ctx, generation)
+	own, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
-	live, err := x.indexesBehindAlias(ctx)
+	live, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
@@ -125,45 +125,45 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 			continue
 		}
 		if !adopt {
-			if err := x.checkAliasMoveAllowed(previous, generation); err != nil {
+			if err := ix.checkAliasMoveAllowed(previous, generation); err != nil {
 				return err
 			}
 		}
-		actions = append(actions, x.planAliasRemoval(previous, wanted)...)
+		actions = append(actions, ix.planAliasRemoval(previous, wanted)...)
 	}
 
-	if _, err := x.withholdAliases(ctx, wanted, live); err != nil { // Watch reports them
+	if _, err := ix.withholdAliases(ctx, wanted, live); err != nil { // Watch reports them
 		return err
 	}
 
-	if err := x.Refresh(ctx, generation); err != nil {
+	if err := ix.Refresh(ctx, generation); err != nil {
 		return err
 	}
-	return x.updateAliases(ctx, append(x.actionsToAddAliases(own, wanted), actions...))
+	return ix.updateAliases(ctx, append(ix.actionsToAddAliases(own, wanted), actions...))
 }
 
 // checkAliasMoveAllowed returns an error if moving the alias away from an index needs an operator's
 // consent.
-func (x *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) error {
+func (ix *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) error {
 	const complete = "the new index is complete, but "
 	var what, effect string
 	switch {
 	case previous.isCreatedByKafkasync() && previous.name[max(0, len(previous.name)-len(generation)):] < generation:
 		return nil
 	case previous.isCreatedByKafkasync(): // this process was frozen, or a node's clock was wrong
-		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, x.indexName(generation))
-	case previous.name == x.alias:
+		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, ix.indexName(generation))
+	case previous.name == ix.alias:
 		what = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name)
 		effect = " (this deletes the existing index)"
 	default:
-		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, previous.name)
+		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", ix.alias, previous.name)
 		effect = " (the existing index is kept)"
 	}
 
 	return target.AliasConflictError{Fault: &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  what,
-		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect +
+		Fix: "to switch to the new index: kafkasync store adopt " + ix.store + effect +
 			"; or change the store's index setting in the config file",
 	}}
 }
@@ -171,7 +171,7 @@ func (x *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) er
 // planAliasRemoval returns the actions that remove the previous index's aliases, and copies the
 // manually created aliases into newAliases. Aliases from the settings file or an index template are
 // not copied, because the user may since have removed them from that file or template.
-func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
+func (ix *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
 		if name == previous.name+writeSuffix {
@@ -180,13 +180,13 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 		actions = append(actions, newRemoveAliasAction(previous.name, name))
 		_, wasPlanned := planned[name]
 		_, isWanted := newAliases[name]
-		if !wasPlanned && !isWanted && !x.namesGeneration(name) {
+		if !wasPlanned && !isWanted && !ix.namesGeneration(name) {
 			newAliases[name] = previous.Aliases[name]
 		}
 	}
 
-	if previous.name == x.alias {
-		return []aliasAction{newRemoveAliasAction(previous.name, x.alias)}
+	if previous.name == ix.alias {
+		return []aliasAction{newRemoveAliasAction(previous.name, ix.alias)}
 	}
 	return actions
 }
@@ -194,15 +194,15 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 // namesGeneration reports whether an alias is the index name or the write alias of a generation.
 // The copy that a shrink or split makes of an index has both. On the new index, they would let in
 // the late writes of the old generation.
-func (x *Index) namesGeneration(alias string) bool {
-	generation, ok := strings.CutPrefix(strings.TrimSuffix(alias, writeSuffix), x.indexName(""))
+func (ix *Index) namesGeneration(alias string) bool {
+	generation, ok := strings.CutPrefix(strings.TrimSuffix(alias, writeSuffix), ix.indexName(""))
 	return ok && indexTimestampPattern.MatchString(generation)
 }
 
 // actionsToAddAliases returns the actions that add the store's own alias and extraAliases to an
 // index. It skips the aliases that the index already has.
-func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
-	all := aliases{x.alias: nil}
+func (ix *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
+	all := aliases{ix.alias: nil}
 	maps.Copy(all, extraAliases)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if _, has := index.Aliases[name]; !has {
@@ -217,13 +217,13 @@ func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (act
 // Watch implements target.Switcher. It checks that the live index still has its aliases, and
 // restores deleted ones. If the store's alias points to some other index, Watch returns an error
 // and changes nothing, because an operator may have moved the alias on purpose, as a rollback.
-func (x *Index) Watch(ctx context.Context, generation, next string) error {
+func (ix *Index) Watch(ctx context.Context, generation, next string) error {
 	// Without the lock, MakeLive could move the alias between the read and the restore, which would
 	// put the alias on two indexes.
-	x.aliasMu.Lock()
-	defer x.aliasMu.Unlock()
+	ix.aliasMu.Lock()
+	defer ix.aliasMu.Unlock()
 
-	live, err := x.indexesBehindAlias(ctx)
+	live, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
@@ -232,30 +232,30 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	var held []heldAlias
 	for _, index := range live {
 		switch index.name {
-		case x.indexName(generation):
+		case ix.indexName(generation):
 			own = index
-		case x.indexName(next): // MakeLive has run, but the Raft state does not show it yet
+		case ix.indexName(next): // MakeLive has run, but the Raft state does not show it yet
 			return nil
 		default:
-			held = append(held, heldAlias{x.alias, index.name})
+			held = append(held, heldAlias{ix.alias, index.name})
 		}
 	}
 	if own == nil {
-		if own, err = x.fetchIndexInfo(ctx, generation); err != nil {
+		if own, err = ix.fetchIndexInfo(ctx, generation); err != nil {
 			return err
 		}
 	}
 
 	if len(held) > 0 {
-		return x.displacedError(generation, held)
+		return ix.displacedError(generation, held)
 	}
 
 	wanted := own.plannedAliases().Aliases
-	if held, err = x.withholdAliases(ctx, wanted, []*indexInfo{own}); err != nil {
+	if held, err = ix.withholdAliases(ctx, wanted, []*indexInfo{own}); err != nil {
 		return err
 	}
-	if err := x.updateAliases(ctx, x.actionsToAddAliases(own, wanted)); err != nil {
+	if err := ix.updateAliases(ctx, ix.actionsToAddAliases(own, wanted)); err != nil {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
-	return x.withheldError(own, held)
+	return ix.withheldError(own, held)
 }

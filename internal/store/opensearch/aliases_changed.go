@@ -15,8 +15,8 @@ import (
 
 // writeAliasError reports that a write alias does not lead to its index. why completes a sentence
 // about the alias.
-func (x *Index) writeAliasError(generation, why string, cause error) error {
-	alias, index := x.writeAliasName(generation), x.indexName(generation)
+func (ix *Index) writeAliasError(generation, why string, cause error) error {
+	alias, index := ix.writeAliasName(generation), ix.indexName(generation)
 	restore := fmt.Sprintf(`POST /_aliases {"actions": [{"remove": {"index": "*", "alias": %q}}, {"add": {"index": %q, "alias": %[1]q}}]}`,
 		alias, index)
 
@@ -29,42 +29,42 @@ func (x *Index) writeAliasError(generation, why string, cause error) error {
 }
 
 // misdirectedError reports that the engine has sent a document to another index.
-func (x *Index) misdirectedError(ctx context.Context, generation, other string) error {
-	x.misdirected.Store(generation, other)
-	if err := x.requireWriteAliasRestored(ctx, generation); err != nil {
+func (ix *Index) misdirectedError(ctx context.Context, generation, other string) error {
+	ix.misdirected.Store(generation, other)
+	if err := ix.requireWriteAliasRestored(ctx, generation); err != nil {
 		return err
 	}
 
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the search engine has sent a document for the index %s to the index %s", x.indexName(generation), other),
+		What:  fmt.Sprintf("the search engine has sent a document for the index %s to the index %s", ix.indexName(generation), other),
 		Fix:   "if an ingest pipeline sets _index, remove that processor",
 	}
 }
 
 // requireWriteAliasRestored returns an error while a write alias that has misdirected a document
 // leads to another index. Otherwise each retry would overwrite that index's documents.
-func (x *Index) requireWriteAliasRestored(ctx context.Context, generation string) error {
-	other, misdirected := x.misdirected.Load(generation)
+func (ix *Index) requireWriteAliasRestored(ctx context.Context, generation string) error {
+	other, misdirected := ix.misdirected.Load(generation)
 	if !misdirected {
 		return nil
 	}
 
-	alias := x.writeAliasName(generation)
-	holders, err := x.describeIndexes(ctx, alias)
+	alias := ix.writeAliasName(generation)
+	holders, err := ix.describeIndexes(ctx, alias)
 	if err != nil && !isRefusal(err) { // the user may have no privileges on the other index
 		return err
 	}
 
 	for _, index := range holders {
 		isWriteIndex := len(holders) == 1 || index.Aliases[alias]["is_write_index"] == true
-		if isWriteIndex && index.name == x.indexName(generation) {
-			x.misdirected.Delete(generation)
+		if isWriteIndex && index.name == ix.indexName(generation) {
+			ix.misdirected.Delete(generation)
 			return nil
 		}
 	}
 
-	return x.writeAliasError(generation, fmt.Sprintf("has sent documents to the index %s", other), nil)
+	return ix.writeAliasError(generation, fmt.Sprintf("has sent documents to the index %s", other), nil)
 }
 
 // checkWriteRouting returns an error if the write alias has a routing value. It sends documents to
@@ -81,12 +81,12 @@ func checkWriteRouting(index *indexInfo) error {
 
 // narrowedAliasWarnings reports a filter or a routing value on the store's alias, unless it is from
 // the settings file or an index template.
-func (x *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
+func (ix *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
 	if !index.isCreatedByKafkasync() {
 		return nil
 	}
 
-	actual, planned := index.Aliases[x.alias], index.plannedAliases().Aliases[x.alias]
+	actual, planned := index.Aliases[ix.alias], index.plannedAliases().Aliases[ix.alias]
 	var added []string
 	if actual["filter"] != nil && planned["filter"] == nil {
 		added = append(added, "a filter")
@@ -98,11 +98,11 @@ func (x *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
 		return nil
 	}
 
-	reset := fmt.Sprintf(`POST /_aliases {"actions": [{"add": {"index": %q, "alias": %q}}]}`, index.name, x.alias)
+	reset := fmt.Sprintf(`POST /_aliases {"actions": [{"add": {"index": %q, "alias": %q}}]}`, index.name, ix.alias)
 	return []kafkasync.Finding{{
 		ID:       findingid.IndexMappings,
 		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", x.alias, strings.Join(added, " and ")),
+		What:     fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", ix.alias, strings.Join(added, " and ")),
 		Why:      "searches of the alias may miss documents that the query returns",
 		Fix:      "if that is intended, define the alias in the settings file; otherwise: " + reset,
 	}}

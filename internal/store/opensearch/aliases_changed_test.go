@@ -9,16 +9,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-func (e indexFixture) changeAliases(t *testing.T, actions string) {
+func (f indexFixture) changeAliases(t *testing.T, actions string) {
 	t.Helper()
-	e.rawRequest(t, "POST", "_aliases", `{"actions": [`+actions+`]}`)
+	f.rawRequest(t, "POST", "_aliases", `{"actions": [`+actions+`]}`)
 }
 
 // requireOutage writes documents, and requires an error that blames none of them.
-func (e indexFixture) requireOutage(t *testing.T, want string, docs ...target.Document) error {
+func (f indexFixture) requireOutage(t *testing.T, want string, docs ...target.Document) error {
 	t.Helper()
 
-	rejected, err := e.Write(t.Context(), "1", docs)
+	rejected, err := f.Write(t.Context(), "1", docs)
 	if !errors.As(err, new(target.OutageError)) || len(rejected) > 0 {
 		t.Fatalf("got %v and the rejections %v, want an error of the whole index", err, rejected)
 	}

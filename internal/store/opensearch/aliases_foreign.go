@@ -20,14 +20,14 @@ type heldAlias struct{ name, index string }
 
 // withholdAliases removes from wanted the aliases that a foreign index holds, and returns them. It
 // leaves the aliases that one of the live indexes has: someone has already chosen to share those.
-func (x *Index) withholdAliases(ctx context.Context, wanted aliases, live []*indexInfo) (held []heldAlias, err error) {
+func (ix *Index) withholdAliases(ctx context.Context, wanted aliases, live []*indexInfo) (held []heldAlias, err error) {
 	names := slices.Sorted(maps.Keys(wanted))
 	for _, name := range names {
-		if name == x.alias || slices.ContainsFunc(live, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
+		if name == ix.alias || slices.ContainsFunc(live, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
 			continue
 		}
 
-		holders, err := x.describeIndexes(ctx, name)
+		holders, err := ix.describeIndexes(ctx, name)
 		if err != nil && !errors.Is(err, target.ErrDataLost) {
 			return nil, fmt.Errorf("looking up the alias %s: %w", name, err)
 		}
@@ -35,7 +35,7 @@ func (x *Index) withholdAliases(ctx context.Context, wanted aliases, live []*ind
 		for _, holder := range holders {
 			// Stores may share an alias, unless the settings are a copy of the other store's.
 			other := holder.storeAlias()
-			if !holder.isCreatedByKafkasync() || other != x.alias && slices.Contains(names, other) {
+			if !holder.isCreatedByKafkasync() || other != ix.alias && slices.Contains(names, other) {
 				held = append(held, heldAlias{name, holder.name})
 				delete(wanted, name)
 			}
@@ -50,7 +50,7 @@ func (i *indexInfo) storeAlias() string {
 }
 
 // aliasConflict describes held names, and what 'store adopt' would do about them.
-func (x *Index) aliasConflict(own string, held []heldAlias) target.AliasConflictError {
+func (ix *Index) aliasConflict(own string, held []heldAlias) target.AliasConflictError {
 	var facts, effects []string
 	for _, h := range held {
 		fact := fmt.Sprintf("the alias %s points to the index %s", h.name, h.index)
@@ -68,33 +68,33 @@ func (x *Index) aliasConflict(own string, held []heldAlias) target.AliasConflict
 		Class: kafkasync.Wait,
 		What:  strings.Join(facts, ", and ") + ", but the store writes to the index " + own,
 		Risk:  "searches of " + held[0].name + " do not return the store's documents",
-		Fix:   "to switch these searches to the store: kafkasync store adopt " + x.store + " (this " + effect + ")",
+		Fix:   "to switch these searches to the store: kafkasync store adopt " + ix.store + " (this " + effect + ")",
 	}}
 }
 
 // displacedError reports that other indexes hold the store's own alias.
-func (x *Index) displacedError(generation string, held []heldAlias) error {
-	conflict := x.aliasConflict(x.indexName(generation), held)
+func (ix *Index) displacedError(generation string, held []heldAlias) error {
+	conflict := ix.aliasConflict(ix.indexName(generation), held)
 	conflict.Fix += "; or change the store's index setting in the config file"
 	conflict.Displaced = true
-	conflict.Resolve = func(ctx context.Context) error { return x.MakeLive(ctx, generation, true) }
+	conflict.Resolve = func(ctx context.Context) error { return ix.MakeLive(ctx, generation, true) }
 	return conflict
 }
 
 // withheldError reports the result of withholdAliases; nil if no alias is held.
-func (x *Index) withheldError(own *indexInfo, held []heldAlias) error {
+func (ix *Index) withheldError(own *indexInfo, held []heldAlias) error {
 	if len(held) == 0 {
 		return nil
 	}
 
-	conflict := x.aliasConflict(own.name, held)
+	conflict := ix.aliasConflict(own.name, held)
 	conflict.Fix = "during a trial, do nothing, or remove the alias from the settings file\nonly " + conflict.Fix
 	conflict.Resolve = func(ctx context.Context) error {
-		actions := x.actionsToAddAliases(own, own.plannedAliases().Aliases)
+		actions := ix.actionsToAddAliases(own, own.plannedAliases().Aliases)
 		for _, h := range held {
 			actions = append(actions, newRemoveAliasAction(h.index, h.name))
 		}
-		return x.updateAliases(ctx, actions)
+		return ix.updateAliases(ctx, actions)
 	}
 	return conflict
 }

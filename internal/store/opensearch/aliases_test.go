@@ -13,11 +13,11 @@ import (
 
 // requireAliases checks the aliases of a generation's index, without the store's name and without
 // the write alias.
-func (e indexFixture) requireAliases(t *testing.T, generation string, want ...string) {
+func (f indexFixture) requireAliases(t *testing.T, generation string, want ...string) {
 	t.Helper()
 	var got []string
-	listing := e.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", "")
-	for line := range strings.Lines(strings.ReplaceAll(listing, e.alias, "ALIAS")) {
+	listing := f.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", "")
+	for line := range strings.Lines(strings.ReplaceAll(listing, f.alias, "ALIAS")) {
 		if pair := strings.Fields(line); pair[0] == "ALIAS-"+generation && !strings.HasSuffix(pair[1], "-write") {
 			got = append(got, pair[1])
 		}
@@ -91,23 +91,23 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 }
 
 // resolveConflict does what 'store adopt' does for a live generation.
-func (e indexFixture) resolveConflict(t *testing.T, generation string, displaced bool, effect string) {
+func (f indexFixture) resolveConflict(t *testing.T, generation string, displaced bool, effect string) {
 	t.Helper()
-	err := e.Watch(t.Context(), generation, "")
+	err := f.Watch(t.Context(), generation, "")
 	requireContains(t, err, "kafkasync store adopt search", effect)
 	conflict, ok := errors.AsType[target.AliasConflictError](err)
 	if !ok || conflict.Displaced != displaced {
 		t.Fatalf("got %#v, want a conflict with Displaced = %t", err, displaced)
 	}
 	must(t, conflict.Resolve(t.Context()))
-	must(t, e.Watch(t.Context(), generation, ""))
+	must(t, f.Watch(t.Context(), generation, ""))
 }
 
 // trial returns another store on the same server.
-func (e indexFixture) trial(t *testing.T, settings string) indexFixture {
+func (f indexFixture) trial(t *testing.T, settings string) indexFixture {
 	t.Helper()
-	cfg := opensearch.Config{URL: e.url, Index: e.alias + "_trial"}
-	return indexFixture{newIndex(t, cfg, strings.ReplaceAll(settings, "ALIAS", e.alias)), e.url, cfg.Index}
+	cfg := opensearch.Config{URL: f.url, Index: f.alias + "_trial"}
+	return indexFixture{newIndex(t, cfg, strings.ReplaceAll(settings, "ALIAS", f.alias)), f.url, cfg.Index}
 }
 
 func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {

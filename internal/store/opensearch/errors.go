@@ -97,12 +97,12 @@ type engineError struct {
 	cause  errorCause
 }
 
-func (f *engineError) Error() string {
-	return fmt.Sprintf("%d %s", f.status, cmp.Or(f.cause.text(), http.StatusText(f.status)))
+func (e *engineError) Error() string {
+	return fmt.Sprintf("%d %s", e.status, cmp.Or(e.cause.text(), http.StatusText(e.status)))
 }
 
-func (f *engineError) isOverload() bool {
-	return f.status == http.StatusTooManyRequests || f.cause.Reason == throttledReason
+func (e *engineError) isOverload() bool {
+	return e.status == http.StatusTooManyRequests || e.cause.Reason == throttledReason
 }
 
 // hasErrorType reports whether the engine has rejected a request with this type of error.

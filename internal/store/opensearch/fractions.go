@@ -31,8 +31,8 @@ type numberSamples struct {
 // ignore: the sample documents have a value such as 9.90 in the field, but the index maps the field
 // as an integer. If the store has no index yet, a temporary index shows which type the engine would
 // guess.
-func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
-	columns, err := x.columns(ctx)
+func (ix *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
+	columns, err := ix.columns(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 		return nil, nil
 	}
 
-	indexes, err := x.indexesBehindAlias(ctx)
+	indexes, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 		return truncatedDecimalWarnings(indexes[at], "the index maps", fields), nil
 	}
 
-	trial, err := x.probeDynamicMapping(ctx, fields)
+	trial, err := ix.probeDynamicMapping(ctx, fields)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func collectNumberSamples(all map[string]numberSamples, path string, value any) 
 // document to a temporary index, and returns that index's mapping. To get the worst case, it gives
 // a field an integer value if any sample document has an integer there. A real index is needed,
 // because only the engine knows the effect of its index templates.
-func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
+func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
 		object := document
@@ -150,12 +150,12 @@ func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numbe
 	}
 
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := x.Create(ctx, generation, target.Owner{}); err != nil {
+	defer func() { err = errors.Join(err, ix.deleteIndex(context.WithoutCancel(ctx), generation)) }()
+	if err := ix.Create(ctx, generation, target.Owner{}); err != nil {
 		return nil, err
 	}
-	if _, err := x.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
+	if _, err := ix.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
 		return nil, err
 	}
-	return x.fetchIndexInfo(ctx, generation)
+	return ix.fetchIndexInfo(ctx, generation)
 }

@@ -50,16 +50,16 @@ func New(cfg Config, name string) (*Index, error) {
 }
 
 // Target returns the index as the target of a store.
-func (x *Index) Target() target.Target {
-	return target.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
+func (ix *Index) Target() target.Target {
+	return target.Target{Writer: ix, Marker: ix, Owners: ix, Reader: ix, Switch: ix, Mapper: ix}
 }
 
 // Reconnect implements target.DataLossDetector.
-func (x *Index) Reconnect() { x.client.http.CloseIdleConnections() }
+func (ix *Index) Reconnect() { ix.client.http.CloseIdleConnections() }
 
 // indexName returns the name of the index that one initial load or reindex builds, such as
 // products-20261121-103000.
-func (x *Index) indexName(generation string) string { return x.client.cfg.indexPrefix() + generation }
+func (ix *Index) indexName(generation string) string { return ix.client.cfg.indexPrefix() + generation }
 
 func (c *Config) indexPrefix() string { return c.Index + cmp.Or(c.Separator, "-") }
 
@@ -68,8 +68,8 @@ const writeSuffix = "-write"
 // writeAliasName returns the name of the alias through which an index is written. Writes do not use
 // the index's own name: if someone had deleted the index, such a write would silently recreate it
 // with guessed settings.
-func (x *Index) writeAliasName(generation string) string {
-	return x.indexName(generation) + writeSuffix
+func (ix *Index) writeAliasName(generation string) string {
+	return ix.indexName(generation) + writeSuffix
 }
 
 func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
@@ -87,17 +87,17 @@ type meta struct {
 // Create implements target.DataLossDetector. It creates the index for an initial load or reindex
 // from the settings file, and records the owner in the index's _meta. Until the index goes live, it
 // has only its write alias.
-func (x *Index) Create(ctx context.Context, generation string, owner target.Owner) error {
-	columns, err := x.columns(ctx)
+func (ix *Index) Create(ctx context.Context, generation string, owner target.Owner) error {
+	columns, err := ix.columns(ctx)
 	if err != nil {
 		return err
 	}
 
-	body := x.buildCreateIndexBody()
+	body := ix.buildCreateIndexBody()
 	mappings := ensureChildObject(body, "mappings")
 	addColumnTypeTemplates(mappings, columns)
-	x.mapTenantField(mappings)
-	ensureChildObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
+	ix.mapTenantField(mappings)
+	ensureChildObject(mappings, "properties")["kafkasync"] = ix.metadataMapping()
 
 	indexMeta := ensureChildObject(mappings, "_meta")
 	indexMeta["kafkasync"] = meta{}
@@ -109,17 +109,17 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 		plan.Aliases[name] = ensureChildObject(inFile, name)
 	}
 	indexMeta[aliasesKey] = plan
-	body["aliases"] = aliases{x.writeAliasName(generation): {}}
+	body["aliases"] = aliases{ix.writeAliasName(generation): {}}
 
-	switch err := x.createIndex(ctx, generation, body); {
+	switch err := ix.createIndex(ctx, generation, body); {
 	case err == nil, hasErrorType(err, "resource_already_exists_exception"):
 	case httpStatusOf(err) == http.StatusBadRequest:
-		return x.indexCreationError(err)
+		return ix.indexCreationError(err)
 	default:
 		return err
 	}
 
-	index, err := x.fetchIndexInfo(ctx, generation)
+	index, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -130,39 +130,39 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	}
 
 	if index.Settings.Index.DisableSequenceNumbers == "true" {
-		return x.noSequenceNumbersError()
+		return ix.noSequenceNumbersError()
 	}
 
-	if err := x.postponeTemplateAliases(ctx, index); err != nil {
+	if err := ix.postponeTemplateAliases(ctx, index); err != nil {
 		return err
 	}
-	return x.recordShards(ctx, generation)
+	return ix.recordShards(ctx, generation)
 }
 
 // createIndex creates the index, and raises its gc_deletes setting from a minute to an hour.
 // gc_deletes is how long the engine keeps a deleted document's version, which stops an older write
 // from resurrecting the document. The setting is not raised if the user has set it, or if the
 // engine forbids it, as Elastic Serverless does.
-func (x *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
+func (ix *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
-	path := indexPath(x.indexName(generation), "")
-	if !strings.Contains(string(x.settings), "gc_deletes") {
+	path := indexPath(ix.indexName(generation), "")
+	if !strings.Contains(string(ix.settings), "gc_deletes") {
 		ensureChildObject(body, "settings")[gcDeletes] = "1h"
-		err := x.client.send(ctx, http.MethodPut, path, body, nil)
+		err := ix.client.send(ctx, http.MethodPut, path, body, nil)
 		if httpStatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
 			return err
 		}
 		delete(ensureChildObject(body, "settings"), gcDeletes)
 	}
 
-	return x.client.send(ctx, http.MethodPut, path, body, nil)
+	return ix.client.send(ctx, http.MethodPut, path, body, nil)
 }
 
-func (x *Index) indexCreationError(err error) error {
+func (ix *Index) indexCreationError(err error) error {
 	answer, _ := errors.AsType[*engineError](err)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  "the search engine cannot create an index for " + x.alias,
+		What:  "the search engine cannot create an index for " + ix.alias,
 		Err:   answer,
 		Fix:   "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
 	}
@@ -210,9 +210,9 @@ type fieldInfo struct {
 func (i *indexInfo) isCreatedByKafkasync() bool { return i.Mappings.Meta["kafkasync"] != nil }
 
 // describeIndexes returns the indexes that a name resolves to, sorted by name.
-func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo, error) {
+func (ix *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo, error) {
 	var answer map[string]indexInfo
-	if err := x.client.send(ctx, http.MethodGet, indexPath(name, ""), nil, &answer); err != nil {
+	if err := ix.client.send(ctx, http.MethodGet, indexPath(name, ""), nil, &answer); err != nil {
 		return nil, err
 	}
 
@@ -226,12 +226,12 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 }
 
 // fetchIndexInfo returns the index of a generation, or target.ErrDataLost.
-func (x *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexInfo, error) {
-	all, err := x.describeIndexes(ctx, x.indexName(generation))
+func (ix *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexInfo, error) {
+	all, err := ix.describeIndexes(ctx, ix.indexName(generation))
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != 1 || all[0].name != x.indexName(generation) {
+	if len(all) != 1 || all[0].name != ix.indexName(generation) {
 		return nil, target.ErrDataLost
 	}
 	return all[0], nil
@@ -239,23 +239,23 @@ func (x *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexIn
 
 // putMeta sets one key of _meta. The engine replaces _meta as a whole, so the other keys are sent
 // as they were read.
-func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value any) error {
+func (ix *Index) putMeta(ctx context.Context, index *indexInfo, key string, value any) error {
 	all := map[string]any{}
 	for other, kept := range index.Mappings.Meta {
 		all[other] = kept
 	}
 	all[key] = value
-	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
+	return ix.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
 // CheckAndRaiseDataLossCounter implements target.DataLossDetector with a counter in the index's
 // _meta. If the counter is below least, the index was restored from a backup, and the error is
 // target.ErrDataLost, as it is for a lost shard. Otherwise the counter is raised to next.
-func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
-	x.metaMu.Lock()
-	defer x.metaMu.Unlock()
+func (ix *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
+	ix.metaMu.Lock()
+	defer ix.metaMu.Unlock()
 
-	index, err := x.fetchIndexInfo(ctx, generation)
+	index, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 
 	// A copy on another cluster can have the latest counter, and still lack the writes that went to
 	// the old cluster after the address had moved.
-	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
+	if first, _ := ix.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
 		return target.ErrDataLost
 	}
 
@@ -275,17 +275,17 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 		return err
 	}
 
-	shards, err := x.checkShards(ctx, index)
+	shards, err := ix.checkShards(ctx, index)
 	if err != nil || ours.Mark >= next {
 		return err
 	}
 	index.Mappings.Meta[shardsKey], _ = json.Marshal(shards) // never fails for strings
-	return x.putMeta(ctx, index, "kafkasync", meta{next})
+	return ix.putMeta(ctx, index, "kafkasync", meta{next})
 }
 
 // TryWrite implements target.Writer, using a temporary index.
-func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
-	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
+func (ix *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
+	if u, err := url.Parse(ix.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  u.Hostname() + " is Amazon OpenSearch Serverless, which has no refresh API",
@@ -293,17 +293,17 @@ func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 			Fix:   "use an Amazon OpenSearch Service domain instead",
 		}
 	}
-	if _, err := x.indexesBehindAlias(ctx); err != nil || doc.Body == nil {
+	if _, err := ix.indexesBehindAlias(ctx); err != nil || doc.Body == nil {
 		return err
 	}
 
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := x.Create(ctx, generation, target.Owner{}); err != nil {
+	defer func() { err = errors.Join(err, ix.deleteIndex(context.WithoutCancel(ctx), generation)) }()
+	if err := ix.Create(ctx, generation, target.Owner{}); err != nil {
 		return err
 	}
 
-	rejections, err := x.Write(ctx, generation, []target.Document{doc})
+	rejections, err := ix.Write(ctx, generation, []target.Document{doc})
 	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -315,5 +315,5 @@ func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 	if err != nil {
 		return err
 	}
-	return x.checkVectorsCanBeReadBack(ctx, generation, &doc)
+	return ix.checkVectorsCanBeReadBack(ctx, generation, &doc)
 }

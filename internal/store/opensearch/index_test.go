@@ -66,10 +66,10 @@ func requireContains(t *testing.T, err error, parts ...string) {
 }
 
 // rawRequest sends a request as another program would.
-func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string {
+func (f indexFixture) rawRequest(t *testing.T, method, path, body string) string {
 	t.Helper()
-	url := e.url + "/" + strings.ReplaceAll(path, "ALIAS", e.alias)
-	body = strings.ReplaceAll(body, "ALIAS", e.alias)
+	url := f.url + "/" + strings.ReplaceAll(path, "ALIAS", f.alias)
+	body = strings.ReplaceAll(body, "ALIAS", f.alias)
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	must(t, err)
 	request.Header.Set("Content-Type", "application/json")
@@ -86,10 +86,10 @@ func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string
 }
 
 // createGeneration creates a generation with one document, whose ID is the name of the generation.
-func (e indexFixture) createGeneration(t *testing.T, name string) {
+func (f indexFixture) createGeneration(t *testing.T, name string) {
 	t.Helper()
-	must(t, e.Create(t.Context(), name, target.Owner{}))
-	rejected, err := e.Write(t.Context(), name, []target.Document{doc(name)})
+	must(t, f.Create(t.Context(), name, target.Owner{}))
+	rejected, err := f.Write(t.Context(), name, []target.Document{doc(name)})
 	must(t, errors.Join(err, rejected[name]))
 }
 
@@ -98,7 +98,7 @@ func doc(id string) target.Document {
 }
 
 // requireHits checks which documents a search of the alias finds.
-func (e indexFixture) requireHits(t *testing.T, want ...string) {
+func (f indexFixture) requireHits(t *testing.T, want ...string) {
 	t.Helper()
 	var answer struct {
 		Hits struct {
@@ -108,7 +108,7 @@ func (e indexFixture) requireHits(t *testing.T, want ...string) {
 		}
 	}
 
-	must(t, json.Unmarshal([]byte(e.rawRequest(t, "GET", "ALIAS/_search", "")), &answer))
+	must(t, json.Unmarshal([]byte(f.rawRequest(t, "GET", "ALIAS/_search", "")), &answer))
 	var got []string
 	for _, hit := range answer.Hits.Hits {
 		got = append(got, hit.ID)
@@ -120,14 +120,14 @@ func (e indexFixture) requireHits(t *testing.T, want ...string) {
 }
 
 // applyFix sends the request that an error's fix suggests.
-func (e indexFixture) applyFix(t *testing.T, err error) {
+func (f indexFixture) applyFix(t *testing.T, err error) {
 	t.Helper()
 	suggestion := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`)
 	request := suggestion.FindStringSubmatch(fmt.Sprint(err))
 	if request == nil {
 		t.Fatalf("got %v, want a fix with a request", err)
 	}
-	e.rawRequest(t, request[1], request[2], request[3])
+	f.rawRequest(t, request[1], request[2], request[3])
 }
 
 func TestIndex_PassesStoreConformanceSuite(t *testing.T) {

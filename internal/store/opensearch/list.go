@@ -26,19 +26,19 @@ type listCursor struct {
 const listCursorFormat = "%d+%d/%d"
 
 // List implements target.Reader.
-func (x *Index) List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, next string, err error) {
+func (ix *Index) List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, next string, err error) {
 	var at listCursor
 	if cursor == "" {
-		at, err = x.beginListing(ctx, generation, belowVersion)
+		at, err = ix.beginListing(ctx, generation, belowVersion)
 	} else if _, err = fmt.Sscanf(cursor, listCursorFormat, &at.from, &at.width, &at.last); err != nil {
-		err = fmt.Errorf("listing the documents of %s after %q: %w", x.indexName(generation), cursor, err)
+		err = fmt.Errorf("listing the documents of %s after %q: %w", ix.indexName(generation), cursor, err)
 	}
 	if err != nil || at.from > at.last {
 		return nil, "", err
 	}
 
 	to := min(at.from+at.width-1, at.last)
-	hits, err := x.searchBySeqNo(ctx, generation, belowVersion, seqNoSearch{from: at.from, to: to, order: "asc", size: listPageSize})
+	hits, err := ix.searchBySeqNo(ctx, generation, belowVersion, seqNoSearch{from: at.from, to: to, order: "asc", size: listPageSize})
 	if err != nil {
 		return nil, "", err
 	}
@@ -52,7 +52,7 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 		end := hits[len(hits)-1].Sort[0]
 		hits = slices.DeleteFunc(hits, func(h hit) bool { return h.Sort[0] == end })
 		if len(hits) == 0 {
-			return nil, "", fmt.Errorf("listing the documents of %s: the index has %d or more shards", x.indexName(generation), listPageSize)
+			return nil, "", fmt.Errorf("listing the documents of %s: the index has %d or more shards", ix.indexName(generation), listPageSize)
 		}
 
 		at.width = 2 * (end - hits[0].Sort[0])
@@ -69,10 +69,10 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 }
 
 // noSequenceNumbersError refuses an index that cannot be listed: elastic/elasticsearch issue 136305.
-func (x *Index) noSequenceNumbersError() error {
+func (ix *Index) noSequenceNumbersError() error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  "the search engine creates the indexes of " + x.alias + " with index.disable_sequence_numbers",
+		What:  "the search engine creates the indexes of " + ix.alias + " with index.disable_sequence_numbers",
 		Risk:  "kafkasync could not list the documents, so no load, TRUNCATE or pass would end",
 		Fix: "remove that setting from the store's settings file; if it comes from an index template, " +
 			"set it to false in the settings file",
@@ -80,12 +80,12 @@ func (x *Index) noSequenceNumbersError() error {
 }
 
 // beginListing returns the cursor before the first document.
-func (x *Index) beginListing(ctx context.Context, generation string, belowVersion int64) (listCursor, error) {
-	if err := x.Refresh(ctx, generation); err != nil {
+func (ix *Index) beginListing(ctx context.Context, generation string, belowVersion int64) (listCursor, error) {
+	if err := ix.Refresh(ctx, generation); err != nil {
 		return listCursor{}, err
 	}
 
-	newest, err := x.searchBySeqNo(ctx, generation, belowVersion, seqNoSearch{to: math.MaxInt64, order: "desc", size: 1})
+	newest, err := ix.searchBySeqNo(ctx, generation, belowVersion, seqNoSearch{to: math.MaxInt64, order: "desc", size: 1})
 	if err != nil || len(newest) == 0 {
 		return listCursor{last: -1}, err
 	}
@@ -102,7 +102,7 @@ type seqNoSearch struct {
 }
 
 // searchBySeqNo finds documents whose version is missing or lower than belowVersion.
-func (x *Index) searchBySeqNo(ctx context.Context, generation string, belowVersion int64, s seqNoSearch) ([]hit, error) {
+func (ix *Index) searchBySeqNo(ctx context.Context, generation string, belowVersion int64, s seqNoSearch) ([]hit, error) {
 	const (
 		path  = "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits.sort"
 		query = `{"size":%d,"_source":false,"track_total_hits":false,"sort":[{"_seq_no":%q}],"query":{"bool":{` +
@@ -110,6 +110,6 @@ func (x *Index) searchBySeqNo(ctx context.Context, generation string, belowVersi
 	)
 
 	var result searchResult
-	err := x.search(ctx, generation, path, fmt.Appendf(nil, query, s.size, s.order, s.from, s.to, belowVersion), &result)
+	err := ix.search(ctx, generation, path, fmt.Appendf(nil, query, s.size, s.order, s.from, s.to, belowVersion), &result)
 	return result.Hits.Hits, err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // writeNumbered writes the documents with the IDs from, from+1, ..., to-1.
-func (e indexFixture) writeNumbered(t *testing.T, from, to int) {
+func (f indexFixture) writeNumbered(t *testing.T, from, to int) {
 	t.Helper()
 
 	var docs []target.Document
@@ -21,7 +21,7 @@ func (e indexFixture) writeNumbered(t *testing.T, from, to int) {
 		docs = append(docs, doc(strconv.Itoa(n)))
 	}
 
-	_, err := e.Write(t.Context(), "1", docs)
+	_, err := f.Write(t.Context(), "1", docs)
 	must(t, err)
 }
 

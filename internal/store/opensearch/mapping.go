@@ -15,11 +15,11 @@ import (
 // types.
 const columnTemplatePrefix = "kafkasync_column_"
 
-func (x *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
-	if x.client.cfg.Columns == nil {
+func (ix *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
+	if ix.client.cfg.Columns == nil {
 		return nil, nil
 	}
-	columns, err := x.client.cfg.Columns(ctx)
+	columns, err := ix.client.cfg.Columns(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the column types for the mapping: %w", err)
 	}
@@ -77,9 +77,9 @@ func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColu
 
 // mapTenantField makes the tenant a keyword, unless the settings file maps it. As text, a filter
 // for the tenant acme would also match acme-labs.
-func (x *Index) mapTenantField(mappings map[string]any) {
+func (ix *Index) mapTenantField(mappings map[string]any) {
 	properties := ensureChildObject(mappings, "properties")
-	if field := x.client.cfg.TenantField; field != "" && properties[field] == nil {
+	if field := ix.client.cfg.TenantField; field != "" && properties[field] == nil {
 		properties[field] = map[string]any{"type": "keyword"}
 	}
 }
@@ -121,30 +121,30 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 
 // CheckMapping implements target.MappingChecker. It looks at the index that searches use, if
 // kafkasync has created that index.
-func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
-	live, err := x.indexesBehindAlias(ctx)
+func (ix *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
+	live, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(live) == 0 {
-		return x.unmappedVectorWarnings(), nil
+		return ix.unmappedVectorWarnings(), nil
 	}
 
-	columns, err := x.columns(ctx)
+	columns, err := ix.columns(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	var found []kafkasync.Finding
-	inFile := ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")
+	inFile := ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")
 	for _, index := range live {
-		found = append(found, x.unsearchableVectorWarnings(index)...)
-		found = append(found, x.narrowedAliasWarnings(index)...)
+		found = append(found, ix.unsearchableVectorWarnings(index)...)
+		found = append(found, ix.narrowedAliasWarnings(index)...)
 
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type
-			f := kafkasync.Finding{ID: findingid.IndexMappings, Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
+			f := kafkasync.Finding{ID: findingid.IndexMappings, Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + ix.store}
 			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
 
 			switch {

@@ -26,31 +26,31 @@ var columns = []source.ResultColumn{
 }
 
 // withTypedColumns returns the same alias, for a store whose query has typed columns.
-func (e indexFixture) withTypedColumns(t *testing.T, settings string) indexFixture {
+func (f indexFixture) withTypedColumns(t *testing.T, settings string) indexFixture {
 	t.Helper()
 	describe := func(context.Context) ([]source.ResultColumn, error) { return columns, nil }
-	e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias, Columns: describe}, settings)
-	return e
+	f.Index = newIndex(t, opensearch.Config{URL: f.url, Index: f.alias, Columns: describe}, settings)
+	return f
 }
 
 // createAndServe creates and serves a generation, and returns the rejected documents. The documents
 // are numbered from 0.
-func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...string) map[string]error {
+func (f indexFixture) createAndServe(t *testing.T, generation string, bodies ...string) map[string]error {
 	t.Helper()
-	must(t, e.Create(t.Context(), generation, target.Owner{}))
+	must(t, f.Create(t.Context(), generation, target.Owner{}))
 	var docs []target.Document
 	for i, body := range bodies {
 		docs = append(docs, target.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
 
-	rejected, err := e.Write(t.Context(), generation, docs)
-	must(t, errors.Join(err, e.MakeLive(t.Context(), generation, false)))
+	rejected, err := f.Write(t.Context(), generation, docs)
+	must(t, errors.Join(err, f.MakeLive(t.Context(), generation, false)))
 	return rejected
 }
 
-func (e indexFixture) requireCount(t *testing.T, name, query string, want int) {
+func (f indexFixture) requireCount(t *testing.T, name, query string, want int) {
 	t.Helper()
-	got := e.rawRequest(t, "POST", name+"/_count", `{"query": `+query+`}`)
+	got := f.rawRequest(t, "POST", name+"/_count", `{"query": `+query+`}`)
 	if !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
 		t.Errorf("%s in %s: got %s, want %d", query, name, got, want)
 	}

@@ -27,12 +27,12 @@ func (i *indexInfo) owner() (owner target.Owner) {
 
 // ListOwners implements target.OwnerRegistry. It lists the indexes that any kafkasync
 // installation has created for this alias, each with its owner.
-func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
-	live, err := x.indexesBehindAlias(ctx)
+func (ix *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
+	live, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
-	named, err := x.describeIndexes(ctx, x.indexName("*"))
+	named, err := ix.describeIndexes(ctx, ix.indexName("*"))
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
 	var claims []target.Ownership
 	for i, index := range slices.Concat(live, named) {
 		c := target.Ownership{
-			Generation: strings.TrimPrefix(index.name, x.indexName("")),
+			Generation: strings.TrimPrefix(index.name, ix.indexName("")),
 			Owner:      index.owner(),
 			Live:       i < len(live),
 		}
@@ -53,12 +53,12 @@ func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
 }
 
 // SetOwnerIfUnset implements target.OwnerRegistry.
-func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
-	x.metaMu.Lock()
-	defer x.metaMu.Unlock()
-	index, err := x.fetchIndexInfo(ctx, generation)
+func (ix *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
+	ix.metaMu.Lock()
+	defer ix.metaMu.Unlock()
+	index, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil || index.owner() != (target.Owner{}) {
 		return err
 	}
-	return x.putMeta(ctx, index, ownerKey, owner)
+	return ix.putMeta(ctx, index, ownerKey, owner)
 }

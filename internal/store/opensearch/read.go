@@ -17,8 +17,8 @@ import (
 )
 
 // Refresh implements target.Refresher.
-func (x *Index) Refresh(ctx context.Context, generation string) error {
-	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
+func (ix *Index) Refresh(ctx context.Context, generation string) error {
+	return ix.client.send(ctx, http.MethodPost, indexPath(ix.indexName(generation), "/_refresh"), nil, nil)
 }
 
 // searchResult is the response to a search or a count.
@@ -55,19 +55,19 @@ func (r *searchResult) requireComplete(index string) error {
 // replication a replica may lag behind a refresh. Elasticsearch has no segment replication and
 // rejects preference=_primary, so requests to Elasticsearch omit that parameter. path must include
 // a query string.
-func (x *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
-	path = indexPath(x.indexName(generation), path)
-	anyShard := x.anyShard.Load()
+func (ix *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
+	path = indexPath(ix.indexName(generation), path)
+	anyShard := ix.anyShard.Load()
 	if !anyShard {
-		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
+		err = ix.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
 	}
 
 	if anyShard || httpStatusOf(err) == http.StatusBadRequest {
-		if err = x.client.send(ctx, http.MethodPost, path, body, result); err == nil {
-			x.anyShard.Store(true)
+		if err = ix.client.send(ctx, http.MethodPost, path, body, result); err == nil {
+			ix.anyShard.Store(true)
 		}
 	}
-	return cmp.Or(err, result.requireComplete(x.indexName(generation)))
+	return cmp.Or(err, result.requireComplete(ix.indexName(generation)))
 }
 
 type hit struct {
@@ -86,8 +86,8 @@ func (h *hit) versionAndHash() target.Stored {
 
 // DocumentHashes implements target.Reader. It reads doc values, which is much cheaper than reading
 // _source, and therefore sees only refreshed writes.
-func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
-	found, ok, err := x.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
+func (ix *Index) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	found, ok, err := ix.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
 		hashes[found[i].ID] = found[i].versionAndHash().Hash
@@ -96,14 +96,14 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 		return hashes, err
 	}
 
-	stored, err := x.DocumentVersions(ctx, generation, ids)
+	stored, err := ix.DocumentVersions(ctx, generation, ids)
 	return target.HashesOf(stored), err
 }
 
 // ListHashes implements target.HashLister. It does not fetch _id. That is a stored field, and
 // reading it costs the engine twice as much as the rest of the request.
-func (x *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]target.Stored, error) {
-	found, _, err := x.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
+func (ix *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]target.Stored, error) {
+	found, _, err := ix.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]target.Stored, len(found))
 	for i := range found {
 		stored[i] = found[i].versionAndHash()
@@ -113,18 +113,18 @@ func (x *Index) ListHashes(ctx context.Context, generation string, ids []string)
 
 // hasDocValues reports whether an index has doc values for kafkasync.h, the field with each
 // document's content hash. Indexes that earlier releases created have none.
-func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, error) {
-	if present, known := x.docValues.Load(generation); known {
+func (ix *Index) hasDocValues(ctx context.Context, generation string) (bool, error) {
+	if present, known := ix.docValues.Load(generation); known {
 		return present.(bool), nil
 	}
 
-	index, err := x.fetchIndexInfo(ctx, generation)
+	index, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return false, err
 	}
 	enabled := index.Mappings.Properties["kafkasync"].Properties["h"].DocValues
 	present := enabled == nil || *enabled
-	x.docValues.Store(generation, present)
+	ix.docValues.Store(generation, present)
 	return present, nil
 }
 
@@ -144,14 +144,14 @@ func parseVersionAndHash(engineVersion, ownVersion int64, hash string) target.St
 // refresh. The entries of request are added to the search body. Callers use them to turn off
 // _source or all stored fields. ok is false if the index has no doc values for the hash, or the
 // engine rejects the search.
-func (x *Index) searchDocValues(
+func (ix *Index) searchDocValues(
 	ctx context.Context, generation string, ids []string, request map[string]any,
 ) (found []hit, ok bool, err error) {
 	ids = slicesx.Filter(ids, isValidID)
 	if len(ids) == 0 {
 		return nil, true, nil
 	}
-	if present, err := x.hasDocValues(ctx, generation); err != nil || !present {
+	if present, err := ix.hasDocValues(ctx, generation); err != nil || !present {
 		return nil, false, err
 	}
 
@@ -165,7 +165,7 @@ func (x *Index) searchDocValues(
 
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
-	switch err := x.search(ctx, generation, path, request, &result); {
+	switch err := ix.search(ctx, generation, path, request, &result); {
 	case httpStatusOf(err) == http.StatusBadRequest:
 		// The user may have lowered index.max_result_window.
 		return nil, false, nil
@@ -176,9 +176,9 @@ func (x *Index) searchDocValues(
 }
 
 // DocumentVersions implements target.VersionReader.
-func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]target.Stored, error) {
+func (ix *Index) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]target.Stored, error) {
 	stored := make(map[string]target.Stored, len(ids))
-	return stored, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
+	return stored, ix.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
 		var fields struct {
 			Kafkasync struct {
 				V int64  `json:"v"`
@@ -192,7 +192,7 @@ func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []s
 
 // multiGet fetches documents by ID, and calls the callback for each one that exists. Unlike a
 // search, it sees every acknowledged write without an index refresh.
-func (x *Index) multiGet(
+func (ix *Index) multiGet(
 	ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage),
 ) error {
 	ids = slicesx.Filter(ids, isValidID)
@@ -209,8 +209,8 @@ func (x *Index) multiGet(
 			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}
-	path := indexPath(x.indexName(generation), "/_mget"+query)
-	if err := x.client.send(ctx, http.MethodPost, path, map[string]any{"ids": ids}, &answer); err != nil {
+	path := indexPath(ix.indexName(generation), "/_mget"+query)
+	if err := ix.client.send(ctx, http.MethodPost, path, map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
 
@@ -220,7 +220,7 @@ func (x *Index) multiGet(
 		case doc.Error.Type == indexNotFound:
 			return target.ErrDataLost
 		case doc.Error.Type != "":
-			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
+			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, ix.indexName(generation), doc.Error.text())
 			if !doc.Error.isShardUnavailable() {
 				return err
 			}
@@ -233,14 +233,14 @@ func (x *Index) multiGet(
 }
 
 // Count implements target.Reader. It omits the documents written since the engine's last refresh.
-func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
+func (ix *Index) Count(ctx context.Context, generation string) (int64, error) {
 	var result searchResult
-	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
+	err := ix.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
 }
 
 // CountWrites implements target.WriteCounter. Each write takes a sequence number in its shard.
-func (x *Index) CountWrites(ctx context.Context, generation string) (writes int64, _ error) {
+func (ix *Index) CountWrites(ctx context.Context, generation string) (writes int64, _ error) {
 	var stats struct {
 		Indices map[string]struct {
 			Shards map[string][]struct {
@@ -251,8 +251,8 @@ func (x *Index) CountWrites(ctx context.Context, generation string) (writes int6
 		}
 	}
 
-	index := x.indexName(generation)
-	err := x.client.send(ctx, http.MethodGet, indexPath(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
+	index := ix.indexName(generation)
+	err := ix.client.send(ctx, http.MethodGet, indexPath(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
 	if isRefusal(err) { // as by Elastic Serverless
 		return -1, nil
 	}
@@ -268,32 +268,32 @@ func (x *Index) CountWrites(ctx context.Context, generation string) (writes int6
 }
 
 // CountOf implements target.SampleCounter.
-func (x *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
+func (ix *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
 	ids = slicesx.Filter(ids, isValidID)
 	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids}}}
 
 	var result searchResult
-	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", query, &result)
+	err := ix.search(ctx, generation, "/_count?filter_path=count,_shards", query, &result)
 	return int(result.Count), err
 }
 
 // Existing implements target.Prober. A search would read the stored field _id of each hit, which
 // means decompressing its block of documents. That takes as long as indexing the document.
-func (x *Index) Existing(ctx context.Context, generation string, ids []string) (map[string]bool, error) {
+func (ix *Index) Existing(ctx context.Context, generation string, ids []string) (map[string]bool, error) {
 	const query = "?_source=false&filter_path=docs._id,docs.found,docs.error"
 
 	existing := make(map[string]bool, len(ids))
-	return existing, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, _ json.RawMessage) { existing[id] = true })
+	return existing, ix.multiGet(ctx, generation, ids, query, func(id string, _ int64, _ json.RawMessage) { existing[id] = true })
 }
 
 // Get implements target.Getter.
-func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
+func (ix *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
 	query := ""
-	if fields := x.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes
+	if fields := ix.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes
 		query = "?_source_excludes=" + strings.Join(fields, ",")
 	}
 
-	err = x.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
+	err = ix.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
 		if source == nil { // the mapping disables _source
 			source = json.RawMessage("{}")
 		}

@@ -12,28 +12,28 @@ import (
 )
 
 // Remove implements target.Switcher. It refuses to delete the live index.
-func (x *Index) Remove(ctx context.Context, generation string) error {
-	live, err := x.indexesBehindAlias(ctx)
+func (ix *Index) Remove(ctx context.Context, generation string) error {
+	live, err := ix.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
 
-	name := x.indexName(generation)
+	name := ix.indexName(generation)
 	if slices.ContainsFunc(live, func(i *indexInfo) bool { return i.name == name }) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the index %s cannot be deleted: the alias still points to it", name),
-			Fix:   "to move the alias to the store's current index: kafkasync store adopt " + x.store,
+			Fix:   "to move the alias to the store's current index: kafkasync store adopt " + ix.store,
 		}
 	}
 
-	return x.deleteIndex(ctx, generation)
+	return ix.deleteIndex(ctx, generation)
 }
 
 // deleteIndex returns nil once the generation has no index.
-func (x *Index) deleteIndex(ctx context.Context, generation string) error {
-	name := x.indexName(generation)
-	err := x.client.send(ctx, http.MethodDelete, indexPath(name, ""), nil, nil)
+func (ix *Index) deleteIndex(ctx context.Context, generation string) error {
+	name := ix.indexName(generation)
+	err := ix.client.send(ctx, http.MethodDelete, indexPath(name, ""), nil, nil)
 	if errors.Is(err, target.ErrDataLost) {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (x *Index) deleteIndex(ctx context.Context, generation string) error {
 	}
 
 	// After a shrink or split, the name is an alias of a copy, which another program has made.
-	if _, err := x.fetchIndexInfo(ctx, generation); errors.Is(err, target.ErrDataLost) {
+	if _, err := ix.fetchIndexInfo(ctx, generation); errors.Is(err, target.ErrDataLost) {
 		return nil
 	}
 

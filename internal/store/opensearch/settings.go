@@ -90,18 +90,18 @@ func ensureChildObject(of map[string]any, key string) map[string]any {
 // Settings returns the content of the settings file, without whitespace and with sorted keys. Any
 // change to this text starts a reindex, so it excludes what kafkasync adds itself, such as the
 // dynamic templates for column types.
-func (x *Index) Settings() string { return string(x.settings) }
+func (ix *Index) Settings() string { return string(ix.settings) }
 
 // AliasesInSettings returns the names of the aliases that the settings file lists, sorted.
-func (x *Index) AliasesInSettings() []string {
-	return slices.Sorted(maps.Keys(ensureChildObject(x.buildCreateIndexBody(), "aliases")))
+func (ix *Index) AliasesInSettings() []string {
+	return slices.Sorted(maps.Keys(ensureChildObject(ix.buildCreateIndexBody(), "aliases")))
 }
 
 // buildCreateIndexBody returns the body of a create index request, built from the settings file.
 // The file may be a saved response to GET /index. Such a response is nested under the index's name,
 // and includes entries that the engine and kafkasync have added.
-func (x *Index) buildCreateIndexBody() map[string]any {
-	body, _ := decodeObject(x.settings) // readSettings has validated it
+func (ix *Index) buildCreateIndexBody() map[string]any {
+	body, _ := decodeObject(ix.settings) // readSettings has validated it
 	for key, value := range body {
 		inner, ok := value.(map[string]any)
 		if ok && len(body) == 1 && !isCreateIndexKey(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isCreateIndexKey) {
@@ -113,7 +113,7 @@ func (x *Index) buildCreateIndexBody() map[string]any {
 
 	dropGeneratedSettings(ensureChildObject(body, "settings"), "")
 	maps.DeleteFunc(ensureChildObject(body, "aliases"), func(name string, _ any) bool {
-		return strings.HasPrefix(name, x.indexName("")) && strings.HasSuffix(name, writeSuffix)
+		return strings.HasPrefix(name, ix.indexName("")) && strings.HasSuffix(name, writeSuffix)
 	})
 
 	mappings := ensureChildObject(body, "mappings")
@@ -147,8 +147,8 @@ func dropGeneratedSettings(settings map[string]any, path string) {
 
 // BooleanFields returns the fields that the settings file maps as boolean. MySQL and MariaDB return
 // booleans as numbers, which the engine rejects.
-func (x *Index) BooleanFields() (names []string) {
-	for name, field := range ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties") {
+func (ix *Index) BooleanFields() (names []string) {
+	for name, field := range ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
 			names = append(names, name)
 		}

@@ -27,21 +27,21 @@ type shardHistories struct {
 
 // checkShards returns target.ErrDataLost if a shard has another history than _meta records.
 // Otherwise it returns the recorded histories, with those of the shards that are new to it.
-func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistories, error) {
+func (ix *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistories, error) {
 	var known shardHistories
 	uuid := index.Settings.Index.UUID
 	if json.Unmarshal(index.Mappings.Meta[shardsKey], &known) != nil || known.Index != uuid {
 		known = shardHistories{Index: uuid}
 	}
 
-	now, err := x.readHistories(ctx, index.name)
+	now, err := ix.readHistories(ctx, index.name)
 	for shard, history := range now {
 		if was := known.History[shard]; was != "" && was != history {
 			return known, target.ErrDataLost
 		}
 	}
 	if len(now) < len(known.History) && len(now) > 0 {
-		x.outage.note()
+		ix.outage.note()
 	}
 
 	maps.Copy(now, known.History)
@@ -51,7 +51,7 @@ func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistori
 
 // readHistories returns the history UUID of each primary shard that is running. It returns none if
 // the engine does not offer them, as Elastic Serverless does not.
-func (x *Index) readHistories(ctx context.Context, index string) (map[string]string, error) {
+func (ix *Index) readHistories(ctx context.Context, index string) (map[string]string, error) {
 	var stats struct {
 		Indices map[string]struct {
 			Shards map[string][]struct {
@@ -68,7 +68,7 @@ func (x *Index) readHistories(ctx context.Context, index string) (map[string]str
 		}
 	}
 	const path = "/_stats/store?level=shards&filter_path=**.routing.state,**.routing.primary,**.user_data.history_uuid"
-	err := x.client.send(ctx, http.MethodGet, indexPath(index, path), nil, &stats)
+	err := ix.client.send(ctx, http.MethodGet, indexPath(index, path), nil, &stats)
 	if isRefusal(err) {
 		err = nil
 	}
@@ -86,16 +86,16 @@ func (x *Index) readHistories(ctx context.Context, index string) (map[string]str
 
 // recordShards records the histories of a new index. Later, they are only recorded together with
 // the data loss counter: a second writer of _meta could set that counter back.
-func (x *Index) recordShards(ctx context.Context, generation string) error {
-	index, err := x.fetchIndexInfo(ctx, generation)
+func (ix *Index) recordShards(ctx context.Context, generation string) error {
+	index, err := ix.fetchIndexInfo(ctx, generation)
 	if err != nil || index.Mappings.Meta[shardsKey] != nil {
 		return err
 	}
-	shards, err := x.checkShards(ctx, index)
+	shards, err := ix.checkShards(ctx, index)
 	if err != nil {
 		return err
 	}
-	return x.putMeta(ctx, index, shardsKey, shards)
+	return ix.putMeta(ctx, index, shardsKey, shards)
 }
 
 // shardOutage remembers when a shard was last found unavailable.

@@ -16,9 +16,9 @@ import (
 // metadataMapping returns the mapping of each document's "kafkasync" object. "v" repeats _version,
 // which cannot be searched, and "h" is the content hash. "e" holds the hash of each vector's model
 // and text, and "p" is true while vectors are pending.
-func (x *Index) metadataMapping() json.RawMessage {
+func (ix *Index) metadataMapping() json.RawMessage {
 	fields := `"v": {"type": "long"}, "h": {"type": "keyword", "index": false}`
-	if len(x.client.cfg.Vectors) > 0 {
+	if len(ix.client.cfg.Vectors) > 0 {
 		fields += `, "e": {"type": "object", "enabled": false}, "p": {"type": "boolean"}`
 	}
 	return json.RawMessage(`{"properties": {` + fields + `}}`)
@@ -39,7 +39,7 @@ func appendEmbeddingMetadata(body []byte, doc *target.Document) []byte {
 
 // Vectors implements target.VectorReader. It requests the vector fields by name, because
 // Elasticsearch 9.2 otherwise omits them from _source.
-func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
+func (ix *Index) Vectors(ctx context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
 	included := []string{"kafkasync"}
 	for _, field := range fields {
 		// A path with a dot makes OpenSearch about five times slower for small documents.
@@ -51,7 +51,7 @@ func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []st
 	query := "?_source_includes=" + url.QueryEscape(strings.Join(included, ","))
 
 	vectors := make(map[string][]target.Vector, len(ids))
-	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
+	return vectors, ix.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
 		var own struct{ E target.VectorHashes }
 		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
@@ -88,9 +88,9 @@ func chunkVectors(field string, value []byte) (vectors []target.Vector) {
 }
 
 // CountChunks implements target.ChunkCounter.
-func (x *Index) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
+func (ix *Index) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
 	counts := make(map[string]int, len(ids))
-	return counts, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, _ int64, source json.RawMessage) {
+	return counts, ix.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, _ int64, source json.RawMessage) {
 		var doc struct {
 			Kafkasync struct{ E target.VectorHashes }
 		}
@@ -102,11 +102,11 @@ func (x *Index) CountChunks(ctx context.Context, generation string, ids []string
 
 // ListDocsAwaitingEmbedding implements target.VectorReader. It searches for the documents whose
 // vectors still have to be computed.
-func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
+func (ix *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
 	body := fmt.Appendf(nil,
 		`{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
-	if err := x.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {
+	if err := ix.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {
 		return nil, 0, err
 	}
 
@@ -117,14 +117,14 @@ func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string
 }
 
 // checkVectorsCanBeReadBack checks that the vectors of a written document can be read back.
-func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *target.Document) error {
+func (ix *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *target.Document) error {
 	for _, v := range doc.Vectors {
 		// Before a refresh, the engine answers from its translog. Afterwards OpenSearch may return
 		// a placeholder instead of the vector (opensearch-project/k-NN issue 3333).
-		if err := x.Refresh(ctx, generation); err != nil {
+		if err := ix.Refresh(ctx, generation); err != nil {
 			return err
 		}
-		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field}, v.Chunks != nil)
+		stored, err := ix.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field}, v.Chunks != nil)
 		if err != nil {
 			return err
 		}
@@ -144,9 +144,9 @@ func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string
 const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vector (Elasticsearch) in the settings file"
 
 // unmappedVectorWarnings returns a warning for each vector that the settings file does not map.
-func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
-	for _, field := range x.client.cfg.Vectors {
-		if ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
+func (ix *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
+	for _, field := range ix.client.cfg.Vectors {
+		if ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
 				ID:       findingid.IndexMappings,
 				Severity: kafkasync.SeverityWarning,
@@ -160,8 +160,8 @@ func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 }
 
 // unsearchableVectorWarnings returns a warning for each vector that an index maps as plain numbers.
-func (x *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.Finding) {
-	for _, field := range x.client.cfg.Vectors {
+func (ix *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.Finding) {
+	for _, field := range ix.client.cfg.Vectors {
 		info := index.Mappings.Properties[field]
 		if vector, hasChunks := info.Properties["vector"]; hasChunks {
 			field = field + ".vector"

@@ -21,7 +21,7 @@ func (e Engine) isBefore(major, minor int) bool {
 
 // DetectEngine asks the server for its version. It returns assumed if the server is down, or the
 // role may not ask.
-func (x *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
+func (ix *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 	var root struct {
 		Tagline string
 		Version struct {
@@ -29,7 +29,7 @@ func (x *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 			Lucene string `json:"lucene_version"`
 		}
 	}
-	if x.client.send(ctx, http.MethodGet, "/", nil, &root) != nil {
+	if ix.client.send(ctx, http.MethodGet, "/", nil, &root) != nil {
 		return assumed
 	}
 

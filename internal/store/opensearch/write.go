@@ -21,17 +21,17 @@ const maxIDBytes = 512
 func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
 // Write implements target.Writer.
-func (x *Index) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
-	if err := x.requireWriteAliasRestored(ctx, generation); err != nil {
+func (ix *Index) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+	if err := ix.requireWriteAliasRestored(ctx, generation); err != nil {
 		return nil, err
 	}
 
 	rejections := map[string]error{}
-	return rejections, x.writeBulk(ctx, generation, docs, rejections)
+	return rejections, ix.writeBulk(ctx, generation, docs, rejections)
 }
 
 // writeBulk sends one bulk request, and splits it if the engine rejects it as too large.
-func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.Document, rejections map[string]error) error {
+func (ix *Index) writeBulk(ctx context.Context, generation string, docs []target.Document, rejections map[string]error) error {
 	const overhead = 160 // bytes per document, besides its ID and its body
 	size := 0
 	for i := range docs {
@@ -55,9 +55,9 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.
 		return nil
 	}
 
-	err := x.sendBulk(ctx, generation, body, rejections)
+	err := ix.sendBulk(ctx, generation, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryModelRejectionsOneByOne(ctx, generation, docs, rejections)
+		return ix.retryModelRejectionsOneByOne(ctx, generation, docs, rejections)
 	}
 	if httpStatusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
@@ -68,10 +68,10 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.
 		return nil
 	}
 
-	if err := x.writeBulk(ctx, generation, docs[:len(docs)/2], rejections); err != nil {
+	if err := ix.writeBulk(ctx, generation, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
-	return x.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
+	return ix.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
 }
 
 func tooLargeError(doc *target.Document, requestBytes int) error {
@@ -89,7 +89,7 @@ type modelError struct{ error }
 
 // retryModelRejectionsOneByOne resends, one per request, the documents that a remote model has
 // rejected in a bulk request.
-func (x *Index) retryModelRejectionsOneByOne(
+func (ix *Index) retryModelRejectionsOneByOne(
 	ctx context.Context, generation string, docs []target.Document, rejections map[string]error,
 ) error {
 	for i := range docs {
@@ -98,7 +98,7 @@ func (x *Index) retryModelRejectionsOneByOne(
 		}
 
 		delete(rejections, docs[i].ID)
-		if err := x.writeBulk(ctx, generation, docs[i:i+1], rejections); err != nil {
+		if err := ix.writeBulk(ctx, generation, docs[i:i+1], rejections); err != nil {
 			return err
 		}
 	}
@@ -139,13 +139,13 @@ type bulkItem struct {
 }
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
-func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
+func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.*._index"
-	alias := x.writeAliasName(generation)
-	index := x.indexName(generation)
+	alias := ix.writeAliasName(generation)
+	index := ix.indexName(generation)
 
 	var answer json.RawMessage
-	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+x.outage.bulkTimeout()), body, &answer); err != nil {
+	if err := ix.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+ix.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
 
@@ -174,10 +174,10 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			// Check only successful deletes. The engine also names the alias as the index of a
 			// document that an ingest pipeline has dropped, and Elasticsearch of every failed item.
 			if action == "delete" && item.Index == alias && item.Error.Type == "" {
-				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
+				return cmp.Or(ix.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
 			}
 			if item.Index != "" && item.Index != alias && item.Index != index {
-				return x.misdirectedError(ctx, generation, item.Index)
+				return ix.misdirectedError(ctx, generation, item.Index)
 			}
 
 			switch rejected := item.isDocumentRejected(); {
@@ -186,10 +186,10 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			case rejected:
 				rejections[item.ID] = errors.New(item.Error.text())
 			case item.Error.isShardUnavailable():
-				unavailable.Add(item.ID, x.itemError(generation, &item))
-				x.outage.note()
+				unavailable.Add(item.ID, ix.itemError(generation, &item))
+				ix.outage.note()
 			case failed == nil:
-				failed = target.WithHTTPStatus(x.itemError(generation, &item), item.Status, nil)
+				failed = target.WithHTTPStatus(ix.itemError(generation, &item), item.Status, nil)
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func (i *bulkItem) isDocumentRejected() bool {
 // itemError returns nil if the document is written, or the index has a newer version. Status 409
 // alone does not prove that: Elasticsearch also returns 409 while an inference model is not
 // deployed.
-func (x *Index) itemError(generation string, item *bulkItem) error {
+func (ix *Index) itemError(generation string, item *bulkItem) error {
 	switch item.Error.Type {
 	case "", "version_conflict_engine_exception":
 		return nil
@@ -216,12 +216,12 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 
 	f := &engineError{item.Status, item.Error}
 	if item.Error.lacksWriteIndex() {
-		return x.writeAliasError(generation, "has no write index", f)
+		return ix.writeAliasError(generation, "has no write index", f)
 	}
 
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the search engine cannot write to the index " + x.indexName(generation), Err: f,
-		Fix: x.client.suggestFix(f),
+		Class: kafkasync.Wait, What: "the search engine cannot write to the index " + ix.indexName(generation), Err: f,
+		Fix: ix.client.suggestFix(f),
 	}
 	switch {
 	case item.Error.concernsIndex():
@@ -229,7 +229,7 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	case fault.Fix == "":
 		// A node of an earlier release hides what follows "status NNN:" from requests without a
 		// token.
-		fault.What = "the search engine cannot write a document to " + x.indexName(generation)
+		fault.What = "the search engine cannot write a document to " + ix.indexName(generation)
 		fault.Err = fmt.Errorf("document %q, status %d: %w", item.ID, item.Status, f)
 		fault.Fix = "see the engine's log; if the error is from an ingest pipeline or its model, " +
 			"fix the ingest pipeline, or add on_failure to the ingest pipeline"
@@ -241,9 +241,9 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 // DeleteBelowVersion implements target.Writer. It deletes all documents whose version is lower than
 // the given version. The deletes use that version as their external version, so that a delayed
 // older write cannot bring a document back.
-func (x *Index) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
-	return target.NewView(x, generation).ListBelow(ctx, version, func(ids []string) error {
-		_, err := x.Write(ctx, generation, target.NewDocuments(ids, version))
+func (ix *Index) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
+	return target.NewView(ix, generation).ListBelow(ctx, version, func(ids []string) error {
+		_, err := ix.Write(ctx, generation, target.NewDocuments(ids, version))
 		return err
 	})
 }

@@ -57,9 +57,9 @@ func (t *tableTarget) readPrivileges(ctx context.Context, conn *session) (rolePr
 }
 
 // qualify adds the schema to a type of pgvector that is not on the default search_path.
-func (a rolePrivileges) qualify(sqlType string) string {
-	if name, _, _ := strings.Cut(sqlType, "("); (name == "vector" || name == "halfvec") && a.VectorSchema != "" && a.VectorSchema != "public" {
-		return a.VectorSchema + "." + sqlType
+func (p rolePrivileges) qualify(sqlType string) string {
+	if name, _, _ := strings.Cut(sqlType, "("); (name == "vector" || name == "halfvec") && p.VectorSchema != "" && p.VectorSchema != "public" {
+		return p.VectorSchema + "." + sqlType
 	}
 	return sqlType
 }

@@ -12,10 +12,10 @@ import (
 // invariants maps what must be true of every stored record to whether it is.
 type invariants map[string]bool
 
-func (all invariants) check(subject string) error {
+func (i invariants) check(subject string) error {
 	var broken []error
-	for _, text := range slices.Sorted(maps.Keys(all)) {
-		if !all[text] {
+	for _, text := range slices.Sorted(maps.Keys(i)) {
+		if !i[text] {
 			broken = append(broken, fmt.Errorf("%s: it is not true that %s", subject, text))
 		}
 	}

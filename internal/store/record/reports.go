@@ -13,40 +13,40 @@ type Reports []Report
 // InCharge returns the report of the process that runs the store's singleton tasks, such as passes;
 // nil if no process runs. It prefers a process whose config matches the newest generation, and then
 // one that is ready. Among equals, it takes the first.
-func (live Reports) InCharge(known *Record) *Report {
+func (rs Reports) InCharge(known *Record) *Report {
 	var best *Report
 	bestRank := -1
 
-	for i := range live {
+	for i := range rs {
 		rank := 0
-		if newest := known.NewestGeneration(); newest != nil && live[i].Definition.Hash == newest.Definition.Hash {
+		if newest := known.NewestGeneration(); newest != nil && rs[i].Definition.Hash == newest.Definition.Hash {
 			rank += 2
 		}
-		if live[i].Ready {
+		if rs[i].Ready {
 			rank++
 		}
 
 		if rank > bestRank {
-			best, bestRank = &live[i], rank
+			best, bestRank = &rs[i], rank
 		}
 	}
 	return best
 }
 
 // DefinitionsDiffer reports whether the processes have different definitions of the store.
-func (live Reports) DefinitionsDiffer() bool {
-	return slices.ContainsFunc(live, func(r Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
+func (rs Reports) DefinitionsDiffer() bool {
+	return slices.ContainsFunc(rs, func(r Report) bool { return r.Definition.Hash != rs[0].Definition.Hash })
 }
 
 // Progress combines the reports about one generation. It has the highest lag, and the counts of the
 // process in charge: a process that has lost that role still reports its old counts.
-func (live Reports) Progress(known *Record, generation string) Progress {
+func (rs Reports) Progress(known *Record, generation string) Progress {
 	all := Progress{Documents: -1}
-	for i := range live {
-		all.Lag = max(all.Lag, live[i].Generations[generation].Lag)
+	for i := range rs {
+		all.Lag = max(all.Lag, rs[i].Generations[generation].Lag)
 	}
 
-	if p, has := cmp.Or(live.InCharge(known), &Report{}).Generations[generation]; has {
+	if p, has := cmp.Or(rs.InCharge(known), &Report{}).Generations[generation]; has {
 		all.Documents = p.Documents
 		all.Checked = p.Checked
 		all.PendingVectors = p.PendingVectors
@@ -56,14 +56,14 @@ func (live Reports) Progress(known *Record, generation string) Progress {
 
 // Outdated names a process of a release without pause and explain; nil if there is none. A process
 // that could not set the store up reports no definition, and does no work.
-func (live Reports) Outdated(command string) *kafkasync.Fault {
-	at := slices.IndexFunc(live, func(r Report) bool { return r.Release() < PausesSince && r.Definition.Hash != "" })
+func (rs Reports) Outdated(command string) *kafkasync.Fault {
+	at := slices.IndexFunc(rs, func(r Report) bool { return r.Release() < PausesSince && r.Definition.Hash != "" })
 	if at < 0 {
 		return nil
 	}
 
 	return &kafkasync.Fault{
-		What: "the store process " + live[at].Process + " runs a release that does not support " + command,
+		What: "the store process " + rs[at].Process + " runs a release that does not support " + command,
 		Fix:  "upgrade or stop that process",
 	}
 }

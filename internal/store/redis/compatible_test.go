@@ -22,9 +22,9 @@ func (commandHook) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis
 	return next
 }
 
-func (a commandHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+func (h commandHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
-		return a(cmd, func() error { return next(ctx, cmd) })
+		return h(cmd, func() error { return next(ctx, cmd) })
 	}
 }
 

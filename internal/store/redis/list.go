@@ -48,22 +48,22 @@ const listCursorFormat = "%s %q %s"
 
 // List implements target.Reader. It lists only what the store has written: other keys with the same
 // prefix may belong to another program, and a repair would delete them.
-func (t *keyspace) List(ctx context.Context, _ string, belowVersion int64, cursor string) (ids []string, next string, err error) {
+func (k *keyspace) List(ctx context.Context, _ string, belowVersion int64, cursor string) (ids []string, next string, err error) {
 	const doing = "listing the documents in"
 
 	var at listCursor
 	if cursor == "" {
-		at, err = t.beginListing(ctx, belowVersion)
+		at, err = k.beginListing(ctx, belowVersion)
 	} else {
 		_, err = fmt.Sscanf(cursor, listCursorFormat, &at.score, &at.id, &at.maxScore)
 	}
 	if err != nil || at.maxScore == "" {
-		return nil, "", t.wrapWithRemedy(doing, err)
+		return nil, "", k.wrapWithRemedy(doing, err)
 	}
 
-	page, err := t.client.Eval(ctx, listScript, []string{t.versionsKey()}, at.score, at.id, at.maxScore, listPageSize).Slice()
+	page, err := k.client.Eval(ctx, listScript, []string{k.versionsKey()}, at.score, at.id, at.maxScore, listPageSize).Slice()
 	if err != nil || len(page) == 0 {
-		return nil, "", t.wrapWithRemedy(doing, err)
+		return nil, "", k.wrapWithRemedy(doing, err)
 	}
 
 	for _, id := range page[:len(page)-1] {
@@ -76,8 +76,8 @@ func (t *keyspace) List(ctx context.Context, _ string, belowVersion int64, curso
 }
 
 // beginListing returns the cursor before the first document; the zero cursor if there is none.
-func (t *keyspace) beginListing(ctx context.Context, belowVersion int64) (listCursor, error) {
-	newest, err := t.client.ZRangeWithScores(ctx, t.versionsKey(), -1, -1).Result()
+func (k *keyspace) beginListing(ctx context.Context, belowVersion int64) (listCursor, error) {
+	newest, err := k.client.ZRangeWithScores(ctx, k.versionsKey(), -1, -1).Result()
 	if err != nil || len(newest) == 0 {
 		return listCursor{}, err
 	}

@@ -14,9 +14,9 @@ const readBatchSize = 100
 // DocumentHashes implements target.Reader. It hashes the stored value itself, so a document that
 // another program has changed gets a different hash, not 0 as in other targets. The hash is 0 only
 // for a key that the store did not write.
-func (t *keyspace) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+func (k *keyspace) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
-	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
+	return hashes, k.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		switch {
 		case body == nil:
 		case score == nil:
@@ -31,26 +31,26 @@ func (t *keyspace) DocumentHashes(ctx context.Context, _ string, ids []string) (
 // readValuesAndScores reads the body and the version of each document, and passes them to the
 // callback. The version is the ID's score in the sorted set of versions. The body or the score is
 // nil if Redis does not have it.
-func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
+func (k *keyspace) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, readBatchSize) {
 		keys := make([]string, len(some))
-		members := []any{"ZMSCORE", t.versionsKey()}
+		members := []any{"ZMSCORE", k.versionsKey()}
 		for i, id := range some {
-			keys[i] = t.prefix + id
+			keys[i] = k.prefix + id
 			members = append(members, id)
 		}
 
 		// Read the bodies first, then the versions. In the other order, a document written in
 		// between would have a body but no version, as if another program had written it.
-		pipe := t.client.Pipeline()
+		pipe := k.client.Pipeline()
 		bodies := pipe.MGet(ctx, keys...)
 		scores := pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
-			return t.wrapWithRemedy("reading documents from", err)
+			return k.wrapWithRemedy("reading documents from", err)
 		}
 		versions, err := scores.Slice()
 		if err != nil {
-			return t.wrapWithRemedy("reading document versions from", err)
+			return k.wrapWithRemedy("reading document versions from", err)
 		}
 
 		for i, id := range some {
@@ -65,27 +65,27 @@ func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callba
 }
 
 // Count implements target.Reader.
-func (t *keyspace) Count(ctx context.Context, _ string) (int64, error) {
-	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
-	return n, t.wrapWithRemedy("counting the documents in", err)
+func (k *keyspace) Count(ctx context.Context, _ string) (int64, error) {
+	n, err := k.client.ZCard(ctx, k.versionsKey()).Result()
+	return n, k.wrapWithRemedy("counting the documents in", err)
 }
 
 // CountOf implements target.SampleCounter. It looks for the documents' own keys, because the sorted
 // set of versions outlasts another program's deletes.
-func (t *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
+func (k *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
 	keys := make([]string, len(ids))
 	for i, id := range ids {
-		keys[i] = t.prefix + id
+		keys[i] = k.prefix + id
 	}
 
-	n, err := t.client.Exists(ctx, keys...).Result()
-	return int(n), t.wrapWithRemedy("looking for documents in", err)
+	n, err := k.client.Exists(ctx, keys...).Result()
+	return int(n), k.wrapWithRemedy("looking for documents in", err)
 }
 
 // Get implements target.Getter. If the sorted set has a document's version but the document's key
 // is missing, another program has deleted the key.
-func (t *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
-	err = t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
+func (k *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
+	err = k.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		text, _ := score.(string)
 		number, err := strconv.ParseFloat(text, 64)
 		if body != nil || err == nil {

@@ -140,30 +140,30 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 }
 
 // Reconnect implements target.DataLossDetector.
-func (t *keyspace) Reconnect() { t.epochs.Reconnect() }
+func (k *keyspace) Reconnect() { k.epochs.Reconnect() }
 
 // Close closes the connections.
-func (t *keyspace) Close() error {
-	if err := t.client.Close(); err != nil {
+func (k *keyspace) Close() error {
+	if err := k.client.Close(); err != nil {
 		return fmt.Errorf("closing the connections to Redis: %w", err)
 	}
 	return nil
 }
 
-func (t *keyspace) metadataHashKey() string { return t.prefix + metadataKeyPrefix + "fill" }
-func (t *keyspace) versionsKey() string     { return t.prefix + metadataKeyPrefix + "versions" }
+func (k *keyspace) metadataHashKey() string { return k.prefix + metadataKeyPrefix + "fill" }
+func (k *keyspace) versionsKey() string     { return k.prefix + metadataKeyPrefix + "versions" }
 
 // TryWrite implements target.Writer. Redis accepts any document, so it checks the key, the
 // privileges, and that Redis does not evict documents.
-func (t *keyspace) TryWrite(ctx context.Context, doc target.Document) error {
+func (k *keyspace) TryWrite(ctx context.Context, doc target.Document) error {
 	if err := checkIDNotReserved(doc.ID); err != nil {
 		return err
 	}
-	if _, err := t.checkSettings(ctx); err != nil {
+	if _, err := k.checkSettings(ctx); err != nil {
 		return err
 	}
-	keys := []string{t.prefix + metadataKeyPrefix + "try", t.metadataHashKey(), t.versionsKey()}
-	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, testWriteScript, keys).Err())
+	keys := []string{k.prefix + metadataKeyPrefix + "try", k.metadataHashKey(), k.versionsKey()}
+	return k.wrapWithRemedy("testing write access to", k.client.Eval(ctx, testWriteScript, keys).Err())
 }
 
 func checkIDNotReserved(id string) error {
@@ -175,12 +175,12 @@ func checkIDNotReserved(id string) error {
 
 // wrapWithRemedy wraps a client error with the operation and a suggested remedy for the operator.
 // It returns nil for nil.
-func (t *keyspace) wrapWithRemedy(doing string, err error) error {
+func (k *keyspace) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
 
-	doing += " Redis at " + t.client.Options().Addr
+	doing += " Redis at " + k.client.Options().Addr
 	fault := &kafkasync.Fault{
 		Class:     kafkasync.Wait,
 		What:      doing,
@@ -194,7 +194,7 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 	}
 	var network *net.OpError
-	switch advice := tlsclient.Advice(err, t.client.Options().TLSConfig != nil, "rediss"); {
+	switch advice := tlsclient.Advice(err, k.client.Options().TLSConfig != nil, "rediss"); {
 	case errors.As(err, &network):
 		fault.Unreachable = true
 		fault.Fix = cmp.Or(advice, "start Redis, or correct the store's url in the config file")
@@ -206,7 +206,7 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 		// Deny FLUSHALL, FLUSHDB and SWAPDB explicitly, because a key pattern does not restrict
 		// them.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
-			cmp.Or(t.client.Options().Username, "default"), t.prefix)
+			cmp.Or(k.client.Options().Username, "default"), k.prefix)
 	case contains("OOM command"):
 		fault.Fix = "raise maxmemory, or free memory in Redis"
 	case contains("MISCONF"):
@@ -218,7 +218,7 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	case contains("unknown command"): // a Sentinel has no commands for data, and no SELECT
 		fault.Fix = "if this is a Sentinel, " + fixSentinel
 	case contains("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
-		return t.clusterModeError(err)
+		return k.clusterModeError(err)
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
@@ -229,11 +229,11 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	return target.OutageError{Err: fault}
 }
 
-func (t *keyspace) clusterModeError(err error) error {
+func (k *keyspace) clusterModeError(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		Err:   err,
-		What:  fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),
+		What:  fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", k.client.Options().Addr),
 		Fix:   "use a Redis server without cluster mode; a primary with replicas is supported",
 	}
 }

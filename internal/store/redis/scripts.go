@@ -159,12 +159,12 @@ func (w *writeCounter) recordCount(generation string, count int64) int64 {
 }
 
 // runScript runs a script that begins with generationPrelude, and returns its integer result.
-func (t *keyspace) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
-	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
-	args = slices.Concat([]any{generation}, args, []any{t.writeCounter.recordCount(generation, 0)})
-	result, err := t.client.Eval(ctx, script, keys, args...).Result()
+func (k *keyspace) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
+	keys = append([]string{k.metadataHashKey(), k.versionsKey()}, keys...)
+	args = slices.Concat([]any{generation}, args, []any{k.writeCounter.recordCount(generation, 0)})
+	result, err := k.client.Eval(ctx, script, keys, args...).Result()
 	if err != nil {
-		return 0, t.wrapWithRemedy(doing, err)
+		return 0, k.wrapWithRemedy(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
@@ -173,42 +173,42 @@ func (t *keyspace) runScript(ctx context.Context, doing, script, generation stri
 	// The script has returned the name of another initial load or reindex. Names are timestamps, so
 	// a greater name means that a newer reindex has replaced the caller's.
 	if other, _ := result.(string); other > generation {
-		keys := fmt.Sprintf("the keys %s* in Redis at %s belong", t.prefix, t.client.Options().Addr)
+		keys := fmt.Sprintf("the keys %s* in Redis at %s belong", k.prefix, k.client.Options().Addr)
 		return 0, target.NewerGenerationError(keys, other, generation, "share this prefix: give each store its own prefix")
 	}
-	return 0, t.dataLostError()
+	return 0, k.dataLostError()
 }
 
-func (t *keyspace) dataLostError() error {
-	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, target.ErrDataLost)
+func (k *keyspace) dataLostError() error {
+	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", k.prefix, k.client.Options().Addr, target.ErrDataLost)
 }
 
 // Create implements target.DataLossDetector. It starts a new generation (initial load or reindex).
 // The existing documents stay, but writes for the previous generation are rejected from now on.
-func (t *keyspace) Create(ctx context.Context, generation string, owner target.Owner) error {
-	if _, err := t.checkSettings(ctx); err != nil {
+func (k *keyspace) Create(ctx context.Context, generation string, owner target.Owner) error {
+	if _, err := k.checkSettings(ctx); err != nil {
 		return err
 	}
-	_, err := t.runScript(ctx, "starting a reindex in", createScript, generation, nil, FormatOwnerField(generation, owner))
+	_, err := k.runScript(ctx, "starting a reindex in", createScript, generation, nil, FormatOwnerField(generation, owner))
 	return err
 }
 
 // CheckAndRaiseDataLossCounter implements target.DataLossDetector with a counter in the metadata
 // hash. If the counter is missing or below least, Redis was flushed or restored from a snapshot,
 // and the error is target.ErrDataLost. Otherwise the counter is raised to next.
-func (t *keyspace) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
-	found, err := t.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
+func (k *keyspace) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
+	found, err := k.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
 	switch {
 	case err != nil:
 		return err
 	case found == 0:
-		return t.dataLostError()
+		return k.dataLostError()
 	}
-	return t.checkEviction(ctx, generation)
+	return k.checkEviction(ctx, generation)
 }
 
 // Write implements target.Writer.
-func (t *keyspace) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+func (k *keyspace) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	rejected := map[string]error{}
 	for len(docs) > 0 {
 		var keys []string
@@ -226,7 +226,7 @@ func (t *keyspace) Write(ctx context.Context, generation string, docs []target.D
 
 			value := encodeValue(&doc)
 			size += len(value)
-			keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
+			keys = append(keys, k.prefix+doc.ID, k.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
 			args = append(args, doc.ID, versionToScore(doc.Version), value)
 
 			state := byte('-')
@@ -236,22 +236,22 @@ func (t *keyspace) Write(ctx context.Context, generation string, docs []target.D
 			states = append(states, state)
 		}
 
-		keys = append(keys, t.pendingVectorsKey())
-		number, err := t.runScript(ctx, "writing documents to", writeScript, generation, keys, append(args, states)...)
+		keys = append(keys, k.pendingVectorsKey())
+		number, err := k.runScript(ctx, "writing documents to", writeScript, generation, keys, append(args, states)...)
 		if err != nil {
 			return nil, err
 		}
-		t.writeCounter.recordCount(generation, number)
+		k.writeCounter.recordCount(generation, number)
 	}
 	return rejected, nil
 }
 
 // DeleteBelowVersion implements target.Writer. It deletes, in batches, all documents whose version
 // is lower than the given version. Afterwards Redis ignores writes with such a version.
-func (t *keyspace) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
+func (k *keyspace) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{
-		Key:     t.versionsKey(),
+		Key:     k.versionsKey(),
 		ByScore: true,
 		Start:   "-inf",
 		Stop:    fmt.Sprint("(", versionToScore(version)),
@@ -259,18 +259,18 @@ func (t *keyspace) DeleteBelowVersion(ctx context.Context, generation string, ve
 	}
 
 	for {
-		ids, err := t.client.ZRangeArgs(ctx, older).Result()
+		ids, err := k.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {
-			return t.wrapWithRemedy(doing, err)
+			return k.wrapWithRemedy(doing, err)
 		}
 
 		var keys []string
 		args := []any{versionToScore(version)}
 		for _, id := range ids {
-			keys = append(keys, t.prefix+id)
+			keys = append(keys, k.prefix+id)
 			args = append(args, id)
 		}
-		if left, err := t.runScript(ctx, doing, deleteOlderScript, generation, keys, args...); err != nil || left == 0 {
+		if left, err := k.runScript(ctx, doing, deleteOlderScript, generation, keys, args...); err != nil || left == 0 {
 			return err
 		}
 	}

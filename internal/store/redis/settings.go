@@ -21,8 +21,8 @@ type evictions struct {
 }
 
 // checkSettings returns an error if the server cannot keep documents.
-func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
-	info, err := t.client.InfoMap(ctx).Result()
+func (k *keyspace) checkSettings(ctx context.Context) (evictions, error) {
+	info, err := k.client.InfoMap(ctx).Result()
 	e := evictions{
 		count:  info["Stats"]["evicted_keys"],
 		policy: info["Memory"]["maxmemory_policy"],
@@ -30,9 +30,9 @@ func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
 	}
 	e.unsafe = policyEvictsKeysWithoutTTL(e.policy) && info["Memory"]["maxmemory"] != "0"
 
-	switch address := t.client.Options().Addr; {
+	switch address := k.client.Options().Addr; {
 	case err != nil:
-		return e, t.wrapWithRemedy("reading the settings of", err)
+		return e, k.wrapWithRemedy("reading the settings of", err)
 	case cmp.Or(info["Server"]["redis_mode"], info["Server"]["server_mode"]) == "sentinel": // Redis, Valkey
 		return e, &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -40,7 +40,7 @@ func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
 			Fix:   fixSentinel,
 		}
 	case info["Cluster"]["cluster_enabled"] == "1":
-		return e, t.clusterModeError(nil)
+		return e, k.clusterModeError(nil)
 	case e.unsafe:
 		return e, &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -71,14 +71,14 @@ return lost and 1 or 0`
 
 // checkEviction is checkSettings for a running store. Evictions count as data loss only once the
 // policy is corrected: the reindex would wait for that, and the remaining keys would go stale.
-func (t *keyspace) checkEviction(ctx context.Context, generation string) error {
-	e, unusable := t.checkSettings(ctx)
+func (k *keyspace) checkEviction(ctx context.Context, generation string) error {
+	e, unusable := k.checkSettings(ctx)
 	if unusable != nil && !e.unsafe {
 		return unusable
 	}
-	lost, err := t.runScript(ctx, "checking for evicted keys in", evictionScript, generation, nil, e.count, e.policy, e.unsafe, e.run)
+	lost, err := k.runScript(ctx, "checking for evicted keys in", evictionScript, generation, nil, e.count, e.policy, e.unsafe, e.run)
 	if lost == 1 {
-		err = t.dataLostError()
+		err = k.dataLostError()
 	}
 	return cmp.Or(unusable, err)
 }

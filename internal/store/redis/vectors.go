@@ -23,7 +23,7 @@ const (
 	rejectedKey = `,"refused":true`
 )
 
-func (t *keyspace) pendingVectorsKey() string { return t.prefix + metadataKeyPrefix + "pending" }
+func (k *keyspace) pendingVectorsKey() string { return k.prefix + metadataKeyPrefix + "pending" }
 
 // encodeValue returns what is stored for a document.
 func encodeValue(doc *target.Document) []byte {
@@ -64,9 +64,9 @@ func decodeValue(value []byte) (doc target.Document, vectors []byte) {
 }
 
 // Vectors implements target.VectorReader.
-func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string, _ bool) (map[string][]target.Vector, error) {
+func (k *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string, _ bool) (map[string][]target.Vector, error) {
 	vectors := make(map[string][]target.Vector, len(ids))
-	return vectors, t.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
+	return vectors, k.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
 		var values map[string]json.RawMessage
 		var own struct {
 			E target.VectorHashes `json:"e"`
@@ -87,10 +87,10 @@ func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string, 
 // ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit
 // random documents whose embedding vectors still have to be computed, and the total number of such
 // documents.
-func (t *keyspace) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
-	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()
+func (k *keyspace) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+	total, err = k.client.SCard(ctx, k.pendingVectorsKey()).Result()
 	if err == nil && total > 0 && limit > 0 {
-		ids, err = t.client.SRandMemberN(ctx, t.pendingVectorsKey(), int64(limit)).Result()
+		ids, err = k.client.SRandMemberN(ctx, k.pendingVectorsKey(), int64(limit)).Result()
 	}
-	return ids, total, t.wrapWithRemedy("listing the pending vectors in", err)
+	return ids, total, k.wrapWithRemedy("listing the pending vectors in", err)
 }

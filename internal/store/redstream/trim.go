@@ -34,8 +34,8 @@ func parseEntryID(text string) entryID {
 	return entryID{millisecond, number}
 }
 
-func (a entryID) compare(b entryID) int {
-	return cmp.Or(cmp.Compare(a.millisecond, b.millisecond), cmp.Compare(a.number, b.number))
+func (i entryID) compare(b entryID) int {
+	return cmp.Or(cmp.Compare(i.millisecond, b.millisecond), cmp.Compare(i.number, b.number))
 }
 
 // slowestConsumer is the consumer that is furthest behind in a stream.

@@ -40,27 +40,27 @@ type OwnerRegistry interface {
 	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
 }
 
-// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
+// OwnershipConflictFault returns the error for a store whose target already belongs to o.Owner.
 // `place` names the target, and `to` is the store that wanted to write to it.
-func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
-	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
-	switch c.Owner.Installation {
+func (o Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
+	whose := fmt.Sprintf("store %s of another kafkasync installation", o.Owner.Store)
+	switch o.Owner.Installation {
 	case "":
 		whose = "another store or kafkasync installation"
 	case to.Installation:
-		whose = "store " + c.Owner.Store
+		whose = "store " + o.Owner.Store
 	}
 
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What: fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target",
-			place, whose, c.Generation),
+			place, whose, o.Generation),
 		Risk: "applications get the other owner's documents",
 		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
 			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
 	}
 
-	if c.Generation == "" {
+	if o.Generation == "" {
 		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
 		fault.Risk = "the store would overwrite or delete all of these rows"
 		fault.Fix = "empty the table, or set the store's postgres.table to another table\n" +

@@ -12,9 +12,9 @@ import (
 // slowTransport responds after its duration.
 type slowTransport time.Duration
 
-func (d slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	select {
-	case <-time.After(time.Duration(d)):
+	case <-time.After(time.Duration(s)):
 		return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
 	case <-r.Context().Done():
 		return nil, r.Context().Err()

@@ -13,8 +13,8 @@ import (
 // diagnoseFeedbackLoop returns an error finding if the store's query reads the store's own
 // target, directly or through the targets of other stores. trace lists the tables that the query
 // reads.
-func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
-	path := o.findStoreDependencyChain(ctx, o.Name, trace, map[string]bool{})
+func (s *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
+	path := s.findStoreDependencyChain(ctx, s.Name, trace, map[string]bool{})
 	if path == nil {
 		return nil
 	}
@@ -28,14 +28,14 @@ func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 	}}
 }
 
-// findStoreDependencyChain searches for a chain of stores that leads from o to the store named
+// findStoreDependencyChain searches for a chain of stores that leads from s to the store named
 // goal, in which each store's query reads the table that the next store writes. It returns a
 // description of each link, or nil if there is no such chain. It does not follow a store whose
 // query cannot be analyzed, because that store reports the error itself.
-func (o *Store) findStoreDependencyChain(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
-	for key := range o.set.open.Range {
+func (s *Store) findStoreDependencyChain(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
+	for key := range s.set.open.Range {
 		writer, _ := key.(*Store)
-		written := append(writer.ChunkTablesIn(&o.pipeline), writer.TargetTableIn(&o.pipeline))
+		written := append(writer.ChunkTablesIn(&s.pipeline), writer.TargetTableIn(&s.pipeline))
 		at := slices.IndexFunc(trace.Tables, func(d source.Dependency) bool { return slices.Contains(written, d.Table) })
 		if visited[writer.Name] || at < 0 {
 			continue

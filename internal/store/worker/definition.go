@@ -19,36 +19,36 @@ import (
 
 // openTargetAndBuildDefinition opens the target, and builds the store's definition. The address and
 // the credentials are not part of the definition, because they change no document.
-func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
+func (s *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
 	d := record.Definition{
-		Pipeline: o.Pipeline,
-		Table:    o.Table,
-		Query:    strings.TrimSpace(o.Query),
-		Document: o.Document,
-		Tenants:  o.Tenants,
+		Pipeline: s.Pipeline,
+		Table:    s.Table,
+		Query:    strings.TrimSpace(s.Query),
+		Document: s.Document,
+		Tenants:  s.Tenants,
 	}
-	if d.Topic, err = o.topic(); err != nil {
+	if d.Topic, err = s.topic(); err != nil {
 		return err
 	}
 
-	kind := targets.Named(o.Store.Target.Kind) // the parser accepts no other kind
-	if kind.IDsOnly && o.Router.UsesSchemaRegistry(o.Table) {
+	kind := targets.Named(s.Store.Target.Kind) // the parser accepts no other kind
+	if kind.IDsOnly && s.Router.UsesSchemaRegistry(s.Table) {
 		return &kafkasync.Fault{
-			What: "the table rule for " + o.Table + " sets format, but " + kind.Name + " consumers can read only plain JSON",
+			What: "the table rule for " + s.Table + " sets format, but " + kind.Name + " consumers can read only plain JSON",
 			Fix:  "add a second pipeline that publishes the table to another topic, with no format setting, and use that pipeline for the store",
 		}
 	}
 
-	target := o.Store.Target
-	target.Columns = o.Columns
-	target.Keys = o.Router
-	if o.Document != "" { // the columns say nothing about the fields
+	target := s.Store.Target
+	target.Columns = s.Columns
+	target.Keys = s.Router
+	if s.Document != "" { // the columns say nothing about the fields
 		target.Columns = nil
 	}
-	if o.Tenants != nil {
-		target.TenantField = o.Tenants.Field
+	if s.Tenants != nil {
+		target.TenantField = s.Tenants.Field
 	}
-	for _, e := range o.Embed {
+	for _, e := range s.Embed {
 		target.Vectors = append(target.Vectors, e.To)
 		d.Embeds = append(d.Embeds, e.ReplicatedSettings())
 		if e.Chunk.Size > 0 {
@@ -56,22 +56,22 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 		}
 	}
 
-	opened, err := parts.OpenTarget(kind, target, o.Name)
+	opened, err := parts.OpenTarget(kind, target, s.Name)
 	if err != nil {
 		return err
 	}
-	o.Target = opened.Target
+	s.Target = opened.Target
 	d.Place = opened.Place
 	d.Booleans = opened.Booleans
-	o.footprint = opened.Footprint
-	d.InPlace = o.Target.Switch == nil
-	d.Queue = o.Target.Queue != nil
+	s.footprint = opened.Footprint
+	d.InPlace = s.Target.Switch == nil
+	d.Queue = s.Target.Queue != nil
 
-	d.Hash = o.hash(&d, opened.Settings)
-	o.Definition = d
+	d.Hash = s.hash(&d, opened.Settings)
+	s.Definition = d
 
-	if len(o.Embed) > 0 {
-		o.Target.Embedder, err = embedding.New(write.ForEmbedder(o.Target), o.Embed)
+	if len(s.Embed) > 0 {
+		s.Target.Embedder, err = embedding.New(write.ForEmbedder(s.Target), s.Embed)
 	}
 	return err
 }
@@ -80,11 +80,11 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 //
 // It covers individual fields rather than whole structs. Otherwise a release that adds a struct
 // field would change the hash, and reindex all stores.
-func (o *Store) hash(d *record.Definition, targetSettings string) string {
-	rule, _ := o.Router.Rule(o.Table)
+func (s *Store) hash(d *record.Definition, targetSettings string) string {
+	rule, _ := s.Router.Rule(s.Table)
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t",
 		[]string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, targetSettings},
-		rule.Key, o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
+		rule.Key, s.Encoding.BigintAsString, s.Encoding.BinaryAsBase64))
 
 	for _, e := range d.Embeds {
 		hash = sha256.Sum256(fmt.Appendf(hash[:], "%q %d", []string{e.From, e.To, e.Model}, e.MaxBytes))
@@ -104,12 +104,12 @@ func (o *Store) hash(d *record.Definition, targetSettings string) string {
 
 // checkColumns returns an error if the query's columns do not fit the settings `document` and
 // `embed`.
-func (o *Store) checkColumns(ctx context.Context) error {
-	if len(o.Embed) == 0 && o.Document == "" {
+func (s *Store) checkColumns(ctx context.Context) error {
+	if len(s.Embed) == 0 && s.Document == "" {
 		return nil
 	}
 
-	columns, err := o.Columns(ctx)
+	columns, err := s.Columns(ctx)
 	if err != nil {
 		return err
 	}
@@ -126,14 +126,14 @@ func (o *Store) checkColumns(ctx context.Context) error {
 		}
 	}
 
-	if slices.Contains(names, o.Document) { // embed reads the object's fields, which vary by row
+	if slices.Contains(names, s.Document) { // embed reads the object's fields, which vary by row
 		return nil
 	}
-	if o.Document != "" {
-		return unknownColumn("document names", "document", o.Document)
+	if s.Document != "" {
+		return unknownColumn("document names", "document", s.Document)
 	}
 
-	for _, e := range o.Embed {
+	for _, e := range s.Embed {
 		switch {
 		case !slices.Contains(names, e.From):
 			return unknownColumn("embed reads", "from", e.From)
@@ -151,26 +151,26 @@ func (o *Store) checkColumns(ctx context.Context) error {
 }
 
 // Columns returns the columns of the store's query.
-func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.ResultColumns(ctx, o.withEncodingForTarget(o.SourceQuery()))
+func (s *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
+	return s.Loader.ResultColumns(ctx, s.withEncodingForTarget(s.SourceQuery()))
 }
 
 // documentLoaderFor returns a loader for the documents of q. The loader returns column values as
 // JSON or as Postgres text, whichever the store's target needs.
-func (o *Store) documentLoaderFor(q source.Query) source.Documents {
-	return o.Loader.NewDocumentReader(o.withEncodingForTarget(q))
+func (s *Store) documentLoaderFor(q source.Query) source.Documents {
+	return s.Loader.NewDocumentReader(s.withEncodingForTarget(q))
 }
 
-func (o *Store) withEncodingForTarget(q source.Query) source.Query {
-	q.Exact = targets.Named(o.Store.Target.Kind).Exact
+func (s *Store) withEncodingForTarget(q source.Query) source.Query {
+	q.Exact = targets.Named(s.Store.Target.Kind).Exact
 	return q
 }
 
 // topic returns the topic of the store's table.
-func (o *Store) topic() (string, error) {
-	router := o.Router
-	table := o.Table
-	if o.Tenants != nil {
+func (s *Store) topic() (string, error) {
+	router := s.Router
+	table := s.Table
+	if s.Tenants != nil {
 		return router.TenantTopic(table)
 	}
 

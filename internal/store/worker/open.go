@@ -108,28 +108,28 @@ func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
 func newStoreSet() *Set { return &Set{sources: map[string]*Source{}} }
 
 // Close closes the connections of the stores.
-func (o *Set) Close(ctx context.Context) {
-	for _, s := range o.sources {
+func (set *Set) Close(ctx context.Context) {
+	for _, s := range set.sources {
 		s.Loader.Close(ctx)
 		s.analyzer.closeDatabaseSession(ctx)
 	}
-	for i := range o.All {
-		o.All[i].close()
+	for i := range set.All {
+		set.All[i].close()
 	}
 }
 
 // close closes the connections that the store does not share.
-func (o *Store) close() {
-	o.set.open.Delete(o)
-	if c, ok := o.Target.Writer.(io.Closer); ok {
+func (s *Store) close() {
+	s.set.open.Delete(s)
+	if c, ok := s.Target.Writer.(io.Closer); ok {
 		_ = c.Close() // nothing can be done about an error at shutdown
 	}
 }
 
 // buildStore builds a store that uses the set's shared connections to the pipeline's database.
-func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalSystems, log *slog.Logger) (*Store, error) {
+func (set *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalSystems, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
-	if o.sources[p.Name] == nil {
+	if set.sources[p.Name] == nil {
 		limits := store.Limits{BackgroundShare: p.BackgroundShare, RepeatShare: p.RepeatShare, RepairRate: p.Backfill.Rate}
 		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(limits)}
 		s.checkpoint.Store(new(source.Position))
@@ -144,41 +144,41 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 
 		s.analyzer = newSerialQueryAnalyzer(s.Loader.Tracer)
 		s.Loader.Tracer = s.analyzer
-		o.sources[p.Name] = s
+		set.sources[p.Name] = s
 	}
 
-	one := &Store{Store: entry, Source: o.sources[p.Name], set: o, columns: new(atomic.Pointer[[]source.ResultColumn])}
+	one := &Store{Store: entry, Source: set.sources[p.Name], set: set, columns: new(atomic.Pointer[[]source.ResultColumn])}
 	one.columns.Store(new([]source.ResultColumn))
 	one.Documents = one.documentLoaderFor(one.SourceQuery())
 	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err
 	}
 
-	o.open.Store(one, nil)
+	set.open.Store(one, nil)
 	return one, nil
 }
 
 // checkQuery returns the errors in a store's query, and the warnings that its documents may be
 // wrong or missing. It omits warnings about individual source tables, such as a missing database
 // index, because the store's status already shows them next to each table.
-func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
-	if o.Definition.Queue { // the target is a message queue, so the store runs no query
+func (s *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
+	if s.Definition.Queue { // the target is a message queue, so the store runs no query
 		return nil, nil
 	}
 
-	if err := o.ValidateQuery(ctx); err != nil {
+	if err := s.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
-	o.learnKeyColumns(ctx)
+	s.learnKeyColumns(ctx)
 
 	// While the query runs for some tenants, no finding with a fix for each tenant is kept.
-	found, err := o.DiagnoseTablesReadByQuery(ctx, o.runsForSomeTenants())
+	found, err := s.DiagnoseTablesReadByQuery(ctx, s.runsForSomeTenants())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 
 	// A tenant that lacks an index fails by itself, unless all do.
-	failsOnlyTenants := o.runsForSomeTenants()
+	failsOnlyTenants := s.runsForSomeTenants()
 
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
 		if f.ID == findingid.TableScan && failsOnlyTenants {
@@ -188,16 +188,16 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-func (o *Store) runsForSomeTenants() bool {
-	return o.Tenants != nil && o.Loader.Tenants(o.SourceQuery()).RunsForSome()
+func (s *Store) runsForSomeTenants() bool {
+	return s.Tenants != nil && s.Loader.Tenants(s.SourceQuery()).RunsForSome()
 }
 
 // ValidateQuery returns an error if the database rejects the query, or if the store's settings do
 // not fit the query's columns.
-func (o *Store) ValidateQuery(ctx context.Context) error {
-	err := o.Documents.Load(ctx, nil, nil)
+func (s *Store) ValidateQuery(ctx context.Context) error {
+	err := s.Documents.Load(ctx, nil, nil)
 	if err == nil {
-		return o.checkColumns(ctx)
+		return s.checkColumns(ctx)
 	}
 
 	if kafkasync.ClassOf(err) == kafkasync.Retry {
@@ -206,23 +206,23 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 
 	// Dependency analysis gives a better error for some causes, such as a view in place of the
 	// table.
-	_, explained := o.Loader.AnalyzeDependencies(ctx, o.SourceQuery())
+	_, explained := s.Loader.AnalyzeDependencies(ctx, s.SourceQuery())
 	return cmp.Or(explained, err)
 }
 
 // DiagnoseTablesReadByQuery analyzes which tables the store's query depends on, and returns the
 // resulting diagnostics. brief is for a store with tenants, and limits each fix to a few of them.
-func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context, brief bool) (_ []kafkasync.Finding, err error) {
-	q := o.SourceQuery()
+func (s *Store) DiagnoseTablesReadByQuery(ctx context.Context, brief bool) (_ []kafkasync.Finding, err error) {
+	q := s.SourceQuery()
 
 	var trace *source.Trace
 	if brief {
-		trace, err = o.Loader.Tenants(q).AnalyzeBriefly(ctx)
+		trace, err = s.Loader.Tenants(q).AnalyzeBriefly(ctx)
 	} else {
-		trace, err = o.Loader.AnalyzeDependencies(ctx, q)
+		trace, err = s.Loader.AnalyzeDependencies(ctx, q)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return append(query.DiagnoseTableSyncModes(o.Router, q, trace), o.diagnoseFeedbackLoop(ctx, trace)...), nil
+	return append(query.DiagnoseTableSyncModes(s.Router, q, trace), s.diagnoseFeedbackLoop(ctx, trace)...), nil
 }

@@ -14,10 +14,10 @@ import (
 
 // DiagnoseTargetOverlap returns a warning if another store can use the same keys, tables or aliases
 // as this one.
-func (o *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Finding) {
-	o.learnKeyColumns(ctx)
+func (s *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Finding) {
+	s.learnKeyColumns(ctx)
 
-	for _, w := range o.overlapWarnings() {
+	for _, w := range s.overlapWarnings() {
 		found = append(found, kafkasync.Finding{
 			ID:       findingid.TargetOverlap,
 			Severity: kafkasync.SeverityWarning,
@@ -31,30 +31,30 @@ func (o *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Fi
 
 // learnKeyColumns asks the database for the types of the key, if they decide which names the target
 // uses. With integer keys, the Redis prefixes t1 and t12 collide, but shop: and shop:tags: do not.
-func (o *Store) learnKeyColumns(ctx context.Context) {
-	if !o.footprint.DependsOnIDs() {
+func (s *Store) learnKeyColumns(ctx context.Context) {
+	if !s.footprint.DependsOnIDs() {
 		return
 	}
 
 	// ValidateQuery reports an error.
-	exact := source.Query{Table: o.Table, SQL: o.Query, Tenants: o.Tenants, Exact: true}
-	if columns, err := o.Loader.ResultColumns(ctx, exact); err == nil {
-		o.columns.Store(&columns)
+	exact := source.Query{Table: s.Table, SQL: s.Query, Tenants: s.Tenants, Exact: true}
+	if columns, err := s.Loader.ResultColumns(ctx, exact); err == nil {
+		s.columns.Store(&columns)
 	}
 }
 
 // overlapWarnings compares the store with the stores that are open now, so that its result follows
 // a reload that leaves this store running. It contacts no server.
-func (o *Store) overlapWarnings() []kafkasync.Fault {
+func (s *Store) overlapWarnings() []kafkasync.Fault {
 	overlaps := map[string]string{} // by the other store's name
-	names := []string{o.Name}
-	for key := range o.set.open.Range {
+	names := []string{s.Name}
+	for key := range s.set.open.Range {
 		other, _ := key.(*Store)
-		if other.Name == o.Name {
+		if other.Name == s.Name {
 			continue
 		}
 
-		if what := o.footprint.Overlap(&other.footprint, *o.columns.Load()); what != "" {
+		if what := s.footprint.Overlap(&other.footprint, *s.columns.Load()); what != "" {
 			overlaps[other.Name] = what
 			names = append(names, other.Name)
 		}
@@ -73,6 +73,6 @@ func (o *Store) overlapWarnings() []kafkasync.Fault {
 	return []kafkasync.Fault{{
 		What: "the targets of the stores " + human.ListUpTo(names, 5) + " overlap: they can use " + example,
 		Risk: "one store can overwrite or delete another's documents, and applications can get the wrong store's documents",
-		Fix:  cmp.Or(targets.Named(o.Store.Target.Kind).OverlapFix, generalFix),
+		Fix:  cmp.Or(targets.Named(s.Store.Target.Kind).OverlapFix, generalFix),
 	}}
 }

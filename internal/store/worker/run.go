@@ -174,17 +174,17 @@ func (r *storeRunner) conditionsOf(one *Store) func() condition.Set {
 
 // reportSetupError repeatedly tells the leader why the store could not be set up, so that the
 // status shows the error. It returns when ctx ends. The other stores keep running.
-func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
+func (s *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	failed := condition.Of("", why)
 	const reload = "run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process"
 	failed[0].Fix = strings.TrimPrefix(failed[0].Fix+"; then "+reload, "; then ")
 
-	report := record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}}
+	report := record.Report{Process: process, Definition: record.Definition{Pipeline: s.Pipeline}}
 	report.SetConditions(failed)
 
 	for wait.For(ctx, record.ReportEvery) {
 		// The error is already logged, so a failed report can be ignored.
-		_, _ = o.sendReportToLeader(ctx, node, &report)
+		_, _ = s.sendReportToLeader(ctx, node, &report)
 	}
 }
 
@@ -198,13 +198,13 @@ func MissingHTTPTokenFault() error {
 }
 
 // sendReportToLeader sends a store's report to a node, which forwards it to the leader.
-func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
+func (s *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
 
-	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.StoreHeartbeat{Report: text})
+	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(s.Name)+"/report", api.StoreHeartbeat{Report: text})
 	if err != nil {
 		return answer, err
 	}
@@ -213,8 +213,8 @@ func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 		return answer, fmt.Errorf("decoding the leader's response: %w", err)
 	}
 
-	if o.Source != nil {
-		o.followPipeline(answer.Position, answer.Server)
+	if s.Source != nil {
+		s.followPipeline(answer.Position, answer.Server)
 	}
 	return answer, nil
 }

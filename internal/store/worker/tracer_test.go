@@ -20,9 +20,9 @@ type blockingTracer struct {
 	release chan struct{}
 }
 
-func (h *blockingTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
-	h.started.Add(1)
-	<-h.release
+func (b *blockingTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
+	b.started.Add(1)
+	<-b.release
 	return &source.Trace{}, nil
 }
 

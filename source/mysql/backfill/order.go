@@ -57,9 +57,9 @@ func validateNumericLiteral(text string) (string, error) {
 type sortKey []keyPart
 
 // orderBySQL returns the columns for ORDER BY.
-func (o sortKey) orderBySQL() string {
-	parts := make([]string, len(o))
-	for i, k := range o {
+func (s sortKey) orderBySQL() string {
+	parts := make([]string, len(s))
+	for i, k := range s {
 		parts[i] = server.QuoteName(k.Column)
 		if k.Descends {
 			parts[i] += " DESC"
@@ -71,29 +71,29 @@ func (o sortKey) orderBySQL() string {
 
 // conditionAfterKey returns the SQL condition for the rows that sort after lastKey. The condition
 // compares the columns one by one, because the server cannot seek in an index with (a, b) > (1, 2).
-func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
-	if len(lastKey) != len(o) {
+func (s sortKey) conditionAfterKey(lastKey []string) (string, error) {
+	if len(lastKey) != len(s) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
 
 	condition := ""
-	for i := range slices.Backward(o) {
-		value, err := o[i].quote(lastKey[i])
+	for i := range slices.Backward(s) {
+		value, err := s[i].quote(lastKey[i])
 		if err != nil {
 			return "", err
 		}
 
 		sign := ">"
-		if o[i].Descends {
+		if s[i].Descends {
 			sign = "<"
 		}
 
-		further := o[i].comparisonSQL(sign, value)
+		further := s[i].comparisonSQL(sign, value)
 		if condition == "" {
 			condition = further
 			continue
 		}
-		condition = fmt.Sprintf("%s AND (%s OR %s AND %s)", o[i].comparisonSQL(sign+"=", value), further, o[i].comparisonSQL("=", value), condition)
+		condition = fmt.Sprintf("%s AND (%s OR %s AND %s)", s[i].comparisonSQL(sign+"=", value), further, s[i].comparisonSQL("=", value), condition)
 	}
 
 	return condition, nil

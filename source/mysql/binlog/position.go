@@ -127,8 +127,8 @@ type FilePosition struct {
 // FirstOffset is the offset of a binlog file's first event, after the four magic bytes.
 const FirstOffset = 4
 
-func (o FilePosition) String() string {
-	return o.Server.String() + ":" + o.File + ":" + strconv.FormatUint(uint64(o.Offset), 10)
+func (p FilePosition) String() string {
+	return p.Server.String() + ":" + p.File + ":" + strconv.FormatUint(uint64(p.Offset), 10)
 }
 
 func parseFilePosition(text string) (o FilePosition, err error) {
@@ -158,22 +158,22 @@ func parseFilePosition(text string) (o FilePosition, err error) {
 
 // compare orders two file positions like cmp.Compare. It fails if they are from different servers,
 // or if the binlog's base name has changed.
-func (o FilePosition) compare(other FilePosition) (int, error) {
-	if o.Server != other.Server {
-		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", o, other)
+func (p FilePosition) compare(other FilePosition) (int, error) {
+	if p.Server != other.Server {
+		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", p, other)
 	}
 
-	base, number, err := SplitFileName(o.File)
+	base, number, err := SplitFileName(p.File)
 	otherBase, otherNumber, otherErr := SplitFileName(other.File)
 	if err := cmp.Or(err, otherErr); err != nil {
 		return 0, err
 	}
 
 	if base != otherBase {
-		return 0, fmt.Errorf("the positions %s and %s cannot be compared: their binlog files have different base names", o, other)
+		return 0, fmt.Errorf("the positions %s and %s cannot be compared: their binlog files have different base names", p, other)
 	}
 
-	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.Offset, other.Offset)), nil
+	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(p.Offset, other.Offset)), nil
 }
 
 // IsInnoDBFile reports whether a file belongs to the InnoDB-based binlog of MariaDB 12.3 and
@@ -219,12 +219,12 @@ type Committed struct {
 }
 
 // Includes reports whether the transactions up to e are committed.
-func (s *Committed) Includes(e *TransactionEnd) bool {
+func (c *Committed) Includes(e *TransactionEnd) bool {
 	if e.At.Kind == KindMySQL {
-		return s.Set.Contains(e.At.Set)
+		return c.Set.Contains(e.At.Set)
 	}
 	_, file, err := SplitFileName(e.File)
-	return err == nil && (file < s.File || file == s.File && e.Offset <= s.Offset)
+	return err == nil && (file < c.File || file == c.File && e.Offset <= c.Offset)
 }
 
 // File is a binlog file with its size in bytes.
@@ -235,12 +235,12 @@ type File struct {
 
 // DescribeTruncation returns an explanation for the user if this position lies beyond the end of
 // the server's binlog files, and otherwise "". A purged old file does not count as truncation.
-func (o FilePosition) DescribeTruncation(files []File) string {
+func (p FilePosition) DescribeTruncation(files []File) string {
 	for _, f := range files {
-		if f.Name != o.File {
+		if f.Name != p.File {
 			continue
 		}
-		if f.Size < uint64(o.Offset) {
+		if f.Size < uint64(p.Offset) {
 			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.Name, f.Size)
 		}
 		return ""
@@ -251,9 +251,9 @@ func (o FilePosition) DescribeTruncation(files []File) string {
 	}
 
 	last := files[len(files)-1].Name
-	if order, err := o.compare(FilePosition{Server: o.Server, File: last, Offset: FirstOffset}); err != nil || order <= 0 {
+	if order, err := p.compare(FilePosition{Server: p.Server, File: last, Offset: FirstOffset}); err != nil || order <= 0 {
 		return ""
 	}
 
-	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.File, last)
+	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", p.File, last)
 }

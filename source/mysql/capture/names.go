@@ -13,25 +13,25 @@ import (
 // OnTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
-func (c *Tracker) OnTableCreated(ctx context.Context, table string, proven bool) error {
-	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
+func (t *Tracker) OnTableCreated(ctx context.Context, table string, proven bool) error {
+	delete(t.state.originalNames, table) // the entry belonged to an earlier table of this name
 
-	known, _ := c.stored.storedEntryForTable(table)
-	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
+	known, _ := t.stored.storedEntryForTable(table)
+	if t.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
 		return nil
 	}
 
-	delete(c.notStoredYet, table)
-	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, c.at.Encode(), source.CauseRecreated)
+	delete(t.notStoredYet, table)
+	return t.storeTablesAsCaptured(ctx, []string{table}, []string{table}, t.at.Encode(), source.CauseRecreated)
 }
 
 // OriginalTableNames returns each table's original name, under which it was first captured.
 // The name is "" for a table that is not being published, or whose topic belongs to another table.
-func (c *Tracker) OriginalTableNames(tables []string) []string {
+func (t *Tracker) OriginalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(c.selector, table) == nil {
-			first[i] = cmp.Or(c.state.originalNames[table], table)
+		if known, ok := t.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(t.selector, table) == nil {
+			first[i] = cmp.Or(t.state.originalNames[table], table)
 		}
 	}
 
@@ -42,28 +42,28 @@ func (c *Tracker) OriginalTableNames(tables []string) []string {
 // under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
 // topic belongs to another table. originalName is the name under which the table was first
 // captured, or "".
-func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string) error {
-	delete(c.notStoredYet, table)
+func (t *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string) error {
+	delete(t.notStoredYet, table)
 
 	var err error
-	if c.stored.isStoredAsCaptured(table) {
+	if t.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, c.at.Encode(), causeReplaced)
+		err = t.storeTablesAsCaptured(ctx, []string{table}, nil, t.at.Encode(), causeReplaced)
 	} else {
-		err = c.storeNewTablesAsCaptured(ctx, []string{table}, c.at.Encode(), causeRenamed)
+		err = t.storeNewTablesAsCaptured(ctx, []string{table}, t.at.Encode(), causeRenamed)
 	}
 	if err != nil {
 		return err
 	}
 
-	delete(c.state.originalNames, table)
-	if originalName != "" && originalName != table && len(c.state.originalNames) < MaxCached {
-		c.state.originalNames[table] = originalName
+	delete(t.state.originalNames, table)
+	if originalName != "" && originalName != table && len(t.state.originalNames) < MaxCached {
+		t.state.originalNames[table] = originalName
 	}
 
-	if err := ReserveTopicForTable(c.selector, table); err != nil {
-		return c.StopPublishingTable(ctx, table, err)
+	if err := ReserveTopicForTable(t.selector, table); err != nil {
+		return t.StopPublishingTable(ctx, table, err)
 	}
 	return nil
 }
@@ -72,22 +72,22 @@ func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 // taken its old name. For example, an application moves shop.orders to archive.orders, and creates
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
-func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) error {
-	topics, ok := c.selector.(topicClaimer)
-	for now, was := range c.state.originalNames {
+func (t *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) error {
+	topics, ok := t.selector.(topicClaimer)
+	for now, was := range t.state.originalNames {
 		if !ok || was != table {
 			continue
 		}
-		delete(c.state.originalNames, now)
+		delete(t.state.originalNames, now)
 
-		if !c.stored.isStoredAsCaptured(now) {
+		if !t.stored.isStoredAsCaptured(now) {
 			continue // dropped or renamed again
 		}
 
 		topics.ReleaseTopic(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
-			return c.StopPublishingTable(ctx, now, err)
+			return t.StopPublishingTable(ctx, now, err)
 		}
 	}
 
@@ -101,34 +101,34 @@ type RemovedTables struct {
 }
 
 // Has reports whether a table is among the removed ones.
-func (d *RemovedTables) Has(table string) bool {
+func (t *RemovedTables) Has(table string) bool {
 	schema, _ := source.SplitName(table)
-	return schema == d.Schema || slices.Contains(d.Tables, table)
+	return schema == t.Schema || slices.Contains(t.Tables, table)
 }
 
 // MarkTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
 // are kept for a day. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
-func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) error {
+func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) error {
 	if gone.Schema == "" && len(gone.Tables) == 0 {
 		return nil
 	}
 
-	if len(c.removed) <= MaxCached {
-		c.removed = append(c.removed, gone)
+	if len(t.removed) <= MaxCached {
+		t.removed = append(t.removed, gone)
 	}
-	c.state.forgetSkipped(gone.Has)
-	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
-	maps.DeleteFunc(c.Vacancies, func(table string, _ time.Time) bool { return gone.Has(table) })
+	t.state.forgetSkipped(gone.Has)
+	maps.DeleteFunc(t.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
+	maps.DeleteFunc(t.Vacancies, func(table string, _ time.Time) bool { return gone.Has(table) })
 
-	covered := c.stored.entries()
-	for table, published := range c.notStoredYet {
+	covered := t.stored.entries()
+	for table, published := range t.notStoredYet {
 		if !gone.Has(table) {
 			continue
 		}
-		delete(c.notStoredYet, table)
+		delete(t.notStoredYet, table)
 		if published {
-			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, c.at.Encode()))
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, t.at.Encode()))
 		}
 	}
 
@@ -139,21 +139,21 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 		}
 
 		changed = true
-		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := c.selector.(topicClaimer); ok {
+		t.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
+		if topics, ok := t.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
-		if c.Shadows.Has(covered[i].Table) {
+		if t.Shadows.Has(covered[i].Table) {
 			covered[i] = covered[i].AsShadow()
 		}
-		covered[i] = covered[i].WithTableDropped(time.Now(), c.at.Encode())
+		covered[i] = covered[i].WithTableDropped(time.Now(), t.at.Encode())
 	}
-	c.Shadows.forget(gone)
+	t.Shadows.forget(gone)
 
 	if !changed {
 		return nil
 	}
-	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
+	return t.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
 // MatchEveryTable is the predicate for a change that may affect any table.

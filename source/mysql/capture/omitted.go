@@ -19,43 +19,43 @@ type UnpublishableError struct {
 	FixableInConfig bool
 }
 
-func (m *UnpublishableError) Error() string { return m.Err.Error() }
-func (m *UnpublishableError) Unwrap() error { return m.Err }
+func (e *UnpublishableError) Error() string { return e.Err.Error() }
+func (e *UnpublishableError) Unwrap() error { return e.Err }
 
 // StopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
-func (c *Tracker) StopPublishingTable(ctx context.Context, table string, why error) error {
-	c.state.SkipTable(ctx, table, why)
+func (t *Tracker) StopPublishingTable(ctx context.Context, table string, why error) error {
+	t.state.SkipTable(ctx, table, why)
 
-	if !c.stored.isStoredAsCaptured(table) {
-		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
+	if !t.stored.isStoredAsCaptured(table) {
+		if err := t.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
 		}
 	}
 
-	covered := c.stored.entries()
+	covered := t.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if i < 0 || covered[i].Until != "" {
 		return nil
 	}
 
-	covered[i].Until = c.at.Encode()
-	return c.stored.saveTablesAndGaps(ctx, covered, nil)
+	covered[i].Until = t.at.Encode()
+	return t.stored.saveTablesAndGaps(ctx, covered, nil)
 }
 
 // resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
 // the changes missed in between as a gap.
-func (c *Tracker) resumePublishingTable(ctx context.Context, table string, at binlog.Position) error {
-	if !c.stored.isTableSkipped(table) {
+func (t *Tracker) resumePublishingTable(ctx context.Context, table string, at binlog.Position) error {
+	if !t.stored.isTableSkipped(table) {
 		return nil
 	}
 
-	covered := c.stored.entries()
+	covered := t.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if isRereadingEventsBefore(covered[i].Until, at) {
 		return nil
 	}
-	c.state.forgetSkipped(func(name string) bool { return name == table })
+	t.state.forgetSkipped(func(name string) bool { return name == table })
 
 	var gaps []source.Gap
 	if now := at.Encode(); covered[i].Until != now {
@@ -63,8 +63,8 @@ func (c *Tracker) resumePublishingTable(ctx context.Context, table string, at bi
 	}
 
 	covered[i] = newCapturedTableEntry(table, at.Encode())
-	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
-	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
+	t.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
+	return t.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
 // isRereadingEventsBefore reports whether the stream is rereading events from before stoppedAt.
@@ -79,20 +79,20 @@ func isRereadingEventsBefore(stoppedAt source.Position, current binlog.Position)
 // ResumeFixedTables resumes publishing the tables that were skipped as unpublishable, if
 // the cause is gone. For example, a migration may have added a primary key. It examines only the
 // tables for which changed returns true.
-func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
-	for _, known := range c.stored.entries() {
-		if !c.stored.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
+func (t *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
+	for _, known := range t.stored.entries() {
+		if !t.stored.isTableSkipped(known.Table) || !t.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
 
-		err := c.CheckPublishable(ctx, known.Table)
+		err := t.CheckPublishable(ctx, known.Table)
 		switch {
 		case errors.As(err, new(*UnpublishableError)):
-			c.state.SkipTable(ctx, known.Table, err)
+			t.state.SkipTable(ctx, known.Table, err)
 		case err != nil:
 			return err
 		default:
-			if err := c.resumePublishingTable(ctx, known.Table, at); err != nil {
+			if err := t.resumePublishingTable(ctx, known.Table, at); err != nil {
 				return err
 			}
 		}

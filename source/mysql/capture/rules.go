@@ -14,43 +14,43 @@ import (
 // SyncWithConfigRules applies the table rules of the config file to the stored list of captured
 // tables, before the binlog is read. It stops capturing the tables that no rule matches any more.
 // It assigns each remaining table its Kafka topic, so that no two tables publish to the same topic.
-func (c *Tracker) SyncWithConfigRules(ctx context.Context) error {
-	if err := c.stopCapturingUnconfiguredTables(ctx); err != nil {
+func (t *Tracker) SyncWithConfigRules(ctx context.Context) error {
+	if err := t.stopCapturingUnconfiguredTables(ctx); err != nil {
 		return err
 	}
 
 	out := map[string]bool{}
-	for _, known := range c.stored.entries() {
+	for _, known := range t.stored.entries() {
 		out[known.Table] = known.Until != ""
 	}
 	// Keep a table's skip reason only while the stored list says that its capture is interrupted.
 	// An operator may have removed the table from that list with `kafkasync table forget`.
-	c.state.forgetSkipped(func(table string) bool { return !out[table] })
+	t.state.forgetSkipped(func(table string) bool { return !out[table] })
 
-	if err := c.reserveTopicsForAllTables(ctx); err != nil {
+	if err := t.reserveTopicsForAllTables(ctx); err != nil {
 		return err
 	}
-	return c.UpdateTablesIfCaughtUp(ctx, *c.at)
+	return t.UpdateTablesIfCaughtUp(ctx, *t.at)
 }
 
 // stopCapturingUnconfiguredTables stops capturing the tables that the config file no longer
 // selects. A table that a rule explicitly excludes is removed from the stored list of captured
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
-func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
-	rules, ok := c.selector.(findings.Rules)
+func (t *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
+	rules, ok := t.selector.(findings.Rules)
 	if !ok {
 		return nil
 	}
 
-	before := c.stored.entries()
+	before := t.stored.entries()
 	after := source.PruneDroppedTables(slices.Clone(before), time.Now())
 	for i := range after {
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
 
 		switch {
-		case isDropped(*known), c.selector.Captures(known.Table):
+		case isDropped(*known), t.selector.Captures(known.Table):
 		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:
@@ -58,11 +58,11 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.state.setReason(known.Table, why) {
-				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
+			if t.state.setReason(known.Table, why) {
+				t.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
-				known.Until = c.at.Encode()
+				known.Until = t.at.Encode()
 			}
 		}
 	}
@@ -71,5 +71,5 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.stored.saveTablesAndGaps(ctx, after, nil)
+	return t.stored.saveTablesAndGaps(ctx, after, nil)
 }

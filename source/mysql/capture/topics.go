@@ -23,21 +23,21 @@ func ReserveTopicForTable(s source.Selector, table string) error {
 
 // ReserveTopicOrSkip reserves a table's Kafka topic, and returns true if the table's changes will
 // not be published: another table owns the topic, or the table is already skipped as unpublishable.
-func (c *Tracker) ReserveTopicOrSkip(table string) bool {
-	return ReserveTopicForTable(c.selector, table) != nil || c.stored.isTableSkipped(table)
+func (t *Tracker) ReserveTopicOrSkip(table string) bool {
+	return ReserveTopicForTable(t.selector, table) != nil || t.stored.isTableSkipped(table)
 }
 
 // reserveTopicsForAllTables reserves a Kafka topic for each captured table, in the order in which
 // the tables were stored. So if two tables would share a topic, it is always the later one that is
 // skipped.
-func (c *Tracker) reserveTopicsForAllTables(ctx context.Context) error {
-	for _, known := range c.stored.entries() {
-		if known.Until != "" || !c.selector.Captures(known.Table) {
+func (t *Tracker) reserveTopicsForAllTables(ctx context.Context) error {
+	for _, known := range t.stored.entries() {
+		if known.Until != "" || !t.selector.Captures(known.Table) {
 			continue
 		}
 
-		if err := ReserveTopicForTable(c.selector, known.Table); err != nil {
-			if err := c.StopPublishingTable(ctx, known.Table, err); err != nil {
+		if err := ReserveTopicForTable(t.selector, known.Table); err != nil {
+			if err := t.StopPublishingTable(ctx, known.Table, err); err != nil {
 				return err
 			}
 		}

@@ -121,152 +121,152 @@ func (s *State) NewTracker(memory source.PipelineState, client rowProber, at *bi
 
 // isWaitingToBeCaptured reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
-func (c *Tracker) isWaitingToBeCaptured(table string) bool {
-	_, ok := c.notStoredYet[table]
+func (t *Tracker) isWaitingToBeCaptured(table string) bool {
+	_, ok := t.notStoredYet[table]
 	return ok
 }
 
 // Exists reports whether a captured table is known to exist.
-func (c *Tracker) Exists(table string) bool {
-	return c.stored.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table)
+func (t *Tracker) Exists(table string) bool {
+	return t.stored.isStoredAsCaptured(table) || t.isWaitingToBeCaptured(table)
 }
 
 // IsStored reports whether a table is in the stored list, and is not marked as dropped.
-func (c *Tracker) IsStored(table string) bool { return c.stored.isStoredAsCaptured(table) }
+func (t *Tracker) IsStored(table string) bool { return t.stored.isStoredAsCaptured(table) }
 
 // DependsOnTopicOf reports whether a statement about some tables may change who owns another
 // table's topic. frees is true if the statement removes a captured table.
-func (c *Tracker) DependsOnTopicOf(table string, named []string, frees bool) bool {
-	return slices.Contains(named, c.state.originalNames[table]) || frees && c.stored.isTableSkipped(table)
+func (t *Tracker) DependsOnTopicOf(table string, named []string, frees bool) bool {
+	return slices.Contains(named, t.state.originalNames[table]) || frees && t.stored.isTableSkipped(table)
 }
 
 // StartOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
 // the table as captured if it is new, and resumes publishing it if it was skipped.
-func (c *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string) error {
-	known, _ := c.stored.storedEntryForTable(table)
+func (t *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string) error {
+	known, _ := t.stored.storedEntryForTable(table)
 	switch {
-	case c.isWaitingToBeCaptured(table):
-		c.notStoredYet[table] = true
+	case t.isWaitingToBeCaptured(table):
+		t.notStoredYet[table] = true
 		return nil
-	case c.stored.isStoredAsCaptured(table):
-		return c.resumePublishingTable(ctx, table, *c.at)
-	case isDropped(known) && isRereadingEventsBefore(known.Until, *c.at):
+	case t.stored.isStoredAsCaptured(table):
+		return t.resumePublishingTable(ctx, table, *t.at)
+	case isDropped(known) && isRereadingEventsBefore(known.Until, *t.at):
 		return nil
 	}
 
-	return c.captureTableSeenInBinlog(ctx, table)
+	return t.captureTableSeenInBinlog(ctx, table)
 }
 
 // captureTableSeenInBinlog adds a table whose rows appeared in the binlog to the stored list of
 // captured tables. The table's earlier changes are recorded as missed. If the server's list of
 // tables lacked this table, the recorded cause is that the database user cannot see it.
-func (c *Tracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
+func (t *Tracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.isWaitingToBeCaptured(table) {
-		delete(c.notStoredYet, table)
+	if t.isWaitingToBeCaptured(table) {
+		delete(t.notStoredYet, table)
 		cause = causeLate
 	}
 
-	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
+	return t.storeTablesAsCaptured(ctx, []string{table}, nil, t.from, cause)
 }
 
 // UpdateTablesIfCaughtUp updates the stored list of captured tables once the stream has reached
-// c.binlogEndAtListing, and does nothing before that. It adds the tables in c.notStoredYet. It also
+// t.binlogEndAtListing, and does nothing before that. It adds the tables in t.notStoredYet. It also
 // resumes publishing a skipped table that has been fixed, for example by adding a key. The
 // parameter `at` is the end of the last complete transaction.
-func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position) error {
-	if c.CaughtUp || !c.ReadPosition().HasReached(c.binlogEndAtListing) {
+func (t *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position) error {
+	if t.CaughtUp || !t.ReadPosition().HasReached(t.binlogEndAtListing) {
 		return nil
 	}
-	c.CaughtUp = true
+	t.CaughtUp = true
 
 	// A stream may have met a name in a statement, when the catalog could not tell what it was.
-	views, err := findViews(ctx, c.catalog, slicesx.Filter(c.CapturedTables(), c.selector.Captures), c.listed)
+	views, err := findViews(ctx, t.catalog, slicesx.Filter(t.CapturedTables(), t.selector.Captures), t.listed)
 	if err != nil {
 		return err
 	}
-	if err := c.MarkTablesAsDropped(ctx, RemovedTables{Tables: views}); err != nil {
+	if err := t.MarkTablesAsDropped(ctx, RemovedTables{Tables: views}); err != nil {
 		return err
 	}
 
-	if err := c.ResumeFixedTables(ctx, at, MatchEveryTable); err != nil || len(c.notStoredYet) == 0 {
+	if err := t.ResumeFixedTables(ctx, at, MatchEveryTable); err != nil || len(t.notStoredYet) == 0 {
 		return err
 	}
 
-	tables := slices.Sorted(maps.Keys(c.notStoredYet))
-	clear(c.notStoredYet)
-	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
+	tables := slices.Sorted(maps.Keys(t.notStoredYet))
+	clear(t.notStoredYet)
+	return t.storeNewTablesAsCaptured(ctx, tables, t.from, causeLate)
 }
 
 // IsSkippedTableNewlyVisible reports whether a skipped (unpublishable) table is new in the listing
 // l, compared with the previous listing. That happens, for example, when the database user is
 // granted access to the table.
-func (c *Tracker) IsSkippedTableNewlyVisible(l *Listing) bool {
-	if slices.Equal(l.Tables, c.listed) {
+func (t *Tracker) IsSkippedTableNewlyVisible(l *Listing) bool {
+	if slices.Equal(l.Tables, t.listed) {
 		return false
 	}
 
-	before := slicesx.Set(c.listed)
-	return slices.ContainsFunc(l.Tables, func(table string) bool { return !before[table] && c.stored.isTableSkipped(table) })
+	before := slicesx.Set(t.listed)
+	return slices.ContainsFunc(l.Tables, func(table string) bool { return !before[table] && t.stored.isTableSkipped(table) })
 }
 
 // CaptureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
 // is needed because the binlog does not show which tables a GRANT has made visible. A new table is
 // added to the stored list of captured tables once the stream reaches l.end.
-func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing) error {
-	c.listed = l.Tables
+func (t *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing) error {
+	t.listed = l.Tables
 
 	// Stop waiting for transactions that were rolled back, because they never reach the binlog.
 	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
 	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
-	c.binlogEndAtListing.Set = c.binlogEndAtListing.Set.Intersect(l.End.Set)
+	t.binlogEndAtListing.Set = t.binlogEndAtListing.Set.Intersect(l.End.Set)
 
-	removed := c.removed
-	c.removed = nil
+	removed := t.removed
+	t.removed = nil
 	if len(removed) > MaxCached { // the list hit its size limit: wait for the next listing
 		return nil
 	}
 
 	changed := false
 	for _, table := range l.Tables {
-		if c.Exists(table) || slices.ContainsFunc(removed, func(gone RemovedTables) bool { return gone.Has(table) }) {
+		if t.Exists(table) || slices.ContainsFunc(removed, func(gone RemovedTables) bool { return gone.Has(table) }) {
 			continue
 		}
-		c.notStoredYet[table] = false
+		t.notStoredYet[table] = false
 		changed = true
 	}
 	if !changed {
 		return nil
 	}
 
-	c.binlogEndAtListing = l.End
-	c.CaughtUp = false
-	return c.UpdateTablesIfCaughtUp(ctx, *c.at)
+	t.binlogEndAtListing = l.End
+	t.CaughtUp = false
+	return t.UpdateTablesIfCaughtUp(ctx, *t.at)
 }
 
 // storeNewTablesAsCaptured adds tables to the stored list of captured tables. The tables must never
 // have been published. Their earlier changes are recorded as missed, so that a backfill publishes
 // their existing rows. A table that is empty now needs no backfill: any rows that it had when
 // capture began were deleted later, and the stream publishes those deletes.
-func (c *Tracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
-	empty, err := c.catalog.FindEmptyTables(ctx, tables)
+func (t *Tracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
+	empty, err := t.catalog.FindEmptyTables(ctx, tables)
 	if err != nil {
 		return err
 	}
-	return c.storeTablesAsCaptured(ctx, tables, empty, since, cause)
+	return t.storeTablesAsCaptured(ctx, tables, empty, since, cause)
 }
 
 // storeTablesAsCaptured records that tables are captured from the given position onward. Each table
 // gets a gap, which marks its earlier changes as missed. A table in emptyTables gets no gap, unless
 // it was recreated: consumers may still hold rows of the dropped table.
-func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
+func (t *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	empty := slicesx.Set(emptyTables)
 
 	var gaps []source.Gap
 	for _, table := range tables {
-		known, _ := c.stored.storedEntryForTable(table)
+		known, _ := t.stored.storedEntryForTable(table)
 		returns := isDropped(known) && !known.IsDroppedShadow()
-		if c.Shadows.Has(table) || empty[table] && !returns {
+		if t.Shadows.Has(table) || empty[table] && !returns {
 			continue
 		}
 
@@ -277,28 +277,28 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 		gaps = append(gaps, gap)
 	}
 
-	covered := withoutTables(c.stored.entries(), tables...)
+	covered := withoutTables(t.stored.entries(), tables...)
 	for _, table := range tables {
 		covered = append(covered, newCapturedTableEntry(table, since))
 	}
 
-	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
+	return t.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
 // RequestBackfill queues the gap that a migration has caused. It does nothing for a shadow table,
 // for a skipped table, which already has a gap, and for a table whose consumers hold no rows.
-func (c *Tracker) RequestBackfill(ctx context.Context, table string, v definition.Verdict) error {
-	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) || c.Shadows.Has(table) {
+func (t *Tracker) RequestBackfill(ctx context.Context, table string, v definition.Verdict) error {
+	if !t.stored.isStoredAsCaptured(table) || t.stored.isTableSkipped(table) || t.Shadows.Has(table) {
 		return nil
 	}
 
-	if c.CaughtUp && !v.RemovesRows {
-		if empty, err := c.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
+	if t.CaughtUp && !v.RemovesRows {
+		if empty, err := t.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
 
-	c.QueueGap(ctx, v.Gap, table)
+	t.QueueGap(ctx, v.Gap, table)
 	return nil
 }
 

@@ -63,12 +63,12 @@ func actionOn(event string, actions []string) action {
 type definitions map[string]*definition
 
 // load reads what the cache lacks of some tables and of all their ancestors.
-func (all definitions) load(ctx context.Context, c *server.Session, tables []string) error {
+func (defs definitions) load(ctx context.Context, c *server.Session, tables []string) error {
 	var members []string
 	visited := slicesx.Set(tables)
 
 	for len(tables) > 0 {
-		unknown := slicesx.Filter(tables, func(name string) bool { return all[name] == nil })
+		unknown := slicesx.Filter(tables, func(name string) bool { return defs[name] == nil })
 		c.Prefetch(ctx, unknown, func(name string) []string { return []string{"SHOW CREATE TABLE " + quote(name)} })
 
 		for _, name := range unknown {
@@ -76,12 +76,12 @@ func (all definitions) load(ctx context.Context, c *server.Session, tables []str
 			if err != nil {
 				return err
 			}
-			all[name] = d
+			defs[name] = d
 		}
 
 		var parents []string
 		for _, name := range tables {
-			for _, key := range all[name].keys {
+			for _, key := range defs[name].keys {
 				members = append(members, name, key.parent)
 				if !visited[key.parent] {
 					visited[key.parent] = true
@@ -92,18 +92,18 @@ func (all definitions) load(ctx context.Context, c *server.Session, tables []str
 		tables = parents
 	}
 
-	return all.loadColumns(ctx, c, slicesx.SortedSet(members))
+	return defs.loadColumns(ctx, c, slicesx.SortedSet(members))
 }
 
-func (all definitions) loadColumns(ctx context.Context, c *server.Session, members []string) (err error) {
+func (defs definitions) loadColumns(ctx context.Context, c *server.Session, members []string) (err error) {
 	members = slicesx.Filter(members, func(name string) bool {
-		d := all[name]
+		d := defs[name]
 		return d.table == nil && !d.hidden && !d.missing
 	})
 	catalog.PrefetchLoad(ctx, c, members)
 
 	for _, name := range members {
-		d := all[name]
+		d := defs[name]
 		if d.table, err = catalog.Load(ctx, c, name); err != nil {
 			return err
 		}
@@ -152,10 +152,10 @@ func quote(table string) string { return server.QuoteTable(source.SplitName(tabl
 
 // evict drops some tables from the cache. Their children go too, because a child's foreign key
 // repeats the names of its parent.
-func (all definitions) evict(isChanged func(table string) bool) {
-	for name, d := range all {
+func (defs definitions) evict(isChanged func(table string) bool) {
+	for name, d := range defs {
 		if isChanged(name) || slices.ContainsFunc(d.keys, func(key foreignKey) bool { return isChanged(key.parent) }) {
-			delete(all, name)
+			delete(defs, name)
 		}
 	}
 }

@@ -109,20 +109,20 @@ func newVersions() *versions {
 	return &versions{byTable: map[*table][]version{}, indexes: map[*link]*index{}}
 }
 
-func (s *versions) add(t *table, v version) { s.byTable[t] = append(s.byTable[t], v) }
+func (vs *versions) add(t *table, v version) { vs.byTable[t] = append(vs.byTable[t], v) }
 
 // children returns the versions whose foreign key has a folded value. ok is false if the folder has
 // to ask the server first.
-func (s *versions) children(l *link, folded string, f *folder) (found []version, ok bool) {
-	all := s.byTable[l.child]
+func (vs *versions) children(l *link, folded string, f *folder) (found []version, ok bool) {
+	all := vs.byTable[l.child]
 	if len(all) == 0 {
 		return nil, true
 	}
 
-	x := s.indexes[l]
+	x := vs.indexes[l]
 	if x == nil {
 		x = &index{byValue: map[string][]version{}}
-		s.indexes[l] = x
+		vs.indexes[l] = x
 	}
 
 	ok = true

@@ -25,29 +25,29 @@ type Client struct {
 	current *server.Session // nil if not connected
 }
 
-func (q *Client) session(ctx context.Context) (*server.Session, error) {
-	if q.current == nil {
-		c, err := q.Server.Connect(ctx)
+func (cl *Client) session(ctx context.Context) (*server.Session, error) {
+	if cl.current == nil {
+		c, err := cl.Server.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
-		q.current = c
+		cl.current = c
 	}
 
-	return q.current, nil
+	return cl.current, nil
 }
 
 // Close closes the shared connection. The next query opens a new one.
-func (q *Client) Close() {
-	if q.current != nil {
-		q.current.Close()
-		q.current = nil
+func (cl *Client) Close() {
+	if cl.current != nil {
+		cl.current.Close()
+		cl.current = nil
 	}
 }
 
 // Describe returns the columns and the primary key of a table, or nil if the table does not exist.
-func (q *Client) Describe(ctx context.Context, table string) (*rows.TableInfo, error) {
-	c, err := q.session(ctx)
+func (cl *Client) Describe(ctx context.Context, table string) (*rows.TableInfo, error) {
+	c, err := cl.session(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,8 +57,8 @@ func (q *Client) Describe(ctx context.Context, table string) (*rows.TableInfo, e
 }
 
 // Find returns a table or a view with its kind and engine, or nil if the user sees none.
-func (q *Client) Find(ctx context.Context, name string) (*Table, error) {
-	c, err := q.session(ctx)
+func (cl *Client) Find(ctx context.Context, name string) (*Table, error) {
+	c, err := cl.session(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,15 +67,15 @@ func (q *Client) Find(ctx context.Context, name string) (*Table, error) {
 
 // IsView reports whether a name belongs to a view or a sequence. They share the names of tables,
 // and some statements, but have no rows to publish.
-func (q *Client) IsView(ctx context.Context, name string) (bool, error) {
-	t, err := q.Find(ctx, name)
+func (cl *Client) IsView(ctx context.Context, name string) (bool, error) {
+	t, err := cl.Find(ctx, name)
 	return t != nil && !t.IsBaseTable(), err
 }
 
 // DescribeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
-func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
-	c, err := q.session(ctx)
+func (cl *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
+	c, err := cl.session(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -207,8 +207,8 @@ func (t *Table) GrantSelectSQL(user string) string {
 
 // FindEmptyTables returns the tables that have no rows. A table that is locked, or that the user
 // may not read, does not count as empty.
-func (q *Client) FindEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
-	err = q.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
+func (cl *Client) FindEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
+	err = cl.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
 		}
@@ -217,8 +217,8 @@ func (q *Client) FindEmptyTables(ctx context.Context, tables []string) (found []
 }
 
 // FirstUnreadableTable returns the first table that the user may not read, or "" if there is none.
-func (q *Client) FirstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
-	err = q.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
+func (cl *Client) FirstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
+	err = cl.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && server.IsMissingPrivilege(err) {
 			found = table
 		}
@@ -229,12 +229,12 @@ func (q *Client) FirstUnreadableTable(ctx context.Context, tables []string) (fou
 // probeTablesForRows reads at most `limit` rows of each table, and passes the row count or the
 // server's error to the callback. It skips the remaining tables once QueryTimeout has passed,
 // because reading an empty table is slow if millions of rows were deleted from it.
-func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+func (cl *Client) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
 
-	c, err := q.Server.Connect(ctx)
+	c, err := cl.Server.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -270,13 +270,13 @@ func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit 
 // DescribeSideEffects returns the reason why a write to an uncaptured table could also change a
 // captured table. It returns "" if that is impossible. If the statement used temporary tables, a
 // table that does not exist is assumed to be temporary.
-func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
+func (cl *Client) DescribeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
 	}
 
-	c, err := q.session(ctx)
+	c, err := cl.session(ctx)
 	if err != nil {
 		return "", err
 	}

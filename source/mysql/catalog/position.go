@@ -22,8 +22,8 @@ const maxReadAttempts = 5
 //
 // The server sends DDL to its readers before the catalog shows it. awaitDDL makes sure that the
 // result includes the statements that were read, at the cost of a query for each table.
-func (q *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL bool) (map[string]*Table, binlog.Position, error) {
-	c, err := q.connectWithLockTimeout(ctx)
+func (cl *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL bool) (map[string]*Table, binlog.Position, error) {
+	c, err := cl.connectWithLockTimeout(ctx)
 	if err != nil {
 		return nil, binlog.Position{}, err
 	}
@@ -40,8 +40,8 @@ func (q *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL b
 
 // AwaitDDL makes sure that the catalog shows the statements on a name that were read. It returns
 // false if the name stays locked.
-func (q *Client) AwaitDDL(ctx context.Context, name string) (bool, error) {
-	c, err := q.connectWithLockTimeout(ctx)
+func (cl *Client) AwaitDDL(ctx context.Context, name string) (bool, error) {
+	c, err := cl.connectWithLockTimeout(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -51,8 +51,8 @@ func (q *Client) AwaitDDL(ctx context.Context, name string) (bool, error) {
 	return len(unlocked) > 0, err
 }
 
-func (q *Client) connectWithLockTimeout(ctx context.Context) (*server.Session, error) {
-	c, err := q.Server.Connect(ctx)
+func (cl *Client) connectWithLockTimeout(ctx context.Context) (*server.Session, error) {
+	c, err := cl.Server.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -130,17 +130,17 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 }
 
 // reportFailure reports a check that could not be carried out.
-func (c *report) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
+func (r *report) reportFailure(id string, err error) { r.ReportFailure(id, err, r.withPipelineName) }
 
 // withPipelineName inserts the pipeline's name into the text of a suggested remedy.
-func (c *report) withPipelineName(remedy string) string {
-	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
+func (r *report) withPipelineName(remedy string) string {
+	return faults.InsertPipelineName(remedy, r.opts.Pipeline)
 }
 
 // chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
 // different id for each flavour.
-func (c *report) chooseByFlavour(ofMySQL, ofMariaDB string) string {
-	if c.dialer.MariaDB {
+func (r *report) chooseByFlavour(ofMySQL, ofMariaDB string) string {
+	if r.dialer.MariaDB {
 		return ofMariaDB
 	}
 	return ofMySQL

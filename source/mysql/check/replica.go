@@ -69,8 +69,8 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 
 // disabledReplicaLoggingVariable returns the name of the variable log_replica_updates (or
 // log_slave_updates) if it is off. It returns "" if the server logs replicated changes.
-func (f checkedServer) disabledReplicaLoggingVariable() string {
-	if name, _ := f.FirstExistingVariable("log_replica_updates", "log_slave_updates"); !f.IsEnabled(name) {
+func (s checkedServer) disabledReplicaLoggingVariable() string {
+	if name, _ := s.FirstExistingVariable("log_replica_updates", "log_slave_updates"); !s.IsEnabled(name) {
 		return name
 	}
 	return ""

@@ -16,36 +16,36 @@ type generator struct {
 	Dialect
 }
 
-func (a generator) pick(of ...string) string { return of[a.IntN(len(of))] }
+func (g generator) pick(of ...string) string { return of[g.IntN(len(of))] }
 
 // text returns some characters and words that a lexer may mistake for syntax.
-func (a generator) text() string {
+func (g generator) text() string {
 	var b strings.Builder
-	for range 1 + a.IntN(6) {
-		b.WriteString(a.pick("'", `"`, "`", `\`, "/*", "*/", "--", " -- ", "#", "(", ")", ",", ";", ".", "ü", "漢",
+	for range 1 + g.IntN(6) {
+		b.WriteString(g.pick("'", `"`, "`", `\`, "/*", "*/", "--", " -- ", "#", "(", ")", ",", ";", ".", "ü", "漢",
 			" ", "\n", "select", "RENAME TO x", "FOR", "SET", "t", "7", "$", "_"))
 	}
 	return b.String()
 }
 
 // quoted quotes a name, which may then contain any character.
-func (a generator) quoted(name string) string {
+func (g generator) quoted(name string) string {
 	quote := "`"
-	if a.ANSI && a.IntN(2) == 0 {
+	if g.ANSI && g.IntN(2) == 0 {
 		quote = `"`
 	}
 	return quote + strings.ReplaceAll(name, quote, quote+quote) + quote
 }
 
 // literal quotes a string for the generator's dialect.
-func (a generator) literal(text string) string {
+func (g generator) literal(text string) string {
 	quote := "'"
-	if !a.ANSI && a.IntN(2) == 0 {
+	if !g.ANSI && g.IntN(2) == 0 {
 		quote = `"`
 	}
-	if !a.Plain {
+	if !g.Plain {
 		text = strings.ReplaceAll(text, `\`, `\\`)
-		if a.IntN(2) == 0 {
+		if g.IntN(2) == 0 {
 			return quote + strings.ReplaceAll(text, quote, `\`+quote) + quote
 		}
 	}
@@ -53,27 +53,27 @@ func (a generator) literal(text string) string {
 }
 
 // space returns a random separator between two words.
-func (a generator) space() string {
-	return a.pick(" ", " ", "\n\t", "/**/", "/* "+strings.ReplaceAll(a.text(), "*", "")+"*/",
-		" -- "+strings.ReplaceAll(a.text(), "\n", "")+"\n", "#'\n")
+func (g generator) space() string {
+	return g.pick(" ", " ", "\n\t", "/**/", "/* "+strings.ReplaceAll(g.text(), "*", "")+"*/",
+		" -- "+strings.ReplaceAll(g.text(), "\n", "")+"\n", "#'\n")
 }
 
 // write fills in a template: T and U are tables, S is a string; other words come in any case.
-func (a generator) write(template, t, u string) string {
+func (g generator) write(template, t, u string) string {
 	var b strings.Builder
 	for i, word := range strings.Fields(template) {
 		if i > 0 {
-			b.WriteString(a.space())
+			b.WriteString(g.space())
 		}
 		switch word {
 		case "T":
-			b.WriteString(a.quoted("da.ta") + a.pick("", a.space()) + "." + a.quoted(t))
+			b.WriteString(g.quoted("da.ta") + g.pick("", g.space()) + "." + g.quoted(t))
 		case "U":
-			b.WriteString(a.quoted(u))
+			b.WriteString(g.quoted(u))
 		case "S":
-			b.WriteString(a.literal(a.text()))
+			b.WriteString(g.literal(g.text()))
 		default:
-			b.WriteString(a.pick(word, strings.ToLower(word)))
+			b.WriteString(g.pick(word, strings.ToLower(word)))
 		}
 	}
 	return b.String()

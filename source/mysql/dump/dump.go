@@ -65,22 +65,22 @@ type Dump struct {
 
 // Start requests the binlog of a session's server after a position. After it has returned,
 // canceling ctx does not end the dump.
-func (s *Dumper) Start(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
-	return redial.Find(func() (*Dump, error) { return s.tryDump(ctx, from, at) })
+func (dm *Dumper) Start(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
+	return redial.Find(func() (*Dump, error) { return dm.tryDump(ctx, from, at) })
 }
 
-func (s *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
+func (dm *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
 	d := &Dump{
 		binlogConn: new(binlogConn),
 		Queue:      events.NewQueue(queueBytes),
-		dialer:     s.dialer,
+		dialer:     dm.dialer,
 		from:       from.Server,
 		ended:      make(chan struct{}),
 	}
 	d.binlogConn.timeout.Store(int64(server.ConnectTimeout))
 
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
-	err := s.requestDump(ctx, d, s.dialer.Pin(from), at)
+	err := dm.requestDump(ctx, d, dm.dialer.Pin(from), at)
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
 	}
@@ -90,15 +90,15 @@ func (s *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Po
 	}
 
 	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
-	go d.watchSeek(seeking, s.dialer.Pin(from))
-	go d.receiveEvents(s.tempDir, sync.OnceFunc(endSeek))
+	go d.watchSeek(seeking, dm.dialer.Pin(from))
+	go d.receiveEvents(dm.tempDir, sync.OnceFunc(endSeek))
 
 	return d, nil
 }
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, at binlog.Position) error {
+func (dm *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, at binlog.Position) error {
 	c, err := from.ConnectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
@@ -107,11 +107,11 @@ func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, a
 	d.Thread = c.Server.Thread
 
 	const operation = "preparing to read the binlog"
-	if err := c.Set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
+	if err := c.Set(ctx, operation, dm.binlogDumpSessionSettings(at)...); err != nil {
 		return err
 	}
 
-	if err := server.SendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.Application)); err != nil {
+	if err := server.SendCommand(d.conn, buildRegisterReplicaCommand(dm.serverID, dm.dialer.Application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -120,7 +120,7 @@ func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, a
 
 	// Raise the timeout before sending the command, because the response may take that long.
 	d.binlogConn.timeout.Store(int64(seekTimeout))
-	command, err := buildBinlogDumpCommand(s.serverID, at)
+	command, err := buildBinlogDumpCommand(dm.serverID, at)
 	if err == nil {
 		err = server.SendCommand(d.conn, command)
 	}
@@ -133,9 +133,9 @@ func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, a
 
 // binlogDumpSessionSettings returns the session settings that a replica sets before it requests the
 // binlog.
-func (s *Dumper) binlogDumpSessionSettings(at binlog.Position) []string {
+func (dm *Dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	settings := []string{
-		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.WriteTimeout.Seconds())),
+		fmt.Sprintf("SESSION net_write_timeout = %d", int(dm.WriteTimeout.Seconds())),
 		// Setting these variables, even to 'NONE', announces that the reader understands checksums.
 		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
 		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
@@ -306,30 +306,30 @@ type binlogConn struct {
 
 // withReadTimeout wraps c so that its reads use the binlog read timeout. If the binlogConn is
 // already closed, withReadTimeout closes c and returns an error.
-func (l *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (b *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	if l.closed {
+	if b.closed {
 		return nil, errors.Join(events.ErrClosed, c.Close())
 	}
-	l.conn = c
-	return &deadlineConn{Conn: c, binlogConn: l}, nil
+	b.conn = c
+	return &deadlineConn{Conn: c, binlogConn: b}, nil
 }
 
-func (l *binlogConn) close() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (b *binlogConn) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	l.closed = true
-	if l.conn != nil {
-		_ = l.conn.Close()
+	b.closed = true
+	if b.conn != nil {
+		_ = b.conn.Close()
 	}
 }
 
 // timeoutFault returns the error for a read that timed out, or nil if none did.
-func (l *binlogConn) timeoutFault() error {
-	silent := time.Duration(l.silent.Load())
+func (b *binlogConn) timeoutFault() error {
+	silent := time.Duration(b.silent.Load())
 	if silent == 0 {
 		return nil
 	}
@@ -355,8 +355,8 @@ func (d *Dump) RecordServerResponse(ctx context.Context, c *server.Session) erro
 	return nil
 }
 
-func (l *binlogConn) respondedRecently() bool {
-	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
+func (b *binlogConn) respondedRecently() bool {
+	return time.Since(time.Unix(0, b.lastResponse.Load())) < responseTimeout
 }
 
 // Silence returns for how long the server has shown no sign of life.

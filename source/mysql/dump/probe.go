@@ -12,8 +12,8 @@ import (
 
 // VerifyReadable briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlog.Position) error {
-	d, err := s.Start(ctx, c, at)
+func (dm *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlog.Position) error {
+	d, err := dm.Start(ctx, c, at)
 	if err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlo
 }
 
 // FileCreatedAt returns when a binlog file was created, according to its first event.
-func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file string) (at time.Time, err error) {
-	d, err := s.Start(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
+func (dm *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file string) (at time.Time, err error) {
+	d, err := dm.Start(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
 	if err != nil {
 		return at, err
 	}

@@ -149,12 +149,12 @@ func newKeyIndex(keys []documents.Key) *keyIndex {
 	return x
 }
 
-func (x *keyIndex) appendKeyColumn(v source.Value) {
-	x.buffer = append(binary.AppendUvarint(x.buffer, uint64(len(v.Bytes))), v.Bytes...)
+func (i *keyIndex) appendKeyColumn(v source.Value) {
+	i.buffer = append(binary.AppendUvarint(i.buffer, uint64(len(v.Bytes))), v.Bytes...)
 }
 
-func (x *keyIndex) find(key []byte) int {
-	if n, ok := x.last[string(key)]; ok {
+func (i *keyIndex) find(key []byte) int {
+	if n, ok := i.last[string(key)]; ok {
 		return n
 	}
 	return -1

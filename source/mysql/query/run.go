@@ -292,6 +292,6 @@ func errorOffset(serverErr *mysql.MyError, query string) int {
 // serverMessage formats a server error on one line, without its code.
 type serverMessage struct{ err *mysql.MyError } //nolint:errname // a wrapper, named after its effect
 
-func (e serverMessage) Error() string { return strings.Join(strings.Fields(e.err.Message), " ") }
+func (m serverMessage) Error() string { return strings.Join(strings.Fields(m.err.Message), " ") }
 
-func (e serverMessage) Unwrap() error { return e.err }
+func (m serverMessage) Unwrap() error { return m.err }

@@ -31,12 +31,12 @@ func NewChooser(d *server.Dialer, dumps *dump.Dumper) *Chooser { return &Chooser
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Session, error) {
-	if len(s.dialer.Hosts) == 1 {
-		return s.connectToBestServer(ctx, at)
+func (ch *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Session, error) {
+	if len(ch.dialer.Hosts) == 1 {
+		return ch.connectToBestServer(ctx, at)
 	}
 
-	c, err := s.dialer.Connect(ctx)
+	c, err := ch.dialer.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,16 +51,16 @@ func (s *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Sess
 		return nil, err
 	}
 
-	return s.connectToNewPrimary(ctx, c, at, err)
+	return ch.connectToNewPrimary(ctx, c, at, err)
 }
 
 // connectToBestServer is Connect for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *Chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
+func (ch *Chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
 	bestRank := -1
 
 	for n := 0; n < redial.Attempts && (best == nil || best.Server.ReadOnly); n++ {
-		c, err := s.dialer.Connect(ctx)
+		c, err := ch.dialer.Connect(ctx)
 		if err != nil && best == nil {
 			return nil, err
 		} else if err != nil {
@@ -112,13 +112,13 @@ func resumeRank(found server.Info, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
+func (ch *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
-	others := slicesx.Without(s.dialer.Hosts, old.Server.Host)
+	others := slicesx.Without(ch.dialer.Hosts, old.Server.Host)
 
 	for _, host := range others {
-		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*server.Session, error) {
-			return s.dialer.ConnectIfPrimary(ctx, host)
+		c, err := wait.RetryOnTimeout(ctx, ch.dialer.TimeoutPerHost(), func(ctx context.Context) (*server.Session, error) {
+			return ch.dialer.ConnectIfPrimary(ctx, host)
 		})
 		if err != nil {
 			continue // unreachable or read-only
@@ -139,7 +139,7 @@ func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, 
 
 		c.Close()
 		if err == nil {
-			err = s.splitBrainFault(old.Server.Host, host)
+			err = ch.splitBrainFault(old.Server.Host, host)
 		}
 		return nil, err
 	}
@@ -165,10 +165,10 @@ func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
 // other lacks, so that the current primary cannot be determined.
-func (s *Chooser) splitBrainFault(one, other string) error {
+func (ch *Chooser) splitBrainFault(one, other string) error {
 	return faults.NewRetryableFault(
 		fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour),
+		fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", ch.dialer.Flavour),
 	)
 }
 
@@ -212,25 +212,25 @@ const catchUpTimerExpiry = 5 * time.Minute
 
 // asRetryableIfCatchingUp makes the error of Verify retryable if the server lacks
 // transactions but may still be applying them. It returns err unchanged for any other error, or
-// once the server has made no progress for p.limit.
-func (p *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// once the server has made no progress for t.limit.
+func (t *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
-	pause := time.Since(p.last)
-	p.last = time.Now()
+	pause := time.Since(t.last)
+	t.last = time.Now()
 
 	behind, ok := errors.AsType[*BehindError](err)
 	if !ok {
-		p.since = time.Time{}
+		t.since = time.Time{}
 		return err
 	}
 
-	if p.since.IsZero() || pause > catchUpTimerExpiry || behind.missing < p.least {
-		p.least = behind.missing
-		p.since = time.Now()
+	if t.since.IsZero() || pause > catchUpTimerExpiry || behind.missing < t.least {
+		t.least = behind.missing
+		t.since = time.Now()
 	}
-	if time.Since(p.since) >= p.Limit {
+	if time.Since(t.since) >= t.Limit {
 		return err
 	}
 

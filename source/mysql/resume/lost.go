@@ -107,11 +107,11 @@ func (r *Resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *server.Session, refused error) {
-	for _, host := range s.dialer.Hosts {
-		c, err := s.dialer.TryHost(ctx, host)
+func (ch *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *server.Session, refused error) {
+	for _, host := range ch.dialer.Hosts {
+		c, err := ch.dialer.TryHost(ctx, host)
 		if err == nil {
-			if err = s.requireSharedHistory(ctx, c, earlier, memory); err != nil {
+			if err = ch.requireSharedHistory(ctx, c, earlier, memory); err != nil {
 				c.Close()
 			}
 		}
@@ -124,7 +124,7 @@ func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 		case found == nil:
 			found = c
 		default:
-			newer, older, err := s.orderServersByProgress(ctx, found, c)
+			newer, older, err := ch.orderServersByProgress(ctx, found, c)
 			older.Close()
 			if err != nil {
 				newer.Close()
@@ -141,7 +141,7 @@ func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 }
 
 // orderServersByProgress determines which of two servers has all transactions of the other.
-func (s *Chooser) orderServersByProgress(ctx context.Context, a, b *server.Session) (newer, older *server.Session, err error) {
+func (ch *Chooser) orderServersByProgress(ctx context.Context, a, b *server.Session) (newer, older *server.Session, err error) {
 	for range 2 {
 		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
@@ -150,14 +150,14 @@ func (s *Chooser) orderServersByProgress(ctx context.Context, a, b *server.Sessi
 		a, b = b, a
 	}
 
-	return a, b, s.splitBrainFault(a.Server.Host, b.Server.Host)
+	return a, b, ch.splitBrainFault(a.Server.Host, b.Server.Host)
 }
 
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *Chooser) requireSharedHistory(ctx context.Context, c *server.Session, pos source.Position, memory source.PipelineState) error {
-	at, err := ParseCheckpoint(s.dialer, pos)
+func (ch *Chooser) requireSharedHistory(ctx context.Context, c *server.Session, pos source.Position, memory source.PipelineState) error {
+	at, err := ParseCheckpoint(ch.dialer, pos)
 	if err != nil {
 		return err
 	}

@@ -278,8 +278,8 @@ func ParseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, e
 }
 
 // ServerForSeek returns the server that can send the binlog after a position.
-func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (on server.Info, err error) {
-	c, err := s.Connect(ctx, at)
+func (ch *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (on server.Info, err error) {
+	c, err := ch.Connect(ctx, at)
 	if err != nil {
 		return on, err
 	}
@@ -294,5 +294,5 @@ func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (on ser
 		return on, err
 	}
 
-	return c.Server, s.dumps.VerifyReadable(ctx, c, at)
+	return c.Server, ch.dumps.VerifyReadable(ctx, c, at)
 }

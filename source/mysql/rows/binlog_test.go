@@ -43,17 +43,17 @@ func newBinlogDB(t testing.TB, server *devstack.MySQL) *binlogDB {
 	return r
 }
 
-func (r *binlogDB) mariaDB() bool { return r.server.Flavour() == "mariadb" }
+func (d *binlogDB) mariaDB() bool { return d.server.Flavour() == "mariadb" }
 
 // end returns the current end of the binlog.
-func (r *binlogDB) end(t testing.TB) mysql.Position {
+func (d *binlogDB) end(t testing.TB) mysql.Position {
 	t.Helper()
 	sql := "SHOW BINARY LOG STATUS"
-	if r.mariaDB() {
+	if d.mariaDB() {
 		sql = "SHOW BINLOG STATUS"
 	}
 
-	row := r.query(t, sql)[0]
+	row := d.query(t, sql)[0]
 	at, err := strconv.ParseUint(row[1], 10, 32)
 	if err != nil {
 		t.Fatal(err)
@@ -61,16 +61,16 @@ func (r *binlogDB) end(t testing.TB) mysql.Position {
 	return mysql.Position{Name: row[0], Pos: uint32(at)}
 }
 
-func (r *binlogDB) run(t testing.TB, sql string) {
+func (d *binlogDB) run(t testing.TB, sql string) {
 	t.Helper()
-	if err := r.server.Exec(t.Context(), r.database, sql); err != nil {
+	if err := d.server.Exec(t.Context(), d.database, sql); err != nil {
 		t.Fatalf("%.200s: %v", sql, err)
 	}
 }
 
-func (r *binlogDB) query(t testing.TB, sql string) [][]string {
+func (d *binlogDB) query(t testing.TB, sql string) [][]string {
 	t.Helper()
-	rows, err := r.server.Query(t.Context(), r.database, sql)
+	rows, err := d.server.Query(t.Context(), d.database, sql)
 	if err != nil {
 		t.Fatalf("%.200s: %v", sql, err)
 	}
@@ -85,15 +85,15 @@ type mappedRows struct {
 }
 
 // events returns the database's rows events since the last call.
-func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
+func (d *binlogDB) events(t testing.TB) (found []mappedRows) {
 	t.Helper()
-	r.readBinlog(t, func(e *replication.BinlogEvent) {
+	d.readBinlog(t, func(e *replication.BinlogEvent) {
 		if m, ok := e.Event.(*replication.TableMapEvent); ok {
 			if err := FixCompressedColumnMeta(m, bodyOf(e)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if rows, ok := e.Event.(*replication.RowsEvent); ok && string(rows.Table.Schema) == r.database {
+		if rows, ok := e.Event.(*replication.RowsEvent); ok && string(rows.Table.Schema) == d.database {
 			found = append(found, mappedRows{rows.Table, e.Header.EventType, bodyOf(e)})
 		}
 	})
@@ -101,10 +101,10 @@ func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
 }
 
 // readBinlog reads the binlog from where the last call ended.
-func (r *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent)) {
+func (d *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent)) {
 	t.Helper()
-	to := r.end(t)
-	host, port, err := net.SplitHostPort(r.server.Addr())
+	to := d.end(t)
+	host, port, err := net.SplitHostPort(d.server.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func (r *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent))
 	}
 
 	syncer := replication.NewBinlogSyncer(replication.BinlogSyncerConfig{
-		ServerID: 4_000_000_000, Flavor: r.server.Flavour(), Host: host, Port: uint16(number), User: "root",
+		ServerID: 4_000_000_000, Flavor: d.server.Flavour(), Host: host, Port: uint16(number), User: "root",
 		Logger: slog.New(slog.DiscardHandler), DisableRetrySync: true, VerifyChecksum: true, EventCacheCount: 1,
 		// Does not decode the rows.
 		RowsEventDecodeFunc: func(e *replication.RowsEvent, data []byte) error {
@@ -126,7 +126,7 @@ func (r *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent))
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	stream, err := syncer.StartSync(r.from)
+	stream, err := syncer.StartSync(d.from)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func (r *binlogDB) readBinlog(t testing.TB, each func(*replication.BinlogEvent))
 
 		each(e)
 		if e.Header.LogPos >= to.Pos && e.Header.EventType != replication.FORMAT_DESCRIPTION_EVENT {
-			r.from = to
+			d.from = to
 			return
 		}
 	}
@@ -151,18 +151,18 @@ func bodyOf(e *replication.BinlogEvent) []byte {
 }
 
 // layout returns the layout of an event's rows, for all columns or those that are named.
-func (r *binlogDB) layout(t testing.TB, e mappedRows, columns ...string) *Layout {
+func (d *binlogDB) layout(t testing.TB, e mappedRows, columns ...string) *Layout {
 	t.Helper()
-	l, err := r.tryLayout(t, e, columns...)
+	l, err := d.tryLayout(t, e, columns...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-func (r *binlogDB) tryLayout(t testing.TB, e mappedRows, columns ...string) (*Layout, error) {
+func (d *binlogDB) tryLayout(t testing.TB, e mappedRows, columns ...string) (*Layout, error) {
 	t.Helper()
-	info, named, err := TableInfoOf(e.table, r.mariaDB())
+	info, named, err := TableInfoOf(e.table, d.mariaDB())
 	if err != nil || !named {
 		t.Fatalf("%s: got no column names and %v, want names in the binlog", e.table.Table, err)
 	}

@@ -85,9 +85,9 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 }
 
 // newDecoder returns a decoder from this charset to UTF-8. It uses golang.org/x/text, except
-// for the characters that MySQL maps differently (d.exceptions).
-func (d *multiByteCharset) newDecoder() decoder {
-	convert := d.encoding.NewDecoder()
+// for the characters that MySQL maps differently (c.exceptions).
+func (c *multiByteCharset) newDecoder() decoder {
+	convert := c.encoding.NewDecoder()
 
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
@@ -98,8 +98,8 @@ func (d *multiByteCharset) newDecoder() decoder {
 				continue
 			}
 
-			n := min(d.length(wire[i:]), len(wire)-i)
-			r, ok := d.mySQLSpecificRune(uint32(bigEndian(wire[i : i+n])))
+			n := min(c.length(wire[i:]), len(wire)-i)
+			r, ok := c.mySQLSpecificRune(uint32(bigEndian(wire[i : i+n])))
 			if !ok {
 				i += n
 				continue

@@ -28,28 +28,28 @@ type codeRange struct {
 }
 
 // runeForCode returns the character for a code, or false if the code is outside the range.
-func (b *codeRange) runeForCode(code uint32) (rune, bool) {
+func (c *codeRange) runeForCode(code uint32) (rune, bool) {
 	lead := code >> 8
 	trail := code & 0xff
-	if lead < b.first>>8 || lead > b.last>>8 || trail < b.first&0xff || trail > b.last&0xff {
+	if lead < c.first>>8 || lead > c.last>>8 || trail < c.first&0xff || trail > c.last&0xff {
 		return 0, false
 	}
 
-	column := trail - b.first&0xff
-	row := b.last&0xff - b.first&0xff + 1
-	if b.first&0xff < 0x7f && b.last&0xff > 0x7f {
+	column := trail - c.first&0xff
+	row := c.last&0xff - c.first&0xff + 1
+	if c.first&0xff < 0x7f && c.last&0xff > 0x7f {
 		row--
 		if trail > 0x7f {
 			column--
 		}
 	}
 
-	at := (lead-b.first>>8)*row + column
-	if b.text == "" {
-		return b.to + rune(at), true
+	at := (lead-c.first>>8)*row + column
+	if c.text == "" {
+		return c.to + rune(at), true
 	}
 
-	for _, r := range b.text {
+	for _, r := range c.text {
 		if at == 0 {
 			return r, true
 		}
@@ -59,9 +59,9 @@ func (b *codeRange) runeForCode(code uint32) (rune, bool) {
 	return utf8.RuneError, true
 }
 
-func (d *multiByteCharset) mySQLSpecificRune(code uint32) (rune, bool) {
-	for i := range d.exceptions {
-		if r, ok := d.exceptions[i].runeForCode(code); ok {
+func (c *multiByteCharset) mySQLSpecificRune(code uint32) (rune, bool) {
+	for i := range c.exceptions {
+		if r, ok := c.exceptions[i].runeForCode(code); ok {
 			return r, true
 		}
 	}

@@ -190,7 +190,7 @@ type inflater struct {
 
 // inflate returns the decompressed rows, which are valid until the next call. packed starts with a
 // byte that holds the method and the size of the length field, followed by the length.
-func (f *inflater) inflate(packed []byte) ([]byte, error) {
+func (i *inflater) inflate(packed []byte) ([]byte, error) {
 	r := rowReader{rest: packed}
 	head := r.byte()
 
@@ -204,24 +204,24 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 		return nil, errTruncated
 	}
 
-	f.in.Reset(r.rest)
-	if f.zlib == nil {
-		z, err := zlib.NewReader(&f.in)
+	i.in.Reset(r.rest)
+	if i.zlib == nil {
+		z, err := zlib.NewReader(&i.in)
 		if err != nil {
 			return nil, fmt.Errorf("decompressing rows: %w", err)
 		}
-		f.zlib = z
-	} else if err := f.zlib.(zlib.Resetter).Reset(&f.in, nil); err != nil {
+		i.zlib = z
+	} else if err := i.zlib.(zlib.Resetter).Reset(&i.in, nil); err != nil {
 		return nil, fmt.Errorf("decompressing rows: %w", err)
 	}
 
-	if f.out.Cap() > maxKeptMemory {
-		f.out = bytes.Buffer{}
+	if i.out.Cap() > maxKeptMemory {
+		i.out = bytes.Buffer{}
 	}
-	f.out.Reset()
+	i.out.Reset()
 
 	// The length may be corrupt, so allocate only for data that actually arrives.
-	n, err := io.Copy(&f.out, io.LimitReader(f.zlib, int64(min(size, 1<<32))+1))
+	n, err := io.Copy(&i.out, io.LimitReader(i.zlib, int64(min(size, 1<<32))+1))
 	if err == nil && uint64(n) != size {
 		err = errors.New("the decompressed length differs from the length in the event")
 	}
@@ -229,5 +229,5 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 		return nil, fmt.Errorf("decompressing rows: %w", err)
 	}
 
-	return f.out.Bytes(), nil
+	return i.out.Bytes(), nil
 }

@@ -64,47 +64,47 @@ type jsonPrinter struct {
 var errJSON = errors.New("the document is damaged")
 
 // consumeByteBudget fails if more bytes are consumed than the document has.
-func (d *jsonPrinter) consumeByteBudget(n int) error {
-	d.budget -= n
-	if d.budget < 0 {
+func (p *jsonPrinter) consumeByteBudget(n int) error {
+	p.budget -= n
+	if p.budget < 0 {
 		return errJSON
 	}
 	return nil
 }
 
 // printValue prints the value of the given type at the start of data. Other values may follow it.
-func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
+func (p *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 	switch kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
 		if depth >= maxJSONDepth {
 			return fmt.Errorf("the document is nested more than %d levels deep", maxJSONDepth)
 		}
-		return d.printContainer(kind, data, depth+1)
+		return p.printContainer(kind, data, depth+1)
 
 	case jsonString:
-		text, err := d.readLengthPrefixed(data)
+		text, err := p.readLengthPrefixed(data)
 		if err != nil {
 			return err
 		}
-		d.bytes = source.AppendJSONString(d.bytes, text)
+		p.bytes = source.AppendJSONString(p.bytes, text)
 		return nil
 
 	case jsonOpaque:
 		if len(data) == 0 {
 			return errJSON
 		}
-		raw, err := d.readLengthPrefixed(data[1:])
+		raw, err := p.readLengthPrefixed(data[1:])
 		if err != nil {
 			return err
 		}
-		return d.printOpaque(data[0], raw)
+		return p.printOpaque(data[0], raw)
 	}
 
-	return d.printScalar(kind, data)
+	return p.printScalar(kind, data)
 }
 
 // printScalar prints a value of a fixed length.
-func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
+func (p *jsonPrinter) printScalar(kind byte, data []byte) error {
 	size := 2
 	switch kind {
 	case jsonLiteral:
@@ -128,13 +128,13 @@ func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 		if n >= uint64(len(literals)) {
 			return fmt.Errorf("the document contains a literal with the unknown code %d", n)
 		}
-		d.bytes = append(d.bytes, literals[n]...)
+		p.bytes = append(p.bytes, literals[n]...)
 	case jsonInt16, jsonInt32, jsonInt64:
-		d.bytes = strconv.AppendInt(d.bytes, int64(n<<unused)>>unused, 10)
+		p.bytes = strconv.AppendInt(p.bytes, int64(n<<unused)>>unused, 10)
 	case jsonUint16, jsonUint32, jsonUint64:
-		d.bytes = strconv.AppendUint(d.bytes, n, 10)
+		p.bytes = strconv.AppendUint(p.bytes, n, 10)
 	case jsonDouble:
-		d.bytes = appendJSONDouble(d.bytes, math.Float64frombits(n))
+		p.bytes = appendJSONDouble(p.bytes, math.Float64frombits(n))
 	default:
 		return fmt.Errorf("the document has a value of the unknown type %d", kind)
 	}
@@ -146,7 +146,7 @@ func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 // bytes, then the offsets and lengths of the keys, then the types and offsets of the values. Sizes
 // and offsets have two bytes in a small container and four in a large one. Small values are inlined
 // in place of their offsets.
-func (d *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
+func (p *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
 	size := 2
 	if kind == jsonLargeObject || kind == jsonLargeArray {
 		size = 4
@@ -179,47 +179,47 @@ func (d *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
 		open = '{'
 		closed = '}'
 	}
-	d.bytes = append(d.bytes, open)
+	p.bytes = append(p.bytes, open)
 
 	for i := range count {
 		if i > 0 {
-			d.bytes = append(d.bytes, ", "...)
+			p.bytes = append(p.bytes, ", "...)
 		}
 		if isObject {
-			if err := d.printKey(data, data[keys+i*uint64(size+2):], size); err != nil {
+			if err := p.printKey(data, data[keys+i*uint64(size+2):], size); err != nil {
 				return err
 			}
 		}
-		if err := d.printElement(data, data[values+i*uint64(size+1):][:size+1], depth); err != nil {
+		if err := p.printElement(data, data[values+i*uint64(size+1):][:size+1], depth); err != nil {
 			return err
 		}
 	}
 
-	d.bytes = append(d.bytes, closed)
+	p.bytes = append(p.bytes, closed)
 	return nil
 }
 
 // printKey prints a key of an object; entry holds its offset and its length.
-func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
+func (p *jsonPrinter) printKey(data, entry []byte, size int) error {
 	at := littleEndian(entry[:size])
 	n := littleEndian(entry[size : size+2])
 	if at+n > uint64(len(data)) {
 		return errJSON
 	}
 
-	if err := d.consumeByteBudget(size + 2 + int(n)); err != nil {
+	if err := p.consumeByteBudget(size + 2 + int(n)); err != nil {
 		return err
 	}
 
-	d.bytes = source.AppendJSONString(d.bytes, data[at:at+n])
-	d.bytes = append(d.bytes, ": "...)
+	p.bytes = source.AppendJSONString(p.bytes, data[at:at+n])
+	p.bytes = append(p.bytes, ": "...)
 	return nil
 }
 
 // printElement prints one value of an object or array. entry holds the value's type, followed by
 // either its offset or the inlined value.
-func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
-	if err := d.consumeByteBudget(len(entry)); err != nil {
+func (p *jsonPrinter) printElement(data, entry []byte, depth int) error {
+	if err := p.consumeByteBudget(len(entry)); err != nil {
 		return err
 	}
 
@@ -227,10 +227,10 @@ func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
 	slot := entry[1:]
 	switch kind {
 	case jsonLiteral, jsonInt16, jsonUint16:
-		return d.printScalar(kind, slot)
+		return p.printScalar(kind, slot)
 	case jsonInt32, jsonUint32:
 		if len(slot) == 4 {
-			return d.printScalar(kind, slot)
+			return p.printScalar(kind, slot)
 		}
 	}
 
@@ -238,14 +238,14 @@ func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
 	if at > uint64(len(data)) {
 		return errJSON
 	}
-	return d.printValue(kind, data[at:], depth)
+	return p.printValue(kind, data[at:], depth)
 }
 
 // readLengthPrefixed returns the bytes that follow a varint length.
-func (d *jsonPrinter) readLengthPrefixed(data []byte) ([]byte, error) {
+func (p *jsonPrinter) readLengthPrefixed(data []byte) ([]byte, error) {
 	n, length := binary.Uvarint(data)
 	if length <= 0 || n > uint64(len(data)-length) {
 		return nil, errJSON
 	}
-	return data[length : length+int(n)], d.consumeByteBudget(int(n))
+	return data[length : length+int(n)], p.consumeByteBudget(int(n))
 }

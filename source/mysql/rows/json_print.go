@@ -32,7 +32,7 @@ func appendJSONDouble(dst []byte, f float64) []byte {
 }
 
 // printOpaque prints a value of a non-JSON MySQL type.
-func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
+func (p *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 	switch kind {
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		if len(raw) < 2 {
@@ -47,39 +47,39 @@ func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 			return errJSON
 		}
 
-		_, err = d.decodeDecimal(raw[2:], int(raw[0]), int(raw[1]))
+		_, err = p.decodeDecimal(raw[2:], int(raw[0]), int(raw[1]))
 		return err
 
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		if len(raw) != 8 {
 			return errJSON
 		}
-		d.printTemporal(kind, int64(littleEndian(raw)))
+		p.printTemporal(kind, int64(littleEndian(raw)))
 		return nil
 	}
 
-	d.bytes = append(d.bytes, `"base64:type`...)
-	d.bytes = strconv.AppendInt(d.bytes, int64(kind), 10)
-	d.bytes = append(d.bytes, ':')
+	p.bytes = append(p.bytes, `"base64:type`...)
+	p.bytes = strconv.AppendInt(p.bytes, int64(kind), 10)
+	p.bytes = append(p.bytes, ':')
 
 	const line = 57 // bytes per line: the server wraps base64 at 76 characters
 	for ; len(raw) > line; raw = raw[line:] {
-		d.bytes = base64.StdEncoding.AppendEncode(d.bytes, raw[:line])
-		d.bytes = append(d.bytes, `\n`...)
+		p.bytes = base64.StdEncoding.AppendEncode(p.bytes, raw[:line])
+		p.bytes = append(p.bytes, `\n`...)
 	}
 
-	d.bytes = base64.StdEncoding.AppendEncode(d.bytes, raw)
-	d.bytes = append(d.bytes, '"')
+	p.bytes = base64.StdEncoding.AppendEncode(p.bytes, raw)
+	p.bytes = append(p.bytes, '"')
 	return nil
 }
 
 // printTemporal prints a date, a time or both. The low 24 bits of packed are the microseconds; the
 // higher bits hold the other fields, packed as in a binlog row.
-func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
-	d.bytes = append(d.bytes, '"')
+func (p *jsonPrinter) printTemporal(kind byte, packed int64) {
+	p.bytes = append(p.bytes, '"')
 	if packed < 0 {
 		packed = -packed
-		d.bytes = append(d.bytes, '-')
+		p.bytes = append(p.bytes, '-')
 	}
 
 	whole := packed >> 24
@@ -93,17 +93,17 @@ func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 	if kind == mysql.MYSQL_TYPE_TIME {
 		c.hour = int(whole >> 12 & 1023)
 	} else {
-		d.appendDate(c)
+		p.appendDate(c)
 	}
 
 	switch kind {
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
-		d.bytes = append(d.bytes, ' ')
+		p.bytes = append(p.bytes, ' ')
 		fallthrough
 	case mysql.MYSQL_TYPE_TIME:
-		d.appendTimeOfDay(c)
-		d.appendFraction(c.micros, 6)
+		p.appendTimeOfDay(c)
+		p.appendFraction(c.micros, 6)
 	}
 
-	d.bytes = append(d.bytes, '"')
+	p.bytes = append(p.bytes, '"')
 }

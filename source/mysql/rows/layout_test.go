@@ -38,10 +38,10 @@ func formatRow(row []source.Value) string {
 }
 
 // changes returns the rows of the events as "old -> new".
-func (r *binlogDB) changes(t testing.TB, columns ...string) (all []string) {
+func (d *binlogDB) changes(t testing.TB, columns ...string) (all []string) {
 	t.Helper()
-	for _, e := range r.events(t) {
-		rows, err := copyRows(r.layout(t, e, columns...), e)
+	for _, e := range d.events(t) {
+		rows, err := copyRows(d.layout(t, e, columns...), e)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,11 +19,11 @@ import (
 )
 
 // decodeAll decodes all columns of the events since the last call, with information_schema's help.
-func (r *binlogDB) decodeAll(t *testing.T) (kinds []replication.EventType, rows []string) {
+func (d *binlogDB) decodeAll(t *testing.T) (kinds []replication.EventType, rows []string) {
 	t.Helper()
-	for _, e := range r.events(t) {
+	for _, e := range d.events(t) {
 		kinds = append(kinds, e.kind)
-		for _, row := range r.rowsOf(t, e) {
+		for _, row := range d.rowsOf(t, e) {
 			rows = append(rows, formatRow(row.old)+" -> "+formatRow(row.new))
 		}
 	}

@@ -17,7 +17,7 @@ type dateTimeFields struct {
 
 // isZeroDate reports whether the month or the day is 0, which only MySQL and MariaDB allow. Such a
 // date is printed in the server's format.
-func (c dateTimeFields) isZeroDate() bool { return c.month == 0 || c.day == 0 }
+func (f dateTimeFields) isZeroDate() bool { return f.month == 0 || f.day == 0 }
 
 // decodeDate decodes 15 bits of year, 4 of month and 5 of day.
 func decodeDate(a *arena, wire []byte) (source.Value, error) {

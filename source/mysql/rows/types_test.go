@@ -15,10 +15,10 @@ import (
 )
 
 // completeFromCatalog reads from information_schema the column details that the binlog lacks.
-func (r *binlogDB) completeFromCatalog(t testing.TB, table string, info *TableInfo) {
+func (d *binlogDB) completeFromCatalog(t testing.TB, table string, info *TableInfo) {
 	t.Helper()
 	now := new(TableInfo)
-	for _, c := range r.query(t, fmt.Sprintf("SELECT column_name, data_type, COALESCE(datetime_precision, 0) FROM information_schema.columns WHERE table_schema = '%s' AND table_name = '%s'", r.database, table)) {
+	for _, c := range d.query(t, fmt.Sprintf("SELECT column_name, data_type, COALESCE(datetime_precision, 0) FROM information_schema.columns WHERE table_schema = '%s' AND table_name = '%s'", d.database, table)) {
 		fraction, err := strconv.Atoi(c[2])
 		if err != nil {
 			t.Fatal(err)
@@ -110,21 +110,21 @@ func (s *sampleOf) compare(t *testing.T, row []source.Value, id string) {
 }
 
 // rowsOf decodes all columns, using information_schema for types that the binlog does not identify.
-func (r *binlogDB) rowsOf(t *testing.T, e mappedRows) []rowCopy {
+func (d *binlogDB) rowsOf(t *testing.T, e mappedRows) []rowCopy {
 	t.Helper()
-	info, named, err := TableInfoOf(e.table, r.mariaDB())
+	info, named, err := TableInfoOf(e.table, d.mariaDB())
 	if err != nil || !named {
 		t.Fatalf("%s: got no column names and %v, want names in the binlog", e.table.Table, err)
 	}
 	if info.NeedsCatalog() {
-		r.completeFromCatalog(t, string(e.table.Table), info)
+		d.completeFromCatalog(t, string(e.table.Table), info)
 	}
 
 	described := &TableInfo{Columns: slices.Clone(info.Columns)}
 	for i := range described.Columns {
 		described.Columns[i].ambiguous = true
 	}
-	r.completeFromCatalog(t, string(e.table.Table), described)
+	d.completeFromCatalog(t, string(e.table.Table), described)
 	if _, err := NewLayout(e.table, described, allColumns(info)); err != nil {
 		t.Errorf("got %v, want information_schema to agree with the binlog", err)
 	}

@@ -27,12 +27,12 @@ const VariablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
 // Inspect reads the server's settings.
-func (c *Session) Inspect(ctx context.Context) (Facts, error) {
+func (sess *Session) Inspect(ctx context.Context) (Facts, error) {
 	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
-	version := strings.TrimPrefix(c.Server.version, "5.5.5-")
-	f := Facts{Host: c.Server.Host, Version: version, Variables: map[string]string{}}
+	version := strings.TrimPrefix(sess.Server.version, "5.5.5-")
+	f := Facts{Host: sess.Server.Host, Version: version, Variables: map[string]string{}}
 
-	rows, err := Query[variable](ctx, c, "reading the settings of "+f.Host, VariablesSQL)
+	rows, err := Query[variable](ctx, sess, "reading the settings of "+f.Host, VariablesSQL)
 	if err != nil {
 		return f, err
 	}
@@ -40,13 +40,13 @@ func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 		f.Variables[strings.ToLower(row.Name)] = row.Value
 	}
 
-	user, err := QueryRow[string](ctx, c, "querying the current user", "SELECT CURRENT_USER()")
+	user, err := QueryRow[string](ctx, sess, "querying the current user", "SELECT CURRENT_USER()")
 	if err != nil {
 		return f, err
 	}
 	f.User = quoteUser(user)
 
-	f.RDS = queryRDSRetention(ctx, c, f.Variables["datadir"])
+	f.RDS = queryRDSRetention(ctx, sess, f.Variables["datadir"])
 	return f, nil
 }
 

@@ -101,27 +101,27 @@ func IsReadOnly(readOnly string) bool {
 }
 
 // RequireFlavour returns a fault if the server is not of the flavour that the config file names.
-func (s Info) RequireFlavour() error {
+func (i Info) RequireFlavour() error {
 	is := MySQL
-	if strings.Contains(s.version, "MariaDB") {
+	if strings.Contains(i.version, "MariaDB") {
 		is = MariaDB
 	}
 
-	if is == s.Flavour {
+	if is == i.Flavour {
 		return nil
 	}
 
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], s.version),
-		Fix:   fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.Flavour),
+		What:  fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], i.version),
+		Fix:   fmt.Sprintf("write %s: instead of %s: under source in the config file", is, i.Flavour),
 	}
 }
 
 // BinlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
 // and dropped the old name in 8.4.
-func (s Info) BinlogStatusSQL() string {
-	if order, ok := compareVersion(s.version, 8, 2); s.Flavour == MariaDB || ok && order < 0 {
+func (i Info) BinlogStatusSQL() string {
+	if order, ok := compareVersion(i.version, 8, 2); i.Flavour == MariaDB || ok && order < 0 {
 		return "SHOW MASTER STATUS"
 	}
 	return "SHOW BINARY LOG STATUS"
@@ -145,9 +145,9 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 // ReplicationStatusQueries returns the statements that show a server's replication status and its
 // binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
 // the older statements.
-func (s Info) ReplicationStatusQueries() (status, readers string) {
-	switch order, ok := compareVersion(s.version, 8, 1); {
-	case s.Flavour == MariaDB:
+func (i Info) ReplicationStatusQueries() (status, readers string) {
+	switch order, ok := compareVersion(i.version, 8, 1); {
+	case i.Flavour == MariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
 		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
 	case ok && order >= 0:

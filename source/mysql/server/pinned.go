@@ -20,15 +20,15 @@ type Pinned struct {
 func (d *Dialer) Pin(c *Session) Pinned { return Pinned{d, c.Server} }
 
 // Connect opens a session. It fails if the address now points to a different server.
-func (l Pinned) Connect(ctx context.Context) (*Session, error) {
+func (p Pinned) Connect(ctx context.Context) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 
 	return redial.Find(func() (*Session, error) {
-		c, err := l.dialer.ConnectTo(ctx, l.Server.Host)
-		if err == nil && c.Server.Identity != l.Server.Identity {
+		c, err := p.dialer.ConnectTo(ctx, p.Server.Host)
+		if err == nil && c.Server.Identity != p.Server.Identity {
 			c.Close()
-			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", l.Server.Host))
+			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", p.Server.Host))
 		}
 		return c, err
 	})
@@ -36,19 +36,19 @@ func (l Pinned) Connect(ctx context.Context) (*Session, error) {
 
 // ConnectForDump opens the connection that will carry the binlog, through wrap. After an error, the
 // caller must close the connection that wrap was given.
-func (l Pinned) ConnectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
-	host := l.Server.Host
-	c, err := l.dialer.dial(ctx, host, l.Server.TLS, wrap)
+func (p Pinned) ConnectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
+	host := p.Server.Host
+	c, err := p.dialer.dial(ctx, host, p.Server.TLS, wrap)
 	if err != nil {
-		return nil, l.dialer.classifyConnectError(err, host)
+		return nil, p.dialer.classifyConnectError(err, host)
 	}
 
 	c.disableCausalReads(ctx)
 
-	if err := l.dialer.Identify(ctx, c); err != nil {
+	if err := p.dialer.Identify(ctx, c); err != nil {
 		return nil, err
 	}
-	if c.Server.Identity != l.Server.Identity {
+	if c.Server.Identity != p.Server.Identity {
 		return nil, redial.OtherServer(&kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", host)})
 	}
 
@@ -57,37 +57,37 @@ func (l Pinned) ConnectForDump(ctx context.Context, wrap func(net.Conn) (net.Con
 
 // WatchAddress returns an error once the server's host leads to another server; see redial.Watch.
 // It does not notice a switch to another host of the URL.
-func (l Pinned) WatchAddress(ctx context.Context, onProblem func(error)) error {
+func (p Pinned) WatchAddress(ctx context.Context, onProblem func(error)) error {
 	probe := func(ctx context.Context) (redial.Server, error) {
-		c, err := l.dialer.ConnectTo(ctx, l.Server.Host)
+		c, err := p.dialer.ConnectTo(ctx, p.Server.Host)
 		if err != nil {
 			return redial.Server{}, err
 		}
 		defer c.Close()
 
 		r, err := c.QueryRole(ctx)
-		return redial.Server{Same: c.Server.Identity == l.Server.Identity, Primary: r.IsPrimary()}, err
+		return redial.Server{Same: c.Server.Identity == p.Server.Identity, Primary: r.IsPrimary()}, err
 	}
 
 	return redial.Watch(ctx, probe, onProblem)
 }
 
-// IsRunningQuery reports whether the connection that has identified l.server is running a query.
-func (l Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
-	c, err := l.Connect(ctx)
+// IsRunningQuery reports whether the connection that has identified p.server is running a query.
+func (p Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
+	c, err := p.Connect(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
 
-	found, err := c.queryThread(ctx, l.Server.Thread)
+	found, err := c.queryThread(ctx, p.Server.Thread)
 	return found.Command != "" && found.Command != "Sleep", err
 }
 
 // AwaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
-func (l Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
+func (p Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
 	busy := func(ctx context.Context) (bool, error) {
-		c, err := l.Connect(ctx)
+		c, err := p.Connect(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -106,8 +106,8 @@ func (l Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
 
 // IsDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
 // thread has ended, or waits for the request, for more transactions or for the network.
-func (c *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
-	found, err := c.queryThread(ctx, thread)
+func (sess *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
+	found, err := sess.queryThread(ctx, thread)
 	state := found.State
 	waits := found.Command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
 	return found.Command != "" && !waits, err
@@ -120,8 +120,8 @@ type threadActivity struct{ ID, User, Host, DB, Command, Time, State, Info strin
 
 // queryThread asks what another connection of the same user is doing. The result is zero if the
 // connection has ended.
-func (c *Session) queryThread(ctx context.Context, thread string) (threadActivity, error) {
-	rows, err := Query[threadActivity](ctx, c, "checking whether the server is busy", processListSQL)
+func (sess *Session) queryThread(ctx context.Context, thread string) (threadActivity, error) {
+	rows, err := Query[threadActivity](ctx, sess, "checking whether the server is busy", processListSQL)
 	for _, row := range rows {
 		if row.ID == thread {
 			return row, nil

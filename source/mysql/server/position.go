@@ -14,21 +14,21 @@ import (
 )
 
 // CurrentPosition returns the end of the server's binlog as a position at which reading can start.
-func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) {
+func (sess *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) {
 	switch {
-	case c.MariaDB:
-		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
+	case sess.MariaDB:
+		at, err := QueryValue(ctx, sess, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
 		return binlog.Position{Kind: binlog.KindMariaDB, Maria: at}, err
-	case c.Server.GTID:
-		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
+	case sess.Server.GTID:
+		at, err := QueryValue(ctx, sess, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Position{Kind: binlog.KindMySQL, Set: at}, err
 	default:
-		end, err := c.BinlogEnd(ctx)
+		end, err := sess.BinlogEnd(ctx)
 		if err == nil && end.Offset > math.MaxUint32 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", end.File)
 		}
 
-		at := binlog.FilePosition{Server: c.Server.UUID, File: end.File, Offset: uint32(end.Offset)}
+		at := binlog.FilePosition{Server: sess.Server.UUID, File: end.File, Offset: uint32(end.Offset)}
 		return binlog.Position{Kind: binlog.KindFile, File: at}, err
 	}
 }
@@ -36,18 +36,18 @@ func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) 
 // QueryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
 // in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
 // MariaDB has no equivalent.
-func (c *Session) QueryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
-	if c.MariaDB {
+func (sess *Session) QueryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
+	if sess.MariaDB {
 		return gtid.Set{}, nil
 	}
-	return QueryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
+	return QueryValue(ctx, sess, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
 }
 
 // BinlogEnd returns the server's current binlog file and offset.
-func (c *Session) BinlogEnd(ctx context.Context) (end binlog.TransactionEnd, err error) {
+func (sess *Session) BinlogEnd(ctx context.Context) (end binlog.TransactionEnd, err error) {
 	const operation = "reading the current binlog position"
 
-	row, err := QueryRow[struct{ File, Offset string }](ctx, c, operation, c.Server.BinlogStatusSQL())
+	row, err := QueryRow[struct{ File, Offset string }](ctx, sess, operation, sess.Server.BinlogStatusSQL())
 	if err != nil {
 		return end, err
 	}
@@ -58,8 +58,8 @@ func (c *Session) BinlogEnd(ctx context.Context) (end binlog.TransactionEnd, err
 }
 
 // BinlogFiles lists the files of the binlog with their sizes.
-func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
-	rows, err := Query[struct{ Name, Size string }](ctx, c, "listing the binlog files", "SHOW BINARY LOGS")
+func (sess *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
+	rows, err := Query[struct{ Name, Size string }](ctx, sess, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +78,13 @@ func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
 
 // BinlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
-func (c *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool, error) {
-	if c.MariaDB {
-		state, err := c.QueryMariaState(ctx)
+func (sess *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool, error) {
+	if sess.MariaDB {
+		state, err := sess.QueryMariaState(ctx)
 		return err == nil && len(state.Missing(end.Maria)) == 0, err
 	}
 
-	own, err := c.CurrentPosition(ctx)
+	own, err := sess.CurrentPosition(ctx)
 	return own.HasReached(end), err
 }
 
@@ -96,8 +96,8 @@ type MariaState struct {
 }
 
 // QueryMariaState reads the GTID state of a MariaDB server.
-func (c *Session) QueryMariaState(ctx context.Context) (s MariaState, err error) {
-	row, err := QueryRow[struct{ History, Replicated, Logs string }](ctx, c, "reading the binlog's GTID state",
+func (sess *Session) QueryMariaState(ctx context.Context) (s MariaState, err error) {
+	row, err := QueryRow[struct{ History, Replicated, Logs string }](ctx, sess, "reading the binlog's GTID state",
 		"SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
 		return s, err
@@ -130,15 +130,15 @@ const CommitPollInterval = 100 * time.Millisecond
 
 // QueryLastCommittedPosition returns how far the server has committed, which may be before the end
 // of its binlog.
-func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Committed, err error) {
+func (sess *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Committed, err error) {
 	const operation = "checking which transactions the server has committed"
 
-	if !c.MariaDB {
-		s.Set, err = QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+	if !sess.MariaDB {
+		s.Set, err = QueryValue(ctx, sess, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return s, err
 	}
 
-	status, err := c.QueryGlobals(ctx, operation, "STATUS", "Binlog_snapshot_file", "Binlog_snapshot_position")
+	status, err := sess.QueryGlobals(ctx, operation, "STATUS", "Binlog_snapshot_file", "Binlog_snapshot_position")
 	if err != nil {
 		return s, err
 	}
@@ -150,14 +150,14 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Comm
 		return s, fmt.Errorf("%s: %w", operation, err)
 	}
 
-	if s.File != c.binlogFile {
+	if s.File != sess.binlogFile {
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
-		if _, err := c.BinlogEnd(ctx); err != nil {
+		if _, err := sess.BinlogEnd(ctx); err != nil {
 			return s, err
 		}
-		c.binlogFile = s.File
+		sess.binlogFile = s.File
 	}
 
 	return s, nil
@@ -165,8 +165,8 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Comm
 
 // QueryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
 // shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
-func (c *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
-	owned, err := QueryRow[string](ctx, c, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
+func (sess *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
+	owned, err := QueryRow[string](ctx, sess, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
 	}
@@ -200,10 +200,10 @@ func (c SemiSyncCounters) AllFinishedSince(before SemiSyncCounters) bool {
 
 // QuerySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
 // of transactions that are logged but not committed.
-func (c *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters, err error) {
+func (sess *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters, err error) {
 	const operation = "checking which transactions are waiting for a replica"
 
-	status, err := c.QueryGlobals(ctx, operation, "STATUS",
+	status, err := sess.QueryGlobals(ctx, operation, "STATUS",
 		"Rpl_semi_sync_master_no_tx", "Rpl_semi_sync_master_wait_sessions", "Rpl_semi_sync_master_yes_tx",
 		"Rpl_semi_sync_source_no_tx", "Rpl_semi_sync_source_wait_sessions", "Rpl_semi_sync_source_yes_tx")
 	for name, value := range status {

@@ -21,21 +21,21 @@ type prefetchedResult struct {
 
 // SupplyRows makes the next call of QueryStrings for a statement return rows that the caller has
 // found in another way. Without rows it does nothing.
-func (c *Session) SupplyRows(sql string, rows [][]string) {
+func (sess *Session) SupplyRows(sql string, rows [][]string) {
 	if len(rows) == 0 {
 		return
 	}
 
-	if c.prefetched == nil {
-		c.prefetched = map[string]prefetchedResult{}
+	if sess.prefetched == nil {
+		sess.prefetched = map[string]prefetchedResult{}
 	}
-	c.prefetched[sql] = prefetchedResult{rows: rows}
+	sess.prefetched[sql] = prefetchedResult{rows: rows}
 }
 
 // Prefetch runs the statements of many tables in a few round trips. The next call of QueryStrings
 // for each statement then gets its result. If the server or a proxy cannot do this, QueryStrings
 // runs the statements as usual, and so also reports a broken connection.
-func (c *Session) Prefetch(ctx context.Context, tables []string, statements func(table string) []string) {
+func (sess *Session) Prefetch(ctx context.Context, tables []string, statements func(table string) []string) {
 	if len(tables) < 3 { // switching the option on and off costs as much
 		return
 	}
@@ -45,23 +45,23 @@ func (c *Session) Prefetch(ctx context.Context, tables []string, statements func
 		pending = append(pending, statements(name)...)
 	}
 
-	defer context.AfterFunc(ctx, c.abort)()
-	if c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_ON) != nil {
+	defer context.AfterFunc(ctx, sess.abort)()
+	if sess.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_ON) != nil {
 		return
 	}
 
-	c.prefetched = map[string]prefetchedResult{}
+	sess.prefetched = map[string]prefetchedResult{}
 	// The option must not stay on, because the session may run a user's WHERE condition.
-	if c.runTogether(pending) != nil || c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_OFF) != nil {
-		c.abort()
+	if sess.runTogether(pending) != nil || sess.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_OFF) != nil {
+		sess.abort()
 	}
 }
 
 // runTogether returns only the errors of the connection. The server skips the statements that
 // follow a failed one, so the next request begins with those.
-func (c *Session) runTogether(pending []string) (broken error) {
+func (sess *Session) runTogether(pending []string) (broken error) {
 	for len(pending) > 0 && broken == nil {
-		_, err := c.Conn.ExecuteMultiple(strings.Join(pending[:min(len(pending), maxPrefetched)], ";"), func(result *mysql.Result, err error) {
+		_, err := sess.Conn.ExecuteMultiple(strings.Join(pending[:min(len(pending), maxPrefetched)], ";"), func(result *mysql.Result, err error) {
 			refused, isServerError := errors.AsType[*mysql.MyError](err)
 			switch {
 			case err != nil && !isServerError:
@@ -69,7 +69,7 @@ func (c *Session) runTogether(pending []string) (broken error) {
 			case len(pending) == 0 || isServerError && !isAboutTable(refused): // a proxy may ignore the option
 				pending = nil
 			default:
-				c.prefetched[pending[0]] = prefetchedResult{result: result, err: err}
+				sess.prefetched[pending[0]] = prefetchedResult{result: result, err: err}
 				pending = pending[1:]
 			}
 		})
@@ -84,12 +84,12 @@ func isAboutTable(err *mysql.MyError) bool {
 }
 
 // setOption sends COM_SET_OPTION, which go-mysql's client lacks.
-func (c *Session) setOption(option byte) error {
-	if err := SendCommand(c.Conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
+func (sess *Session) setOption(option byte) error {
+	if err := SendCommand(sess.Conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
 		return err
 	}
 
-	response, err := c.Conn.ReadPacket()
+	response, err := sess.Conn.ReadPacket()
 	if err == nil && (len(response) == 0 || response[0] == mysql.ERR_HEADER) {
 		return errors.New("the server refuses COM_SET_OPTION")
 	}

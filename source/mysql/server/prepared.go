@@ -12,9 +12,9 @@ import (
 
 // Prepare prepares a statement. Only the results of prepared statements come in the binary
 // protocol, which encodes numbers as the binlog does.
-func (c *Session) Prepare(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
-	err = c.RunOrCloseOnCancel(ctx, func() error {
-		stmt, err = c.Conn.Prepare(sql)
+func (sess *Session) Prepare(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
+	err = sess.RunOrCloseOnCancel(ctx, func() error {
+		stmt, err = sess.Conn.Prepare(sql)
 		return err
 	})
 	return stmt, err
@@ -23,19 +23,19 @@ func (c *Session) Prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 // ExecutePrepared executes a prepared SELECT once and closes it. It calls onRow with the raw bytes
 // of each row, without the header byte. The bytes are valid only during that call. go-mysql's
 // Stmt.Execute is not used, because it decodes values differently from the binlog decoder.
-func (c *Session) ExecutePrepared(ctx context.Context, stmt *client.Stmt, packet *PacketBuffer, onRow func(row []byte) error) error {
-	return c.RunOrCloseOnCancel(ctx, func() error {
-		if err := SendExecute(c.Conn, stmt); err != nil {
+func (sess *Session) ExecutePrepared(ctx context.Context, stmt *client.Stmt, packet *PacketBuffer, onRow func(row []byte) error) error {
+	return sess.RunOrCloseOnCancel(ctx, func() error {
+		if err := SendExecute(sess.Conn, stmt); err != nil {
 			return err
 		}
 
 		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
-			if err := packet.ReadPacket(c.Conn); err != nil {
+			if err := packet.ReadPacket(sess.Conn); err != nil {
 				return err
 			}
 		}
 
-		if err := packet.ReadRows(c.Conn, onRow); err != nil {
+		if err := packet.ReadRows(sess.Conn, onRow); err != nil {
 			return err
 		}
 
@@ -56,52 +56,52 @@ const maxKeptPacket = 1 << 20
 type PacketBuffer []byte
 
 // Write implements io.Writer.
-func (r *PacketBuffer) Write(b []byte) (int, error) {
-	*r = append(*r, b...)
+func (p *PacketBuffer) Write(b []byte) (int, error) {
+	*p = append(*p, b...)
 	return len(b), nil
 }
 
-// ReadPacket reads a packet into r. An error packet is returned as an error.
-func (r *PacketBuffer) ReadPacket(conn *client.Conn) error {
-	if cap(*r) > maxKeptPacket {
-		*r = nil
+// ReadPacket reads a packet into p. An error packet is returned as an error.
+func (p *PacketBuffer) ReadPacket(conn *client.Conn) error {
+	if cap(*p) > maxKeptPacket {
+		*p = nil
 	}
-	*r = (*r)[:0]
+	*p = (*p)[:0]
 
-	if err := conn.ReadPacketTo(r); err != nil {
+	if err := conn.ReadPacketTo(p); err != nil {
 		return err
 	}
-	if len(*r) == 0 {
+	if len(*p) == 0 {
 		return errors.New("the server sent an empty packet")
 	}
-	if (*r)[0] == mysql.ERR_HEADER {
-		return conn.HandleErrorPacket(*r)
+	if (*p)[0] == mysql.ERR_HEADER {
+		return conn.HandleErrorPacket(*p)
 	}
 
 	return nil
 }
 
 // ReadRows reads the rest of a result set after its column definitions.
-func (r *PacketBuffer) ReadRows(conn *client.Conn, onRow func(row []byte) error) error {
+func (p *PacketBuffer) ReadRows(conn *client.Conn, onRow func(row []byte) error) error {
 	// Size of the EOF packet that older servers send after the column definitions.
 	const eofPacketSize = 5
 
 	for first := true; ; first = false {
-		if err := r.ReadPacket(conn); err != nil {
+		if err := p.ReadPacket(conn); err != nil {
 			return err
 		}
 
-		switch (*r)[0] {
+		switch (*p)[0] {
 		case mysql.OK_HEADER:
-			if err := onRow((*r)[1:]); err != nil {
+			if err := onRow((*p)[1:]); err != nil {
 				return err
 			}
 		case mysql.EOF_HEADER:
-			if !first || len(*r) != eofPacketSize {
+			if !first || len(*p) != eofPacketSize {
 				return nil
 			}
 		default:
-			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*r)[0])
+			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*p)[0])
 		}
 	}
 }

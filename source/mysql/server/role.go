@@ -59,8 +59,8 @@ func (r Role) NoChangesFault(host string) error {
 }
 
 // QueryRole asks the server for its role. A missing privilege is no error.
-func (c *Session) QueryRole(ctx context.Context) (Role, error) {
-	v, err := c.QueryGlobals(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "server_id", "gtid_slave_pos",
+func (sess *Session) QueryRole(ctx context.Context) (Role, error) {
+	v, err := sess.QueryGlobals(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "server_id", "gtid_slave_pos",
 		"rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled", "log_replica_updates", "log_slave_updates",
 		"wsrep_on", "wsrep_gtid_mode", "wsrep_gtid_domain_id", "group_replication_group_name", "group_replication_single_primary_mode")
 	if err != nil {
@@ -83,19 +83,19 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 		}
 	}
 
-	if c.MariaDB {
-		err = r.loadMariaDBReplication(ctx, c, v)
+	if sess.MariaDB {
+		err = r.loadMariaDBReplication(ctx, sess, v)
 	} else {
-		err = r.loadMySQLReplication(ctx, c)
+		err = r.loadMySQLReplication(ctx, sess)
 	}
 
 	if err == nil && !r.Applies {
-		r.history, err = queryReplicationHistory(ctx, c, v["gtid_slave_pos"])
+		r.history, err = queryReplicationHistory(ctx, sess, v["gtid_slave_pos"])
 	}
 
 	// RESET REPLICA ALL removes the channels. MariaDB shows without a privilege whether it applies
 	// changes.
-	appliesNothing := !r.Applies && (c.MariaDB || r.MissingGrant == "")
+	appliesNothing := !r.Applies && (sess.MariaDB || r.MissingGrant == "")
 	if r.ReadOnly && appliesNothing && r.stalled == "" {
 		r.sourceless = true
 		r.stalled = "it is read-only, and replicates from no other server"
@@ -263,17 +263,17 @@ type denial struct {
 
 // unlessDenied runs a query, or repeats its denial of the last minute. The server counts and may
 // audit each denial, and the monitor polls every second.
-func (c *Session) unlessDenied(name string, query func() error) error {
-	if last, ok := c.denied[name]; ok && time.Since(last.at) < time.Minute {
+func (sess *Session) unlessDenied(name string, query func() error) error {
+	if last, ok := sess.denied[name]; ok && time.Since(last.at) < time.Minute {
 		return last.err
 	}
 
 	err := query()
 	if IsMissingPrivilege(err) {
-		if c.denied == nil {
-			c.denied = map[string]denial{}
+		if sess.denied == nil {
+			sess.denied = map[string]denial{}
 		}
-		c.denied[name] = denial{err, time.Now()}
+		sess.denied[name] = denial{err, time.Now()}
 	}
 
 	return err

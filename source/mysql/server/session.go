@@ -40,26 +40,26 @@ type Session struct {
 
 // Close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
 // Errors are ignored.
-func (c *Session) Close() {
-	_ = c.Conn.SetWriteDeadline(time.Now().Add(time.Second))
-	_ = c.Conn.Quit() // does not close the connection if it fails
-	_ = c.Conn.Close()
+func (sess *Session) Close() {
+	_ = sess.Conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_ = sess.Conn.Quit() // does not close the connection if it fails
+	_ = sess.Conn.Close()
 }
 
 // abort closes the network connection directly, because the library's Close would race with a
 // running statement.
-func (c *Session) abort() { _ = c.Conn.Conn.Conn.Close() }
+func (sess *Session) abort() { _ = sess.Conn.Conn.Conn.Close() }
 
 // Exec runs one statement, and ignores its result.
-func (c *Session) Exec(ctx context.Context, operation, sql string) error {
-	_, err := c.QueryResult(ctx, operation, sql)
+func (sess *Session) Exec(ctx context.Context, operation, sql string) error {
+	_, err := sess.QueryResult(ctx, operation, sql)
 	return err
 }
 
 // Set runs SET with each of the settings.
-func (c *Session) Set(ctx context.Context, operation string, settings ...string) error {
+func (sess *Session) Set(ctx context.Context, operation string, settings ...string) error {
 	for _, setting := range settings {
-		if err := c.Exec(ctx, operation, "SET "+setting); err != nil {
+		if err := sess.Exec(ctx, operation, "SET "+setting); err != nil {
 			return err
 		}
 	}
@@ -68,16 +68,16 @@ func (c *Session) Set(ctx context.Context, operation string, settings ...string)
 }
 
 // QueryResult runs one statement. Canceling ctx closes the connection.
-func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
-	sent := sentStatement{c.Server.Host, sql}
-	if err := c.abandoned.await(ctx, c, sent); err != nil {
+func (sess *Session) QueryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
+	sent := sentStatement{sess.Server.Host, sql}
+	if err := sess.abandoned.await(ctx, sess, sent); err != nil {
 		return nil, fmt.Errorf("%s: %w", operation, err)
 	}
 
-	stop := context.AfterFunc(ctx, c.abort)
-	result, err := c.Conn.Execute(sql)
+	stop := context.AfterFunc(ctx, sess.abort)
+	result, err := sess.Conn.Execute(sql)
 	if !stop() {
-		c.abandoned.add(sent, c.Conn.GetConnectionID())
+		sess.abandoned.add(sent, sess.Conn.GetConnectionID())
 		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
 	}
 
@@ -86,9 +86,9 @@ func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysq
 
 // QueryStrings returns the rows of a statement as text, with "" for NULL. It is for callers that
 // do not know the columns, or do not read them. Others use Query.
-func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
-	early, ok := c.prefetched[sql]
-	delete(c.prefetched, sql)
+func (sess *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
+	early, ok := sess.prefetched[sql]
+	delete(sess.prefetched, sql)
 	if early.rows != nil {
 		return early.rows, nil
 	}
@@ -96,7 +96,7 @@ func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]
 	result := early.result
 	err := Classify(early.err, operation)
 	if !ok {
-		result, err = c.QueryResult(ctx, operation, sql)
+		result, err = sess.QueryResult(ctx, operation, sql)
 	}
 	if err != nil {
 		return nil, err
@@ -132,8 +132,8 @@ func resultStrings(result *mysql.Result, operation string) (rows [][]string, err
 }
 
 // RunOrCloseOnCancel runs do, and closes the connection if ctx is canceled first.
-func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error {
-	stop := context.AfterFunc(ctx, c.abort)
+func (sess *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error {
+	stop := context.AfterFunc(ctx, sess.abort)
 	err := do()
 	if !stop() {
 		return context.Cause(ctx)
@@ -230,8 +230,8 @@ type variable struct{ Name, Value string }
 
 // QueryGlobals returns those of some global VARIABLES or STATUS values that the server has, by
 // their names in lower case.
-func (c *Session) QueryGlobals(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
-	rows, err := Query[variable](ctx, c, operation,
+func (sess *Session) QueryGlobals(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
+	rows, err := Query[variable](ctx, sess, operation,
 		"SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
 
 	values := make(map[string]string, len(rows))

@@ -65,9 +65,9 @@ func sessionSettings() []string {
 // disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
 // that would show its role. It must still refuse to read its outdated tables. A server that was
 // built without Galera lacks the variables.
-func (c *Session) disableCausalReads(ctx context.Context) {
-	if c.MariaDB {
-		_ = c.Set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0, wsrep_dirty_reads = 0")
+func (sess *Session) disableCausalReads(ctx context.Context) {
+	if sess.MariaDB {
+		_ = sess.Set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0, wsrep_dirty_reads = 0")
 	}
 }
 
@@ -76,9 +76,9 @@ func (c *Session) disableCausalReads(ctx context.Context) {
 // that the backfill can read other tables and retry this one later. A query whose client has
 // vanished holds its metadata lock until pageTimeout, or for net_write_timeout if it is sending
 // rows.
-func (c *Session) SessionSettingsForSelects() []string {
-	own := c.Server.StatementTimeoutSetting(pageTimeout)
-	if !c.MariaDB {
+func (sess *Session) SessionSettingsForSelects() []string {
+	own := sess.Server.StatementTimeoutSetting(pageTimeout)
+	if !sess.MariaDB {
 		own += ", information_schema_stats_expiry = 0" // row estimates could be a day old
 	}
 
@@ -89,8 +89,8 @@ func (c *Session) SessionSettingsForSelects() []string {
 }
 
 // StatementTimeoutSetting returns the assignment that makes the server end longer queries.
-func (s Info) StatementTimeoutSetting(limit time.Duration) string {
-	if s.Flavour == MariaDB {
+func (i Info) StatementTimeoutSetting(limit time.Duration) string {
+	if i.Flavour == MariaDB {
 		return fmt.Sprintf("max_statement_time = %g", limit.Seconds())
 	}
 	return fmt.Sprintf("max_execution_time = %d", limit.Milliseconds())

@@ -18,26 +18,26 @@ var _ source.Planner = (*Reader)(nil)
 const indexLookupsSQL = "SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL enable_seqscan = off; SET LOCAL jit = off"
 
 // PlanTables implements source.Planner.
-func (p *Reader) PlanTables(ctx context.Context, tables []string) {
+func (r *Reader) PlanTables(ctx context.Context, tables []string) {
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 
-	_ = pgx.BeginFunc(ctx, p.conn, func(tx pgx.Tx) error {
+	_ = pgx.BeginFunc(ctx, r.conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, indexLookupsSQL); err != nil {
 			return err
 		}
 
-		found, err := catalog.FindAll(ctx, p.conn, tables)
+		found, err := catalog.FindAll(ctx, r.conn, tables)
 		if err != nil {
 			return err
 		}
-		facts, err := p.inspect(ctx, found)
+		facts, err := r.inspect(ctx, found)
 		if err != nil {
 			return err
 		}
 
 		for i := range found {
-			_, _ = p.buildAndCachePlan(found[i].Name, &found[i], facts)
+			_, _ = r.buildAndCachePlan(found[i].Name, &found[i], facts)
 		}
 		return nil
 	})
@@ -52,8 +52,8 @@ type tableFacts struct {
 }
 
 // inspect prepares the planning of tables, with the same few queries for any number of them.
-func (p *Reader) inspect(ctx context.Context, found []catalog.Table) (facts *tableFacts, err error) {
-	maps.DeleteFunc(p.plans, func(_ string, plan *pagePlan) bool { return plan.hasExpired() })
+func (r *Reader) inspect(ctx context.Context, found []catalog.Table) (facts *tableFacts, err error) {
+	maps.DeleteFunc(r.plans, func(_ string, plan *pagePlan) bool { return plan.hasExpired() })
 
 	var userTypes []uint32
 	for i := range found {
@@ -61,22 +61,22 @@ func (p *Reader) inspect(ctx context.Context, found []catalog.Table) (facts *tab
 		userTypes = append(userTypes, t.UserTypes()...)
 
 		// Load the partitions only when needed, because there may be thousands.
-		if t.Kind == 'p' && t.PrimaryKey() == nil && t.ColumnOrderOfUniqueIndex(t.MessageKey(p.selector)) == nil {
-			if err := t.LoadPartitions(ctx, p.conn); err != nil {
+		if t.Kind == 'p' && t.PrimaryKey() == nil && t.ColumnOrderOfUniqueIndex(t.MessageKey(r.selector)) == nil {
+			if err := t.LoadPartitions(ctx, r.conn); err != nil {
 				return nil, err
 			}
 		}
 	}
 
-	facts = &tableFacts{role: p.conn.Config().User, missing: map[uint32][]missingPrivilege{}}
-	if facts.rows, err = estimateRows(ctx, p.conn, found); err != nil {
+	facts = &tableFacts{role: r.conn.Config().User, missing: map[uint32][]missingPrivilege{}}
+	if facts.rows, err = estimateRows(ctx, r.conn, found); err != nil {
 		return nil, err
 	}
-	if facts.bases, err = catalog.BaseTypes(ctx, p.conn, userTypes); err != nil {
+	if facts.bases, err = catalog.BaseTypes(ctx, r.conn, userTypes); err != nil {
 		return nil, err
 	}
 
-	missing, err := queryMissingPrivileges(ctx, p.conn, p.selector, found)
+	missing, err := queryMissingPrivileges(ctx, r.conn, r.selector, found)
 	for _, one := range missing {
 		facts.missing[one.Table] = append(facts.missing[one.Table], one)
 	}

@@ -41,38 +41,38 @@ type pagePlan struct {
 }
 
 // getOrBuildPlan returns the cached plan for a table, or builds a new one.
-func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
-	if plan := p.plans[name]; plan != nil && !plan.hasExpired() {
+func (r *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
+	if plan := r.plans[name]; plan != nil && !plan.hasExpired() {
 		return plan, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
-	t, err := catalog.Find(ctx, p.conn, name, catalog.FixDroppedTable)
+	t, err := catalog.Find(ctx, r.conn, name, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
 
 	found := []catalog.Table{*t}
-	facts, err := p.inspect(ctx, found)
+	facts, err := r.inspect(ctx, found)
 	if err != nil {
 		return nil, err
 	}
-	return p.buildAndCachePlan(name, &found[0], facts)
+	return r.buildAndCachePlan(name, &found[0], facts)
 }
 
-func (q *pagePlan) hasExpired() bool { return time.Since(q.createdAt) >= planTTL }
+func (p *pagePlan) hasExpired() bool { return time.Since(p.createdAt) >= planTTL }
 
 // buildAndCachePlan returns the plan for a table that inspect has seen.
-func (p *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFacts) (*pagePlan, error) {
+func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFacts) (*pagePlan, error) {
 	primary := t.PrimaryKey()
-	wanted, err := p.selector.WantedColumns(name, t.ColumnNames(), primary)
+	wanted, err := r.selector.WantedColumns(name, t.ColumnNames(), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 
-	key := p.selector.Key(name, primary)
+	key := r.selector.Key(name, primary)
 	order := t.PaginationColumns(key)
 	if order == nil {
 		return nil, t.NoUsableIndexFault(key)
@@ -104,14 +104,14 @@ func (p *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 	}
 
 	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
-	p.plans[name] = plan
+	r.plans[name] = plan
 	return plan, nil
 }
 
 // pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
 // not filter by page.Where, but returns that condition as a boolean column. With a filter, one page
 // could scan the whole table if few rows match and no index finds them.
-func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
+func (p *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
 	where := "true"
 	if page.Where != "" {
 		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
@@ -123,22 +123,22 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 		where = "true"
 	}
 
-	key := strings.Join(q.key, ", ")
-	columns := slices.Concat(q.wanted, q.key)
-	from := q.quoted
+	key := strings.Join(p.key, ", ")
+	columns := slices.Concat(p.wanted, p.key)
+	from := p.quoted
 	if page.Children {
 		from = strings.TrimPrefix(from, "ONLY ")
 	}
 
 	if page.After != "" {
 		var last []string
-		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(q.key) {
-			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, q.table.Name)
+		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(p.key) {
+			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, p.table.Name)
 		}
 
 		marks := make([]string, len(last))
 		for i, text := range last {
-			marks[i] = fmt.Sprintf("$%d::%s", i+1, q.casts[i])
+			marks[i] = fmt.Sprintf("$%d::%s", i+1, p.casts[i])
 			args = append(args, []byte(text))
 		}
 		filters = append(filters, "("+key+") > ("+strings.Join(marks, ", ")+")")
@@ -159,10 +159,10 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 }
 
 // encodeCursor encodes the key of the last row for source.Page.After.
-func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
+func (p *pagePlan) encodeCursor(last [][]byte) (string, error) {
 	key, err := json.Marshal(slicesx.Map(last, func(text []byte) string { return string(text) }))
 	if err != nil {
-		return "", fmt.Errorf("recording the last key of %s: %w", q.table.Name, err)
+		return "", fmt.Errorf("recording the last key of %s: %w", p.table.Name, err)
 	}
 	return string(key), nil
 }
@@ -182,8 +182,8 @@ const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 // dummyRowSQL returns a statement that selects one row of dummy values, with the same columns as a
 // page query. Only the primary key columns and the Kafka message key columns (`key`) get a value.
 // The other columns are NULL.
-func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
-	rows, _ := conn.Query(ctx, dummyValueTypesSQL, q.types) // ForEachRow returns the error
+func (p *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
+	rows, _ := conn.Query(ctx, dummyValueTypesSQL, p.types) // ForEachRow returns the error
 	columns := []string{"true"}
 	var category, name, format, own string
 
@@ -196,7 +196,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 		}
 
 		value = server.QuoteText(value)
-		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
+		if column := p.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(p.table.PrimaryKey, column) {
 			// Cast the NULL to text, not to the column's type. That type may be in a schema on
 			// which the role lacks USAGE, and the cast would then fail.
 			value = "NULL"
@@ -210,7 +210,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 		return "", server.Classify(err, "reading the column types")
 	}
 
-	for range q.key {
+	for range p.key {
 		columns = append(columns, "''") // placeholder for a pagination column, which is not used
 	}
 	return "SELECT " + strings.Join(columns, ", "), nil
@@ -263,8 +263,8 @@ var _ source.EndReader = (*Reader)(nil)
 
 // WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
 // rows after the table's current last key.
-func (p *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
-	plan, err := p.getOrBuildPlan(ctx, table)
+func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
+	plan, err := r.getOrBuildPlan(ctx, table)
 	if err != nil {
 		return "", "", err
 	}
@@ -274,7 +274,7 @@ func (p *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 
 	key := strings.Join(plan.key, ", ")
 	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
-	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
+	found := r.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	if found.Err != nil || len(found.Rows) == 0 {
 		return "", plan.shape, server.Classify(found.Err, "looking for the last row of "+table)
 	}

@@ -146,9 +146,9 @@ var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materi
 // permissionDeniedFault returns the Fault for a SELECT of a table's rows that failed for lack of a
 // privilege. If the role can read the table itself, the user's WHERE condition must refer to some
 // other object, whose name is taken from the server's error message.
-func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
-	if q.unreadable != nil {
-		fault := *q.unreadable
+func (p *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
+	if p.unreadable != nil {
+		fault := *p.unreadable
 		fault.Err = refused
 		return &fault
 	}

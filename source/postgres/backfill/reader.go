@@ -79,70 +79,70 @@ func Open(ctx context.Context, settings *pgx.ConnConfig, selector source.Selecto
 }
 
 // Conn returns the reader's connection, for other read-only queries.
-func (p *Reader) Conn() *pgx.Conn { return p.conn }
+func (r *Reader) Conn() *pgx.Conn { return r.conn }
 
 // Close ends the connection.
-func (p *Reader) Close() error {
-	server.Close(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and server.Close has a limit
+func (r *Reader) Close() error {
+	server.Close(context.Background(), r.conn) //nolint:forbidigo // Close is given no context, and server.Close has a limit
 	return nil
 }
 
 // AwaitOpenTransactions implements source.Reader. It allocates a new transaction ID, and waits
 // until no transaction with a lower ID is open. Every transaction that has already written
 // something has a lower ID.
-func (p *Reader) AwaitOpenTransactions(ctx context.Context) error {
+func (r *Reader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 
 	// The wait has no timeout, so each query needs one in case the connection is silent.
 	first, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 
-	oldest, own, err := server.QueryOldestAndNewXID(first, p.conn)
+	oldest, own, err := server.QueryOldestAndNewXID(first, r.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
 
 		poll, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
-		oldest, err = server.OldestOpenXID(poll, p.conn)
+		oldest, err = server.OldestOpenXID(poll, r.conn)
 		cancel()
 	}
 	return err
 }
 
 // Next implements source.Reader.
-func (p *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
-	err = p.whileServerIsBusy(ctx, func(ctx context.Context) (err error) {
-		progress, err = p.readPageOrReplan(ctx, page, b)
+func (r *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
+	err = r.whileServerIsBusy(ctx, func(ctx context.Context) (err error) {
+		progress, err = r.readPageOrReplan(ctx, page, b)
 		return err
 	})
 	return progress, err
 }
 
 // whileServerIsBusy runs read, and cancels it if the server is no longer working on the query.
-func (p *Reader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
-	pid := server.BackendPID(p.conn.PgConn())
+func (r *Reader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
+	pid := server.BackendPID(r.conn.PgConn())
 	busy := func(ctx context.Context) (bool, error) {
-		return server.IsBackendBusy(ctx, p.settings, pid, "state <> 'idle'")
+		return server.IsBackendBusy(ctx, r.settings, pid, "state <> 'idle'")
 	}
 	return redial.WhileBusy(ctx, busy, read)
 }
 
-func (p *Reader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
-	plan := p.plans[page.Table]
-	progress, err := p.readPage(ctx, page, b)
+func (r *Reader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+	plan := r.plans[page.Table]
+	progress, err := r.readPage(ctx, page, b)
 
 	var refused *pgconn.PgError
-	if plan != nil && plan == p.plans[page.Table] && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
-		delete(p.plans, page.Table) // the table may have been altered since the plan was made
-		return p.readPage(ctx, page, b)
+	if plan != nil && plan == r.plans[page.Table] && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
+		delete(r.plans, page.Table) // the table may have been altered since the plan was made
+		return r.readPage(ctx, page, b)
 	}
 	return progress, err
 }
 
-func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (r *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
-	plan, err := p.getOrBuildPlan(ctx, page.Table)
+	plan, err := r.getOrBuildPlan(ctx, page.Table)
 	if err != nil {
 		return source.Progress{}, err
 	}
@@ -157,7 +157,7 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 		// Report the missing privilege without running the page's query, which might succeed and
 		// skip rows: if the role cannot use the operators of the key's type, the server compares
 		// the keys as text.
-		delete(p.plans, page.Table)
+		delete(r.plans, page.Table)
 		return progress, plan.unreadable
 	}
 
@@ -168,9 +168,9 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	last, err := plan.fetchRows(ctx, p.conn, sql, args, b, &progress)
+	last, err := plan.fetchRows(ctx, r.conn, sql, args, b, &progress)
 	if err != nil {
-		return progress, plan.classifyReadError(err, page, p.conn.Config().User)
+		return progress, plan.classifyReadError(err, page, r.conn.Config().User)
 	}
 
 	if last != nil {
@@ -180,25 +180,25 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 }
 
 // BuildRowWithZeroKey implements source.Reader.
-func (p *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
+func (r *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
-	plan, err := p.getOrBuildPlan(ctx, table)
+	plan, err := r.getOrBuildPlan(ctx, table)
 	if err != nil {
 		return err
 	}
 
-	sql, err := plan.dummyRowSQL(ctx, p.conn, p.selector.Key(table, plan.table.PrimaryKey))
+	sql, err := plan.dummyRowSQL(ctx, r.conn, r.selector.Key(table, plan.table.PrimaryKey))
 	if err != nil {
 		return err
 	}
 
-	_, err = plan.fetchRows(ctx, p.conn, sql, nil, b, &source.Progress{})
+	_, err = plan.fetchRows(ctx, r.conn, sql, nil, b, &source.Progress{})
 	return server.Classify(err, "building a sample row of "+table)
 }
 
 // fetchRows runs a query, and appends the rows that match the condition to b. It returns the key of
 // the last row read, whether or not that row matched.
-func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, args [][]byte, b *source.Batch, progress *source.Progress) (last [][]byte, err error) {
+func (p *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, args [][]byte, b *source.Batch, progress *source.Progress) (last [][]byte, err error) {
 	read := time.Now()
 	rows := conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
 	defer func() {
@@ -215,34 +215,34 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 		}
 
 		if decoders == nil {
-			decoders = TextDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
+			decoders = TextDecodersFor(rows.FieldDescriptions()[1 : 1+len(p.wanted)])
 		}
 
 		values := rows.Values()
 		progress.Read++
 		if last == nil {
-			last = make([][]byte, len(q.key))
+			last = make([][]byte, len(p.key))
 		}
 		for i := range last { // copied, because the next row overwrites values
-			last[i] = append(last[i][:0], values[1+len(q.wanted)+i]...)
+			last[i] = append(last[i][:0], values[1+len(p.wanted)+i]...)
 		}
 
 		if string(values[0]) != "t" {
 			continue
 		}
 
-		row := b.AllocRow(len(q.wanted))
+		row := b.AllocRow(len(p.wanted))
 		for i, decode := range decoders {
 			if values[1+i] == nil {
 				row[i].Kind = source.Null
 				continue
 			}
 			if row[i], err = decode(b, values[1+i]); err != nil {
-				return nil, fmt.Errorf("column %s: %w", q.wanted[i], err)
+				return nil, fmt.Errorf("column %s: %w", p.wanted[i], err)
 			}
 		}
 
-		b.Changes = append(b.Changes, source.Change{Table: q.table, Op: kafkasync.Refreshed, New: row, Committed: read})
+		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: row, Committed: read})
 	}
 	return last, nil
 }
@@ -255,7 +255,7 @@ func TextDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 
 // classifyReadError converts an error from reading the table to a Fault with a fix, if the server
 // rejected the query.
-func (q *pagePlan) classifyReadError(err error, page source.Page, role string) error {
+func (p *pagePlan) classifyReadError(err error, page source.Page, role string) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) {
 		return server.Classify(err, "reading the rows of "+page.Table)
@@ -275,7 +275,7 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 			Fix: "the read is retried automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
 		}
 	case refused.Code == notPermitted:
-		return q.permissionDeniedFault(refused, page, role)
+		return p.permissionDeniedFault(refused, page, role)
 	// An encoding error is blamed on a row only if page.Where is ASCII. Otherwise the server may
 	// have failed to convert the text of page.Where to the database's encoding.
 	case server.WhyServerCannotSendRow(refused) != "" && isASCII(page.Where):

@@ -47,25 +47,25 @@ type heapCursor struct {
 }
 
 // NextRecent implements source.RecentReader.
-func (p *Reader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
+func (r *Reader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
 	b.Reset()
 
-	err = p.whileServerIsBusy(ctx, func(ctx context.Context) error {
+	err = r.whileServerIsBusy(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 		defer cancel()
 
-		progress, err = p.readRecentPage(ctx, page, b)
+		progress, err = r.readRecentPage(ctx, page, b)
 		return err
 	})
 	return progress, server.Classify(err, "reading the recently changed rows of "+page.Table)
 }
 
-func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
+func (r *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
 	since, err := server.ParseHorizon(page.Since)
 	if err != nil {
 		return source.Progress{}, err
 	}
-	plan, err := p.getOrBuildRecentPlan(ctx, page)
+	plan, err := r.getOrBuildRecentPlan(ctx, page)
 	if err != nil {
 		return source.Progress{}, err
 	}
@@ -77,7 +77,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 	at := heapCursor{Span: maxPageBlocks, End: slices.Max(append(plan.blocks, 0))}
 	if page.After != "" {
 		err = json.Unmarshal([]byte(page.After), &at)
-	} else if worth, err := p.isWorthScanning(ctx, plan, since, recent); !worth {
+	} else if worth, err := r.isWorthScanning(ctx, plan, since, recent); !worth {
 		return source.Progress{Total: plan.total}, err
 	}
 	if err != nil {
@@ -89,7 +89,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 		"ORDER BY ctid, tableoid LIMIT %d", strings.Join(slices.Concat(plan.wanted, plan.key), ", "), plan.quoted, at.Block, at.Offset, end, recent, at.Partition, page.Limit)
 
 	progress := source.Progress{Total: plan.total}
-	last, err := plan.fetchRows(ctx, p.conn, sql, nil, b, &progress)
+	last, err := plan.fetchRows(ctx, r.conn, sql, nil, b, &progress)
 	if err != nil {
 		return progress, err
 	}
@@ -110,7 +110,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 
 // isWorthScanning is false if the horizon is too old to be compared with 32-bit transaction IDs, or
 // if most rows of a large table are recent.
-func (p *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
+func (r *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
 	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.Xmin, math.MaxInt32)
 
 	var blocks int64
@@ -122,13 +122,13 @@ func (p *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since se
 			recent, plan.quoted, 100*sampleBlocks/float64(blocks))
 	}
 
-	err = p.conn.QueryRow(ctx, sql).Scan(&worth)
+	err = r.conn.QueryRow(ctx, sql).Scan(&worth)
 	return worth, err
 }
 
 // partitionsWithBlock returns how many partitions reach a block, but at least 1.
-func (q *recentPlan) partitionsWithBlock(block int64) (n int64) {
-	for _, size := range q.blocks {
+func (p *recentPlan) partitionsWithBlock(block int64) (n int64) {
+	for _, size := range p.blocks {
 		if size > block {
 			n++
 		}
@@ -141,19 +141,19 @@ const heapSizesSQL = catalog.PartitionTreeSQL + `
 
 // getOrBuildRecentPlan returns the cached plan for a table, or builds a new one. The table needs no
 // key.
-func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPage) (*recentPlan, error) {
-	known := p.recent
+func (r *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPage) (*recentPlan, error) {
+	known := r.recent
 	if known != nil && page.After != "" && known.table.Name == page.Table && slices.Equal(known.extra, page.Columns) && time.Since(known.createdAt) < planTTL {
 		return known, nil
 	}
 
-	t, err := catalog.Find(ctx, p.conn, page.Table, catalog.FixDroppedTable)
+	t, err := catalog.Find(ctx, r.conn, page.Table, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
 
 	columns := t.ColumnNames()
-	wanted, err := p.selector.WantedColumns(page.Table, columns, t.PrimaryKey())
+	wanted, err := r.selector.WantedColumns(page.Table, columns, t.PrimaryKey())
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns: %w", err)
 	}
@@ -163,7 +163,7 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 		}
 	}
 
-	types, err := t.ColumnTypes(ctx, p.conn)
+	types, err := t.ColumnTypes(ctx, r.conn)
 	if err != nil {
 		return nil, err
 	}
@@ -176,10 +176,10 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 		plan.table.Types = append(plan.table.Types, types[name])
 	}
 
-	if err := p.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
+	if err := r.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
 		return nil, err
 	}
 
-	p.recent = plan
+	r.recent = plan
 	return plan, nil
 }

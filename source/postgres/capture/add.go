@@ -12,12 +12,12 @@ import (
 // addToPublication adds new tables to the publication. A table that cannot be added is left
 // uncaptured, and the reason is logged once. Failing instead would block the other tables, and
 // retained WAL would fill the server's disk.
-func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
-	clear(ct.uncapturable)
+func (tr *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
+	clear(tr.uncapturable)
 
-	registered := ct.memory.CapturedTables()
+	registered := tr.memory.CapturedTables()
 	withTopics := tablesWithAssignedTopics(registered, inv.hasTable)
-	uncapturable := ct.publisher.uncapturableTables(inv.publication, withTopics, found)
+	uncapturable := tr.publisher.uncapturableTables(inv.publication, withTopics, found)
 	covered := capturedTableMembershipIDs(registered)
 
 	fit := map[uint32]bool{}
@@ -33,9 +33,9 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 			// The table is already captured. If it has lost its replica identity, the application's
 			// updates are failing, which only the table's owner can fix. ensureTablesInPublication
 			// reports other problems.
-			err = ct.publisher.requirePublishable(inv.publication, t)
+			err = tr.publisher.requirePublishable(inv.publication, t)
 		case e.Published:
-			ct.uncapturable[t.Name] = err != nil
+			tr.uncapturable[t.Name] = err != nil
 			fit[t.OID] = err == nil
 		case err == nil:
 			err = extendPublication(ctx, conn, inv.publication, []catalog.Table{*t})
@@ -51,18 +51,18 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 
 		// Do not overwrite a problem that this poll has already recorded for the table, such as a
 		// failed attempt to remove it from the publication.
-		if err != nil && ct.problems[t.Name] == nil {
-			ct.logProblem(ctx, t.Name, err)
+		if err != nil && tr.problems[t.Name] == nil {
+			tr.logProblem(ctx, t.Name, err)
 		}
 	}
 
-	ct.Skipped.setCapturableTables(fit)
-	ct.report.forgetResolved(ct.problems)
+	tr.Skipped.setCapturableTables(fit)
+	tr.report.forgetResolved(tr.problems)
 
 	if !added {
 		return nil
 	}
-	now, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	now, err := readTableInventory(ctx, conn, tr.publisher.Name)
 	if err != nil {
 		return err
 	}
@@ -78,9 +78,9 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 }
 
 // logProblem records why a table is not captured, and logs the reason unless it was logged before.
-func (ct *Tracker) logProblem(ctx context.Context, table string, err error) {
-	ct.problems[table] = err
-	if ct.report.recordIfNew(table, err.Error()) {
-		ct.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
+func (tr *Tracker) logProblem(ctx context.Context, table string, err error) {
+	tr.problems[table] = err
+	if tr.report.recordIfNew(table, err.Error()) {
+		tr.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
 	}
 }

@@ -59,43 +59,43 @@ type primaryKeyHistory struct {
 	byTable map[uint32][][]string
 }
 
-func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
+func (h *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 	if len(key) == 0 {
 		return
 	}
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 
-	if o.byTable == nil {
-		o.byTable = map[uint32][][]string{}
+	if h.byTable == nil {
+		h.byTable = map[uint32][][]string{}
 	}
 
 	const maxOrders = 8
-	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return slicesx.SameElements(other, key) })
-	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
+	others := slices.DeleteFunc(h.byTable[tableOID], func(other []string) bool { return slicesx.SameElements(other, key) })
+	h.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
 // addIfUnknown adds a primary key to a table's history, unless a key with the same columns is
 // there. Unlike setCurrentKey, it never reorders the history, so it suits a key that may be
 // outdated.
-func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
-	if o.newestMatchingKey(table, func(known []string) bool { return slicesx.SameElements(known, key) }) == nil {
-		o.setCurrentKey(table, key)
+func (h *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
+	if h.newestMatchingKey(table, func(known []string) bool { return slicesx.SameElements(known, key) }) == nil {
+		h.setCurrentKey(table, key)
 	}
 }
 
 // newestMatchingKey implements pgoutput.Catalog.NewestMatchingPrimaryKey. It returns nil on a nil
 // receiver.
-func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []string) bool) []string {
-	if o == nil {
+func (h *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []string) bool) []string {
+	if h == nil {
 		return nil
 	}
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 
-	for _, key := range slices.Backward(o.byTable[table]) {
+	for _, key := range slices.Backward(h.byTable[table]) {
 		if fits == nil || fits(key) {
 			return key
 		}
@@ -105,15 +105,15 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
 // tables.
-func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
+func (h *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
 	for _, c := range captured {
 		key := primaryKeyOf(c.ID)
-		o.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
+		h.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
 
 // storePrimaryKeys stores the tables' current primary keys.
-func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
+func (tr *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
 	originalKeys, err := queryOriginalKeys(ctx, conn, found)
 	if err != nil {
 		return server.Classify(err, "checking for changed primary keys")
@@ -125,11 +125,11 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 		byOID[t.OID] = t
 
 		// If a key column was renamed, older rows in the WAL still use its original name.
-		ct.keys.addIfUnknown(t.OID, originalKeys[t.OID])
-		ct.keys.setCurrentKey(t.OID, t.PrimaryKey())
+		tr.keys.addIfUnknown(t.OID, originalKeys[t.OID])
+		tr.keys.setCurrentKey(t.OID, t.PrimaryKey())
 	}
 
-	before := ct.memory.CapturedTables()
+	before := tr.memory.CapturedTables()
 	after := slices.Clone(before)
 
 	for i := range after {
@@ -147,7 +147,7 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return ct.memory.SaveCapturedTables(ctx, after, nil)
+	return tr.memory.SaveCapturedTables(ctx, after, nil)
 }
 
 // queryOriginalKeys returns the names that the primary key's columns had when the key was created,

@@ -55,13 +55,13 @@ type doubts struct {
 	from pglogrepl.LSN // 0 if there are none
 }
 
-func (s *doubts) add(d doubt, from pglogrepl.LSN) {
-	if s.all == nil {
-		s.all = map[doubt]bool{}
-		s.from = from
+func (ds *doubts) add(d doubt, from pglogrepl.LSN) {
+	if ds.all == nil {
+		ds.all = map[doubt]bool{}
+		ds.from = from
 	}
-	s.all[d] = true
-	s.from = min(s.from, from)
+	ds.all[d] = true
+	ds.from = min(ds.from, from)
 }
 
 // NameAt implements pgoutput.Names.

@@ -38,22 +38,22 @@ const maxPendingTables = 2000
 
 // startCapturingNewTables records each table that is new in the publication as captured, once the
 // transactions that were open when it was added have ended.
-func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
-	if ct.allCaptured {
+func (tr *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
+	if tr.allCaptured {
 		return nil
 	}
 
-	covered := ct.memory.CapturedTables()
-	pending := ct.tablesAwaitingCapture(covered)
+	covered := tr.memory.CapturedTables()
+	pending := tr.tablesAwaitingCapture(covered)
 	if len(pending) == 0 {
-		ct.allCaptured = true
-		clear(ct.awaitingCapture)
+		tr.allCaptured = true
+		clear(tr.awaitingCapture)
 		return nil
 	}
 
 	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
 	// Every transaction that wrote to them before they were added then has a lower ID.
-	oldest, own, err := ct.queryXIDsForPendingTables(ctx, conn, pending)
+	oldest, own, err := tr.queryXIDsForPendingTables(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
@@ -63,13 +63,13 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 	waiting := map[string]*tableAwaitingCapture{}
 
 	for _, e := range pending {
-		c := ct.awaitingCapture[e.Membership]
+		c := tr.awaitingCapture[e.Membership]
 		if c == nil {
 			c = &tableAwaitingCapture{barrier: own, since: time.Now()}
 			if c.empty, err = catalog.IsEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
-			ct.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
+			tr.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
 		}
 
 		if oldest >= c.barrier {
@@ -79,30 +79,30 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 		}
 
 		waiting[e.Membership] = c
-		ct.logBlockingTransaction(ctx, conn, e, c)
+		tr.logBlockingTransaction(ctx, conn, e, c)
 	}
 
-	ct.awaitingCapture = waiting
+	tr.awaitingCapture = waiting
 	if len(ready) == 0 {
 		return nil
 	}
 
-	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
+	ready, later, err := tr.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
 		// The table must wait for a reconnect. Leave the barrier field 0 (no transactions to wait
 		// for), so that every poll tries the table again.
-		ct.awaitingCapture[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
+		tr.awaitingCapture[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
 		return err
 	}
 
 	for _, e := range ready {
-		if ct.Skipped.testAndClearSkippedFlag(e.OID) {
+		if tr.Skipped.testAndClearSkippedFlag(e.OID) {
 			empty[e.OID] = false
 		}
 	}
-	ct.Skipped.invalidateSkipDecisions()
+	tr.Skipped.invalidateSkipDecisions()
 
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
@@ -110,18 +110,18 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 	if err != nil {
 		return err
 	}
-	if err := ct.addToCapturedTableList(ctx, conn, covered, ready, empty, ct.startPosition.WithLSN(end).Encode()); err != nil {
+	if err := tr.addToCapturedTableList(ctx, conn, covered, ready, empty, tr.startPosition.WithLSN(end).Encode()); err != nil {
 		return err
 	}
 
-	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
+	return tr.recordGapsIfRowsWereSkipped(ctx, conn, ready)
 }
 
 // recordGapsIfRowsWereSkipped records a gap for each new table whose rows the decoder skipped while
 // the table's capture was starting. That happens if the table loses its primary key at that moment.
-func (ct *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
-	ct.Skipped.invalidateSkipDecisions()
-	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.Skipped.testAndClearSkippedFlag(e.OID) })
+func (tr *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
+	tr.Skipped.invalidateSkipDecisions()
+	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !tr.Skipped.testAndClearSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
 		return nil
 	}
@@ -133,9 +133,9 @@ func (ct *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Co
 
 	gaps := make([]source.Gap, len(newTables))
 	for i, e := range newTables {
-		gaps[i] = source.Gap{Table: e.Name, To: ct.startPosition.WithLSN(end).Encode(), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: tr.startPosition.WithLSN(end).Encode(), Cause: causeInterrupted}
 	}
-	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
+	return tr.memory.SaveCapturedTables(ctx, tr.memory.CapturedTables(), gaps)
 }
 
 // invalidateWalsenderCache works around a Postgres bug that loses changes of a newly published
@@ -152,18 +152,18 @@ func (ct *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Co
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream must reconnect instead, because the cache is per connection. The reconnect waits until the
 // pipeline has confirmed a position past the end of the older transactions.
-func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
-	if !server.HasWalsenderCacheBug(ct.lastInventory.publication.Server) {
+func (tr *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
+	if !server.HasWalsenderCacheBug(tr.lastInventory.publication.Server) {
 		return ready, nil, nil
 	}
 
 	var names []string
 	for _, e := range ready {
-		if from, waits := ct.reconnectAt[e.Membership]; waits {
+		if from, waits := tr.reconnectAt[e.Membership]; waits {
 			switch {
-			case ct.startPosition.LSN >= from:
+			case tr.startPosition.LSN >= from:
 				fresh = append(fresh, e)
-			case ct.ConfirmedLSN() >= from:
+			case tr.ConfirmedLSN() >= from:
 				return nil, ready, ErrStaleCache
 			default:
 				later = append(later, e)
@@ -171,7 +171,7 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 			continue
 		}
 
-		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.Name, server.QuoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(tr.publisher.Name, server.QuoteTable(e.Name)))
 		switch {
 		case server.HasSQLState(err, "42501"), server.HasSQLState(err, "55000"), server.HasSQLState(err, "42704"):
 			// Our role is not allowed to alter the publication, or the publication does not list
@@ -180,10 +180,10 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 			if err != nil {
 				return nil, ready, err
 			}
-			ct.reconnectAt[e.Membership] = end
+			tr.reconnectAt[e.Membership] = end
 			later = append(later, e)
 		case err != nil:
-			ct.logProblem(ctx, e.Name, err)
+			tr.logProblem(ctx, e.Name, err)
 		default:
 			names = append(names, e.Name)
 		}
@@ -193,11 +193,11 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 		return fresh, later, nil
 	}
 
-	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	inv, err := readTableInventory(ctx, conn, tr.publisher.Name)
 	if err != nil {
 		return nil, later, err
 	}
-	ct.setInventory(inv)
+	tr.setInventory(inv)
 
 	added := slicesx.Set(names)
 	for _, e := range inv.entries {
@@ -225,12 +225,12 @@ func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 
 // tablesAwaitingCapture returns the first tables that are in the Postgres publication and can be
 // captured, but are not yet in the pipeline's list of captured tables.
-func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
+func (tr *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedTableMembershipIDs(covered)
 
 	var pending []inventoryEntry
-	for _, e := range ct.lastInventory.entries {
-		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.selector.Captures(e.Name) {
+	for _, e := range tr.lastInventory.entries {
+		if e.Published && !known[e.Membership] && !tr.uncapturable[e.Name] && tr.selector.Captures(e.Name) {
 			pending = append(pending, e)
 		}
 	}
@@ -239,7 +239,7 @@ func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryE
 
 // addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table
 // may have changed before captureStart, its changes up to that position are recorded as missed.
-func (ct *Tracker) addToCapturedTableList(
+func (tr *Tracker) addToCapturedTableList(
 	ctx context.Context, conn *pgx.Conn, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position,
 ) error {
 	gaps := make(map[string]source.Gap, len(ready))
@@ -248,7 +248,7 @@ func (ct *Tracker) addToCapturedTableList(
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
 		if empty[e.OID] {
-			ct.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
+			tr.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
 			continue
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: captureStart, Cause: causeLate}
@@ -268,14 +268,14 @@ func (ct *Tracker) addToCapturedTableList(
 	})
 
 	for _, e := range ready {
-		id, err := encodeCapturedTableID(e.Membership, ct.keys.newestMatchingKey(e.OID, nil))
+		id, err := encodeCapturedTableID(e.Membership, tr.keys.newestMatchingKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
 		covered = append(covered, source.Coverage{Table: e.Name, ID: id})
 	}
 
-	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, covered)); err != nil {
+	if err := tr.Migrations.Track(ctx, conn, tablesToDefine(tr.selector, covered)); err != nil {
 		return err
 	}
 
@@ -283,21 +283,21 @@ func (ct *Tracker) addToCapturedTableList(
 	for _, table := range slices.Sorted(maps.Keys(gaps)) {
 		missing = append(missing, gaps[table])
 	}
-	if err := ct.memory.SaveCapturedTables(ctx, covered, missing); err != nil {
+	if err := tr.memory.SaveCapturedTables(ctx, covered, missing); err != nil {
 		return err
 	}
 
 	for _, g := range missing {
-		if source.IsCapturedOnlyForStores(ct.selector, g.Table) { // needs no backfill
-			ct.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
+		if source.IsCapturedOnlyForStores(tr.selector, g.Table) { // needs no backfill
+			tr.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
-			ct.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
+			tr.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
 
-		ct.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
+		tr.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
 			"table", g.Table, "why", g.Cause)
 	}
 	return nil
@@ -306,8 +306,8 @@ func (ct *Tracker) addToCapturedTableList(
 // queryXIDsForPendingTables returns the ID of the oldest open transaction. If a table has just
 // appeared in the publication, it also allocates a transaction ID, newXID. Capture of that table
 // must wait for all transactions below newXID. If no table is new, newXID is 0.
-func (ct *Tracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
-	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
+func (tr *Tracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
+	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return tr.awaitingCapture[e.Membership] == nil }) {
 		return server.QueryOldestAndNewXID(ctx, conn)
 	}
 	oldest, err = server.OldestOpenXID(ctx, conn)
@@ -315,7 +315,7 @@ func (ct *Tracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn
 }
 
 // logBlockingTransaction logs each open transaction that delays a new table's capture, once.
-func (ct *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
+func (tr *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -326,20 +326,20 @@ func (ct *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e
 	}
 
 	c.loggedBlockingTx = holder
-	ct.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
+	tr.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)
 }
 
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.
 // State.Problems returns them.
-func (ct *Tracker) saveCaptureProblems() {
-	why := maps.Clone(ct.problems)
-	for _, e := range ct.lastInventory.entries {
-		if c := ct.awaitingCapture[e.Membership]; c != nil {
+func (tr *Tracker) saveCaptureProblems() {
+	why := maps.Clone(tr.problems)
+	for _, e := range tr.lastInventory.entries {
+		if c := tr.awaitingCapture[e.Membership]; c != nil {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())
 		}
 	}
-	ct.report.problems.Store(&why)
+	tr.report.problems.Store(&why)
 }
 
 // describeWait describes the transactions that have to end before the table's capture starts.

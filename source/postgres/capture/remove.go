@@ -63,18 +63,18 @@ func dropFromPublicationSQL(publication, quoted string) string {
 // tablesToExamine returns the OIDs of the configured or published tables whose definitions must be
 // read. It omits those that have neither changed nor left anything to do, so that a new table does
 // not cost a look at thousands of others.
-func (ct *Tracker) tablesToExamine(inv *tableInventory) (oids []uint32) {
-	unchanged := slicesx.Set(ct.comparedTables)
+func (tr *Tracker) tablesToExamine(inv *tableInventory) (oids []uint32) {
+	unchanged := slicesx.Set(tr.comparedTables)
 
 	var captured map[string]bool
 	if len(unchanged) > 0 {
-		captured = capturedTableMembershipIDs(ct.memory.CapturedTables())
+		captured = capturedTableMembershipIDs(tr.memory.CapturedTables())
 	}
 
 	for _, e := range inv.entries {
-		configured := ct.selector.Captures(e.Name)
+		configured := tr.selector.Captures(e.Name)
 		// A renamed table can lose its topic to a new table, without changing itself.
-		settled := unchanged[e] && ct.problems[e.Name] == nil && ct.originalNames[e.OID] == "" && (captured[e.Membership] || !configured)
+		settled := unchanged[e] && tr.problems[e.Name] == nil && tr.originalNames[e.OID] == "" && (captured[e.Membership] || !configured)
 
 		if !settled && (configured || e.Published) {
 			oids = append(oids, e.OID)
@@ -85,7 +85,7 @@ func (ct *Tracker) tablesToExamine(inv *tableInventory) (oids []uint32) {
 
 // protectApplication unpublishes each of the examined tables whose UPDATE and DELETE fail while it
 // is published. It starts a new list of problems, and returns the configured ones among the tables.
-func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, examined []uint32) ([]catalog.Table, error) {
+func (tr *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, examined []uint32) ([]catalog.Table, error) {
 	all, err := catalog.ListByOID(ctx, conn, examined)
 	if err != nil {
 		return nil, err
@@ -100,17 +100,17 @@ func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *
 	// No rule matches a partition, and as a member it could not be made unlogged or lose its key.
 	for i := range partitions {
 		if t := &partitions[i]; t.HasUsableReplicaIdentity() {
-			ct.publisher.unpublishUnneededTable(ctx, conn, inv.publication, t.Name, ct.log)
+			tr.publisher.unpublishUnneededTable(ctx, conn, inv.publication, t.Name, tr.log)
 		}
 	}
 
-	clear(ct.problems)
+	clear(tr.problems)
 	failing := slicesx.Filter(slices.Concat(all, partitions), func(t catalog.Table) bool {
 		return inv.publication != nil && inv.publication.IncludesTable(&t) && !t.HasUsableReplicaIdentity()
 	})
-	err = ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing)
+	err = tr.unpublishTablesWithFailingDML(ctx, conn, inv, failing)
 
-	return slicesx.Filter(all, func(t catalog.Table) bool { return ct.selector.Captures(t.Name) }), err
+	return slicesx.Filter(all, func(t catalog.Table) bool { return tr.selector.Captures(t.Name) }), err
 }
 
 // ListPartitionsAmongMembers returns the members that are partitions, such as a captured table that
@@ -129,30 +129,30 @@ func (p *Publication) ListPartitionsAmongMembers(ctx context.Context, conn *pgx.
 // unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
 // statements fail. Such a table lost its primary key while it was published, or is an inheritance
 // child that was added along with its parent.
-func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
+func (tr *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
 	withdrawn := false
 	again := false
 
 	for i := range failing {
 		t := &failing[i]
-		err := ct.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
+		err := tr.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
-			ct.logProblem(ctx, t.Name, err)
+			tr.logProblem(ctx, t.Name, err)
 			again = again || server.HasSQLState(err, "55P03")
 			continue
 		}
 
 		withdrawn = true
-		ct.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+		tr.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
 			"table", t.Name, "why", t.RelationWithBadIdentity().ReplicaIdentityProblem())
 	}
 
 	if withdrawn {
-		now, err := readTableInventory(ctx, conn, ct.publisher.Name)
+		now, err := readTableInventory(ctx, conn, tr.publisher.Name)
 		if err != nil {
 			return err
 		}

@@ -16,9 +16,9 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // resolveRenames finds renamed tables by comparing the old list of captured tables (before) with
 // the new list (after). It returns the new list, and the gaps (missed changes) of the renamed
 // tables. The returned list has exactly one entry per name, for the table that now has that name.
-func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+func (tr *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
-	gaps, err := ct.gaps.gapsForRenamedTables(ctx, conn, before, renamed)
+	gaps, err := tr.gaps.gapsForRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -36,13 +36,13 @@ func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 	}
 
 	for _, c := range before {
-		if registered[c.Table] || !ct.selector.Captures(c.Table) {
+		if registered[c.Table] || !tr.selector.Captures(c.Table) {
 			continue
 		}
 
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
-		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()))
+		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), tr.startPosition.BeginningOfSameTimeline()))
 		registered[c.Table] = true
 	}
 	return complete, gaps, nil
@@ -55,9 +55,9 @@ func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 // In a conflict, the topic goes to the table whose name was already captured, even if that name now
 // belongs to a new table. For example, an application moves events to archive.events and creates a
 // new events table. The new table keeps the topic, and archive.events is removed.
-func (ct *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
+func (tr *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
-	known, ok := ct.selector.(topicAssigner)
+	known, ok := tr.selector.(topicAssigner)
 	if !ok || len(renamed) == 0 {
 		return after
 	}
@@ -71,13 +71,13 @@ func (ct *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []so
 // old name now belongs to a new table. If both tables map to the same Kafka topic, the function
 // restores the old name in the list of captured tables. The caller then sees the rename and the new
 // table in the same poll, and gives the topic to the new table.
-func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
-	known, ok := ct.selector.(topicAssigner)
+func (tr *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
+	known, ok := tr.selector.(topicAssigner)
 
 	for i := range covered {
 		c := &covered[i]
 		oid := parseOIDFromCapturedTableID(c.ID)
-		was := ct.originalNames[oid]
+		was := tr.originalNames[oid]
 		if !ok || was == "" || c.Until != "" {
 			continue
 		}

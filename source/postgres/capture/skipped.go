@@ -64,21 +64,21 @@ type SkippedTables struct {
 // capturedTableName returns a table's name in the list of captured tables, or "" if it is not in
 // the list. The names are cached, because reading the whole list for each table would take
 // quadratic time. The cache is invalidated when a table stops being captured.
-func (o *SkippedTables) capturedTableName(oid uint32) string {
-	now := o.decisionVersion.Load()
-	if o.capturedNamesVersion == now && o.capturedNames[oid] != "" {
-		return o.capturedNames[oid]
+func (t *SkippedTables) capturedTableName(oid uint32) string {
+	now := t.decisionVersion.Load()
+	if t.capturedNamesVersion == now && t.capturedNames[oid] != "" {
+		return t.capturedNames[oid]
 	}
-	o.capturedNames = o.capturedNamesByOID()
-	o.capturedNamesVersion = now
-	return o.capturedNames[oid]
+	t.capturedNames = t.capturedNamesByOID()
+	t.capturedNamesVersion = now
+	return t.capturedNames[oid]
 }
 
 // capturedNamesByOID returns the names in the pipeline's list of captured tables, except for tables
 // whose capture is interrupted. Changes of the returned tables must be published.
-func (o *SkippedTables) capturedNamesByOID() map[uint32]string {
+func (t *SkippedTables) capturedNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
-	for _, c := range o.memory.CapturedTables() {
+	for _, c := range t.memory.CapturedTables() {
 		if c.Until == "" {
 			all[parseOIDFromCapturedTableID(c.ID)] = c.Table
 		}
@@ -88,33 +88,33 @@ func (o *SkippedTables) capturedNamesByOID() map[uint32]string {
 
 // OnUndecodableRow implements pgoutput.SkipPolicy. A row of a captured table is skipped only if a
 // backfill can resend the table.
-func (o *SkippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	now := o.decisionVersion.Load() + 1 // never 0
-	if o.skippedAtVersion[oid] == now {
+func (t *SkippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
+	now := t.decisionVersion.Load() + 1 // never 0
+	if t.skippedAtVersion[oid] == now {
 		return nil
 	}
 
-	if covered := o.capturedTableName(oid); covered != "" {
-		return o.skipUndecodableRow(ctx, oid, covered, why)
+	if covered := t.capturedTableName(oid); covered != "" {
+		return t.skipUndecodableRow(ctx, oid, covered, why)
 	}
-	if !o.markSkipped(ctx, oid, name, why) { // the table's capture has just started
-		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
+	if !t.markSkipped(ctx, oid, name, why) { // the table's capture has just started
+		return t.skipUndecodableRow(ctx, oid, t.capturedNamesByOID()[oid], why)
 	}
 
-	o.skippedAtVersion[oid] = now
+	t.skippedAtVersion[oid] = now
 	return nil
 }
 
 // ShouldSkipRowsOfTable implements pgoutput.SkipPolicy. It reports whether the decoder should skip
 // the rows of a table.
-func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
-	registered := o.capturedTableName(oid)
-	if registered == name || registered == "" && o.canBeCaptured(oid) {
+func (t *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
+	registered := t.capturedTableName(oid)
+	if registered == name || registered == "" && t.canBeCaptured(oid) {
 		return false, nil
 	}
 
-	err = o.client.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		skips, err = o.shouldSkipNewOrRenamedTable(ctx, conn, oid, name, registered)
+	err = t.client.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		skips, err = t.shouldSkipNewOrRenamedTable(ctx, conn, oid, name, registered)
 		return err
 	})
 	return skips, err
@@ -123,7 +123,7 @@ func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 // shouldSkipNewOrRenamedTable queries the catalog to decide whether the decoder should skip the
 // rows of a table that is new or was just renamed. registered is the table's old name in the list
 // of captured tables, or "" if the table is not in the list.
-func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
+func (t *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	found, err := catalog.ListByOID(ctx, conn, []uint32{oid})
 	if err != nil || len(found) == 0 || found[0].Name != name {
 		return false, err
@@ -133,39 +133,39 @@ func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if err != nil {
 		return false, err
 	}
-	inv, err := readInventoryUnlessCurrent(ctx, conn, o.publisher.Name, version, o.inventory.Load())
+	inv, err := readInventoryUnlessCurrent(ctx, conn, t.publisher.Name, version, t.inventory.Load())
 	if err != nil {
 		return false, err
 	}
-	o.inventory.Store(&inv)
+	t.inventory.Store(&inv)
 
 	if registered != "" {
-		return false, o.requireNoTopicConflict(name, inv.hasTable)
+		return false, t.requireNoTopicConflict(name, inv.hasTable)
 	}
 
 	// Other configured tables may be captured first, and take the same topic.
-	rivals := tablesWithAssignedTopics(o.memory.CapturedTables(), inv.hasTable)
+	rivals := tablesWithAssignedTopics(t.memory.CapturedTables(), inv.hasTable)
 	for _, e := range inv.entries {
-		if e.Name != name && o.selector.Captures(e.Name) {
+		if e.Name != name && t.selector.Captures(e.Name) {
 			rivals = append(rivals, e.Name)
 		}
 	}
 
 	inv.publication.AllowPublishedGeneratedColumns(found)
-	why := o.publisher.uncapturableTables(inv.publication, rivals, found)[name]
-	return why != nil && o.markSkipped(ctx, oid, name, why), nil
+	why := t.publisher.uncapturableTables(inv.publication, rivals, found)[name]
+	return why != nil && t.markSkipped(ctx, oid, name, why), nil
 }
 
 // requireNoTopicConflict returns an error if a table was renamed since the last catalog poll and
 // its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
 // and skips the renamed table's rows.
-func (o *SkippedTables) requireNoTopicConflict(name string, exists func(table string) bool) error {
-	known, ok := o.selector.(topicAssigner)
+func (t *SkippedTables) requireNoTopicConflict(name string, exists func(table string) bool) error {
+	known, ok := t.selector.(topicAssigner)
 	if !ok {
 		return nil
 	}
 
-	others := slices.DeleteFunc(tablesWithAssignedTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
+	others := slices.DeleteFunc(tablesWithAssignedTopics(t.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
 		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
@@ -175,16 +175,16 @@ func (o *SkippedTables) requireNoTopicConflict(name string, exists func(table st
 }
 
 // canBeCaptured reports whether the last catalog poll found that the table can be captured.
-func (o *SkippedTables) canBeCaptured(oid uint32) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.capturable[oid]
+func (t *SkippedTables) canBeCaptured(oid uint32) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.capturable[oid]
 }
 
-func (o *SkippedTables) setCapturableTables(fit map[uint32]bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.capturable = fit
+func (t *SkippedTables) setCapturableTables(fit map[uint32]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.capturable = fit
 }
 
 // markSkipped flags a table as having skipped rows. It returns false if the table's capture has
@@ -193,39 +193,39 @@ func (o *SkippedTables) setCapturableTables(fit map[uint32]bool) {
 // The Tracker may be adding the table to the list of captured tables concurrently, so
 // markSkipped sets the flag before it reads that list. Then either markSkipped finds the table in
 // the list, or the Tracker sees the flag and records the rows as missed.
-func (o *SkippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
-	o.mu.Lock()
-	first := !o.skipped[oid]
-	o.skipped[oid] = true
-	o.mu.Unlock()
+func (t *SkippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
+	t.mu.Lock()
+	first := !t.skipped[oid]
+	t.skipped[oid] = true
+	t.mu.Unlock()
 
-	covered := o.capturedNamesByOID()[oid] != ""
+	covered := t.capturedNamesByOID()[oid] != ""
 	if covered && first {
-		o.testAndClearSkippedFlag(oid)
+		t.testAndClearSkippedFlag(oid)
 	}
 	if covered {
 		return false
 	}
 
 	if first {
-		o.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
+		t.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
 	}
 	return true
 }
 
 // DecisionVersion returns a counter that changes whenever the decoder must decide again which
 // tables to skip. It implements pgoutput.SkipPolicy.
-func (o *SkippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load() }
+func (t *SkippedTables) DecisionVersion() uint64 { return t.decisionVersion.Load() }
 
 // invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
-func (o *SkippedTables) invalidateSkipDecisions() { o.decisionVersion.Add(1) }
+func (t *SkippedTables) invalidateSkipDecisions() { t.decisionVersion.Add(1) }
 
 // testAndClearSkippedFlag reports whether rows of a table were skipped, and clears the record.
-func (o *SkippedTables) testAndClearSkippedFlag(oid uint32) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	missed := o.skipped[oid]
-	delete(o.skipped, oid)
+func (t *SkippedTables) testAndClearSkippedFlag(oid uint32) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	missed := t.skipped[oid]
+	delete(t.skipped, oid)
 	return missed
 }
 
@@ -245,17 +245,17 @@ type undecodableRows struct {
 // skipUndecodableRow skips a row of a captured table. The argument why is the decoding error. If no
 // backfill could resend the row, the function returns an error instead, normally why, and the
 // pipeline stops.
-func (o *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	published := !source.IsCapturedOnlyForStores(o.selector, name)
-	if published && !o.skipUndecodableRows {
+func (t *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
+	published := !source.IsCapturedOnlyForStores(t.selector, name)
+	if published && !t.skipUndecodableRows {
 		return why
 	}
 
-	if published && !o.lost.readable[oid] {
-		err := o.probeTableRead(ctx, name)
+	if published && !t.lost.readable[oid] {
+		err := t.probeTableRead(ctx, name)
 		switch {
 		case err == nil:
-			o.lost.readable[oid] = true
+			t.lost.readable[oid] = true
 		case kafkasync.ClassOf(err) == kafkasync.Retry, errors.Is(err, source.ErrLocked), errors.Is(err, source.ErrExhausted):
 			return err
 		default:
@@ -263,10 +263,10 @@ func (o *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 		}
 	}
 
-	if _, known := o.lost.tables[name]; !known {
+	if _, known := t.lost.tables[name]; !known {
 		_, fault := kafkasync.FaultOf(why)
-		o.lost.tables[name] = fault.What
-		o.log.WarnContext(ctx, "skipping a row that cannot be read from the WAL; the whole table is resent instead",
+		t.lost.tables[name] = fault.What
+		t.log.WarnContext(ctx, "skipping a row that cannot be read from the WAL; the whole table is resent instead",
 			"table", name, "err", why)
 	}
 	return nil
@@ -284,8 +284,8 @@ func cannotSkipRowFault(why, refused error) error {
 }
 
 // probeTableRead reads one row of a table, as a backfill does.
-func (o *SkippedTables) probeTableRead(ctx context.Context, table string) error {
-	reader, err := backfill.Open(ctx, o.dialer.PinnedToStream(), o.selector)
+func (t *SkippedTables) probeTableRead(ctx context.Context, table string) error {
+	reader, err := backfill.Open(ctx, t.dialer.PinnedToStream(), t.selector)
 	if err != nil {
 		return err
 	}
@@ -296,29 +296,29 @@ func (o *SkippedTables) probeTableRead(ctx context.Context, table string) error 
 
 // NextGapSaveTime returns the earliest time at which the gaps for undecodable rows may be saved,
 // or zero if there are none. Saves are rate-limited, because each is a Raft write.
-func (o *SkippedTables) NextGapSaveTime() time.Time {
-	if len(o.lost.tables) == 0 {
+func (t *SkippedTables) NextGapSaveTime() time.Time {
+	if len(t.lost.tables) == 0 {
 		return time.Time{}
 	}
-	return o.lost.savedAt.Add(minGapInterval)
+	return t.lost.savedAt.Add(minGapInterval)
 }
 
 // RecordGapsForSkippedRows records a gap for each table with rows skipped since the last call. upTo
 // is the end of the last transaction read.
-func (o *SkippedTables) RecordGapsForSkippedRows(ctx context.Context, upTo source.Position) error {
-	if len(o.lost.tables) == 0 {
+func (t *SkippedTables) RecordGapsForSkippedRows(ctx context.Context, upTo source.Position) error {
+	if len(t.lost.tables) == 0 {
 		return nil
 	}
 
 	var gaps []source.Gap
-	for _, table := range slices.Sorted(maps.Keys(o.lost.tables)) {
-		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: o.lost.tables[table]})
+	for _, table := range slices.Sorted(maps.Keys(t.lost.tables)) {
+		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: t.lost.tables[table]})
 	}
-	if err := o.memory.recordGaps(ctx, gaps); err != nil {
+	if err := t.memory.recordGaps(ctx, gaps); err != nil {
 		return err
 	}
 
-	clear(o.lost.tables)
-	o.lost.savedAt = time.Now()
+	clear(t.lost.tables)
+	t.lost.savedAt = time.Now()
 	return nil
 }

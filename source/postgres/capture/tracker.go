@@ -92,19 +92,19 @@ type Tracker struct {
 
 // NewDecoder returns a decoder that asks the tracker which rows to skip, and which names and keys
 // tables had. settings must lead to the stream's server.
-func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
-	client := &catalogClient{conn: settings, keys: ct.keys}
-	ct.Skipped.client = client
+func (tr *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
+	client := &catalogClient{conn: settings, keys: tr.keys}
+	tr.Skipped.client = client
 
 	d := pgoutput.Decoder{
-		Selector:     ct.selector,
+		Selector:     tr.selector,
 		Catalog:      client,
 		Transactions: client,
-		Skipped:      ct.Skipped,
-		Names:        &ct.Names,
-		Observer:     ct.Writes,
+		Skipped:      tr.Skipped,
+		Names:        &tr.Names,
+		Observer:     tr.Writes,
 	}
-	if sendsNullForDefaults(ct.ServerVersion) {
+	if sendsNullForDefaults(tr.ServerVersion) {
 		d.DefaultedColumns = client.defaultedColumns
 	}
 	return d
@@ -121,43 +121,43 @@ type lockedPipelineState struct {
 }
 
 // SaveCapturedTables implements source.PipelineState.
-func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.PipelineState.SaveCapturedTables(ctx, covered, gaps)
+func (s *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.PipelineState.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // recordGaps stores gaps (ranges of missed changes), and keeps the list of captured tables
 // unchanged.
-func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.PipelineState.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
+func (s *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.PipelineState.SaveCapturedTables(ctx, s.CapturedTables(), gaps)
 }
 
 // Start brings the publication and the list of captured tables up to date
 // when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
 // the pipeline is supposed to capture.
-func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) (_ []catalog.Table, err error) {
-	ct.startPosition = at
-	ct.comparedTables = nil // the result must have all published tables
-	ct.gaps = gapFinder{at, ct.log}
-	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
-	ct.Names.load(ct.memory.CapturedTables())
+func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) (_ []catalog.Table, err error) {
+	tr.startPosition = at
+	tr.comparedTables = nil // the result must have all published tables
+	tr.gaps = gapFinder{at, tr.log}
+	tr.keys.loadPrimaryKeys(tr.memory.CapturedTables())
+	tr.Names.load(tr.memory.CapturedTables())
 
-	if ct.Migrations, err = migration.NewWatch(ct.selector, ct.memory, ct.Writes, at, ct.log); err != nil {
+	if tr.Migrations, err = migration.NewWatch(tr.selector, tr.memory, tr.Writes, at, tr.log); err != nil {
 		return nil, err
 	}
 	// This comes before storePrimaryKeys, which replaces the keys that an earlier release has seen.
-	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, ct.memory.CapturedTables())); err != nil {
+	if err := tr.Migrations.Track(ctx, conn, tablesToDefine(tr.selector, tr.memory.CapturedTables())); err != nil {
 		return nil, err
 	}
 
-	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	inv, err := readTableInventory(ctx, conn, tr.publisher.Name)
 	if err != nil {
 		return nil, err
 	}
-	published, err := ct.applyCatalogChanges(ctx, conn, &inv)
+	published, err := tr.applyCatalogChanges(ctx, conn, &inv)
 	if err != nil {
 		return nil, err
 	}
@@ -165,42 +165,42 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
 	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
 	// retain WAL.
-	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.selector)) {
-		return nil, ct.noPublishableTablesError()
+	if len(published) == 0 && (len(tr.problems) > 0 || source.HasConfiguredTableRules(tr.selector)) {
+		return nil, tr.noPublishableTablesError()
 	}
 
-	ct.setInventory(inv)
-	ct.ServerVersion = inv.publication.Server
-	ct.saveCaptureProblems()
+	tr.setInventory(inv)
+	tr.ServerVersion = inv.publication.Server
+	tr.saveCaptureProblems()
 	return published, nil
 }
 
 // ensureTablesInPublication adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *Tracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
-	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
+func (tr *Tracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
+	if err := tr.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
-	if err := ct.addToPublication(ctx, conn, inv, found); err != nil {
+	if err := tr.addToPublication(ctx, conn, inv, found); err != nil {
 		return nil, err
 	}
 
 	published := slices.DeleteFunc(found, func(t catalog.Table) bool {
 		e := inv.byName(t.Name)
-		return e == nil || !e.Published || ct.uncapturable[t.Name]
+		return e == nil || !e.Published || tr.uncapturable[t.Name]
 	})
-	return published, ct.publisher.requireNoPublicationFilters(inv.publication, published)
+	return published, tr.publisher.requireNoPublicationFilters(inv.publication, published)
 }
 
 // noPublishableTablesError returns the error for a pipeline that cannot publish any table.
-func (ct *Tracker) noPublishableTablesError() error {
-	if len(ct.problems) == 0 {
-		return ct.publisher.NoMatchingTablesFault()
+func (tr *Tracker) noPublishableTablesError() error {
+	if len(tr.problems) == 0 {
+		return tr.publisher.NoMatchingTablesFault()
 	}
 
 	var errs []error
-	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
-		doing, fault := kafkasync.FaultOf(ct.problems[table])
+	for _, table := range slices.Sorted(maps.Keys(tr.problems)) {
+		doing, fault := kafkasync.FaultOf(tr.problems[table])
 		fault.Class = kafkasync.Wait
 		errs = append(errs, fmt.Errorf("%s%w", doing, &fault))
 	}
@@ -209,43 +209,43 @@ func (ct *Tracker) noPublishableTablesError() error {
 
 // Poll rereads the tables and the publication, and stores what has changed. A Fault of class
 // Wait or Stop must end the stream; any other error is a connection error.
-func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
+func (tr *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
-	doubtsNames := ct.Names.beginPoll()
+	doubtsNames := tr.Names.beginPoll()
 
 	snapshot, err := server.QuerySnapshot(ctx, conn)
 	if err != nil {
 		return err
 	}
 
-	retry := ct.shouldRetryAddingToPublication(&ct.lastInventory, began)
-	inv, err := ct.pollInventory(ctx, conn, snapshot, retry)
+	retry := tr.shouldRetryAddingToPublication(&tr.lastInventory, began)
+	inv, err := tr.pollInventory(ctx, conn, snapshot, retry)
 	if err != nil {
 		return err
 	}
 
 	// The entries do not show that an operator has removed a partition from the publication.
-	mayBeFixed := len(ct.problems) > 0 && inv.version != ct.lastInventory.version
+	mayBeFixed := len(tr.problems) > 0 && inv.version != tr.lastInventory.version
 
-	if retry || doubtsNames || mayBeFixed || ct.tablesOrPublicationChanged(&inv) {
-		ct.retryAt = time.Now().Add(publishRetryInterval)
-		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
+	if retry || doubtsNames || mayBeFixed || tr.tablesOrPublicationChanged(&inv) {
+		tr.retryAt = time.Now().Add(publishRetryInterval)
+		if _, err := tr.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
 	}
 
 	readingBegan := time.Now()
-	if err := ct.Migrations.Read(ctx, conn, migration.Catalog{Snapshot: snapshot, Version: inv.version, Storage: inv.storage}); err != nil {
+	if err := tr.Migrations.Read(ctx, conn, migration.Catalog{Snapshot: snapshot, Version: inv.version, Storage: inv.storage}); err != nil {
 		return err
 	}
-	ct.RefreshTook += time.Since(readingBegan) / readingDiscount
+	tr.RefreshTook += time.Since(readingBegan) / readingDiscount
 
-	ct.setInventory(inv)
-	ct.lastSnapshot = snapshot
-	ct.report.polledAt.Store(&began)
+	tr.setInventory(inv)
+	tr.lastSnapshot = snapshot
+	tr.report.polledAt.Store(&began)
 
-	err = ct.startCapturingNewTables(ctx, conn)
-	ct.saveCaptureProblems()
+	err = tr.startCapturingNewTables(ctx, conn)
+	tr.saveCaptureProblems()
 	return err
 }
 
@@ -255,46 +255,46 @@ const versionDiscount, readingDiscount = 2, 5
 
 // pollInventory returns the current inventory, and sets RefreshTook. It reads the inventory only if
 // the catalog has changed, or before a retry, because the version does not cover privileges.
-func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn, snapshot server.Snapshot, retry bool) (_ tableInventory, err error) {
+func (tr *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn, snapshot server.Snapshot, retry bool) (_ tableInventory, err error) {
 	began := time.Now()
-	version := ct.lastInventory.version
+	version := tr.lastInventory.version
 
-	if snapshot != ct.lastSnapshot { // or else nothing has been committed
+	if snapshot != tr.lastSnapshot { // or else nothing has been committed
 		if version, err = queryCatalogVersion(ctx, conn); err != nil {
 			return tableInventory{}, err
 		}
-		ct.versionTook = time.Since(began)
+		tr.versionTook = time.Since(began)
 	}
-	ct.RefreshTook = ct.versionTook / versionDiscount
+	tr.RefreshTook = tr.versionTook / versionDiscount
 
 	began = time.Now()
-	known := &ct.lastInventory
+	known := &tr.lastInventory
 	if retry {
 		known = nil
 	}
 
-	inv, err := readInventoryUnlessCurrent(ctx, conn, ct.publisher.Name, version, known)
-	ct.RefreshTook += time.Since(began) / readingDiscount
+	inv, err := readInventoryUnlessCurrent(ctx, conn, tr.publisher.Name, version, known)
+	tr.RefreshTook += time.Since(began) / readingDiscount
 	return inv, err
 }
 
-func (ct *Tracker) setInventory(inv tableInventory) {
-	ct.lastInventory = inv
-	ct.Skipped.inventory.Store(&inv)
+func (tr *Tracker) setInventory(inv tableInventory) {
+	tr.lastInventory = inv
+	tr.Skipped.inventory.Store(&inv)
 }
 
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed. It returns the published ones among the tables that it has examined.
-func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	examined := ct.tablesToExamine(inv)
-	ct.comparedTables = nil // after an error, the next poll examines all tables
-	ct.allCaptured = false
+func (tr *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	examined := tr.tablesToExamine(inv)
+	tr.comparedTables = nil // after an error, the next poll examines all tables
+	tr.allCaptured = false
 
-	found, err := ct.protectApplication(ctx, conn, inv, examined)
+	found, err := tr.protectApplication(ctx, conn, inv, examined)
 	if err != nil {
 		return nil, err
 	}
-	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
+	if err := tr.syncCapturedTables(ctx, conn, inv); err != nil {
 		return nil, err
 	}
 
@@ -306,55 +306,55 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 		compared = nil
 	}
 
-	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
+	published, err := tr.ensureTablesInPublication(ctx, conn, inv, found)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := ct.Migrations.Track(ctx, conn, tablesToDefine(ct.selector, ct.memory.CapturedTables())); err != nil {
+	if err := tr.Migrations.Track(ctx, conn, tablesToDefine(tr.selector, tr.memory.CapturedTables())); err != nil {
 		return nil, err
 	}
 
-	ct.comparedTables = compared
+	tr.comparedTables = compared
 	return published, nil
 }
 
 // tablesOrPublicationChanged reports whether the tables or the publication have changed since the
 // last comparison. It also returns true if the publication is missing or omits operations.
-func (ct *Tracker) tablesOrPublicationChanged(inv *tableInventory) bool {
-	return inv.publication == nil || inv.publication.requireValidOptions() != nil || !slices.Equal(inv.entries, ct.comparedTables)
+func (tr *Tracker) tablesOrPublicationChanged(inv *tableInventory) bool {
+	return inv.publication == nil || inv.publication.requireValidOptions() != nil || !slices.Equal(inv.entries, tr.comparedTables)
 }
 
 // shouldRetryAddingToPublication reports whether configured tables are missing from the publication
 // and a retry is due. Retries use a timer, because a catalog poll does not show when the obstacle,
 // such as a missing privilege, is gone.
-func (ct *Tracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
-	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
-		return !e.Published && ct.selector.Captures(e.Name)
+func (tr *Tracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
+	return now.After(tr.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
+		return !e.Published && tr.selector.Captures(e.Name)
 	})
 }
 
 // syncCapturedTables compares the stored list of captured tables with the catalog state inv, and
 // stores the differences. It returns a Fault if the publication is missing or omits operations.
-func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+func (tr *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	if inv.publication == nil {
-		return MissingPublicationError(ct.publisher.Name)
+		return MissingPublicationError(tr.publisher.Name)
 	}
 
 	now, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	misnamed := ct.Names.learn(inv, now)
-	requireGapsOfDoubted(ct.awaitingCapture, misnamed)
+	misnamed := tr.Names.learn(inv, now)
+	requireGapsOfDoubted(tr.awaitingCapture, misnamed)
 
 	incomplete := inv.publication.requireValidOptions()
-	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
+	before := tr.undoRenamesIfOldNameReused(inv, tr.memory.CapturedTables())
 
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
-		c, stays, err := ct.updateCapturedTableFromCatalog(ctx, c, inv, incomplete == nil)
+		c, stays, err := tr.updateCapturedTableFromCatalog(ctx, c, inv, incomplete == nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -366,31 +366,31 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 		return errors.Join(append(errs, incomplete)...)
 	}
 
-	after, gaps, err := ct.resolveRenames(ctx, conn, before, ct.withoutTopicConflicts(inv, before, after))
+	after, gaps, err := tr.resolveRenames(ctx, conn, before, tr.withoutTopicConflicts(inv, before, after))
 	if err != nil {
 		return err
 	}
-	if gaps, err = ct.gaps.appendGapsForDoubts(ctx, conn, gaps, misnamed, before, after); err != nil {
+	if gaps, err = tr.gaps.appendGapsForDoubts(ctx, conn, gaps, misnamed, before, after); err != nil {
 		return err
 	}
 
 	after = source.PruneDroppedTables(after, time.Now())
 	if len(gaps) > 0 || !slices.Equal(before, after) {
-		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
+		if err := tr.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
+		tr.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
-	ct.Names.settle(ct.ConfirmedLSN())
+	tr.Names.settle(tr.ConfirmedLSN())
 
-	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
+	tr.publisher.unpublishUnneededTables(ctx, conn, inv.publication, tr.log)
 	return incomplete
 }
 
 // updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the table
 // was dropped or renamed, or if its publication was interrupted. It reports whether to keep the
 // entry.
-func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
+func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
 	membership := membershipOf(c.ID)
 	e := inv.findIfStillInPublication(membership)
 	if e == nil || c.Until != "" {
@@ -404,46 +404,46 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 	case e == nil:
 		// Keep the dropped table's entry: it holds the order of the primary key columns, which is
 		// needed to decode the table's rows that are still in the WAL.
-		ct.log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
-		if known, ok := ct.selector.(topicAssigner); ok {
+		tr.log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
+		if known, ok := tr.selector.(topicAssigner); ok {
 			known.ReleaseTopic(c.Table)
 		}
-		return c.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()), true, nil
-	case dropped && !ct.selector.Captures(e.Name):
+		return c.WithTableDropped(time.Now(), tr.startPosition.BeginningOfSameTimeline()), true, nil
+	case dropped && !tr.selector.Captures(e.Name):
 		return c, false, nil
-	case !ct.selector.Captures(e.Name):
+	case !tr.selector.Captures(e.Name):
 		if e.Name != c.Table {
-			ct.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
+			tr.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
 				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
 
-		if rules, ok := ct.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
-			ct.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
+		if rules, ok := tr.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
+			tr.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
-		if err := ct.requireConfigRuleForTable(c.Table); err != nil {
+		if err := tr.requireConfigRuleForTable(c.Table); err != nil {
 			return c, true, err
 		}
 
-		ct.log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
+		tr.log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
 			"table", c.Table)
 		return c, false, nil
 	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
 	case e.Membership != membership || !publishesAllOps:
-		c.Until = ct.startPosition.BeginningOfSameTimeline()
-		ct.log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
+		c.Until = tr.startPosition.BeginningOfSameTimeline()
+		tr.log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)
 		return c, true, nil
 	}
 
 	if c.Table != e.Name {
-		ct.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
-		if first := cmp.Or(ct.originalNames[e.OID], c.Table); first == e.Name {
-			delete(ct.originalNames, e.OID)
+		tr.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
+		if first := cmp.Or(tr.originalNames[e.OID], c.Table); first == e.Name {
+			delete(tr.originalNames, e.OID)
 		} else {
-			ct.originalNames[e.OID] = first
+			tr.originalNames[e.OID] = first
 		}
 		c.Table = e.Name
 	}
@@ -453,8 +453,8 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 // requireConfigRuleForTable returns a Fault if the config file no longer has a rule for a captured
 // table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
-func (ct *Tracker) requireConfigRuleForTable(table string) error {
-	book, ok := ct.selector.(findings.Rules)
+func (tr *Tracker) requireConfigRuleForTable(table string) error {
+	book, ok := tr.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {
 		return nil
 	}

@@ -61,19 +61,19 @@ func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string)
 	return ct
 }
 
-func (ct *trackerFixture) run(t *testing.T, statements ...string) {
+func (f *trackerFixture) run(t *testing.T, statements ...string) {
 	t.Helper()
-	pgtest.Exec(t, ct.conn, statements...)
+	pgtest.Exec(t, f.conn, statements...)
 }
 
-func (ct *trackerFixture) refreshOnce(t *testing.T) {
+func (f *trackerFixture) refreshOnce(t *testing.T) {
 	t.Helper()
-	if err := ct.Poll(t.Context(), ct.conn); err != nil {
+	if err := f.Poll(t.Context(), f.conn); err != nil {
 		t.Fatal(err)
 	}
 
 	const reached = math.MaxUint64 // there is no stream to wait for
-	if err := ct.Migrations.Judge(t.Context(), ct.conn, reached); err != nil {
+	if err := f.Migrations.Judge(t.Context(), f.conn, reached); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -81,24 +81,24 @@ func (ct *trackerFixture) refreshOnce(t *testing.T) {
 // refreshUntil refreshes until done returns true. A table joins only after older transactions have
 // ended, including the server's own maintenance. The periodic retry is disabled, so only catalog
 // changes have an effect.
-func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
+func (f *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for !done() {
-		ct.retryAt = time.Now().Add(time.Hour)
-		ct.refreshOnce(t)
+		f.retryAt = time.Now().Add(time.Hour)
+		f.refreshOnce(t)
 		if !wait.For(ctx, 10*time.Millisecond) {
 			t.Fatalf("timed out: got %+v covered, the gaps %+v and the problems %q",
-				ct.memory.CapturedTables(), ct.memory.Gaps(), ct.problems)
+				f.memory.CapturedTables(), f.memory.Gaps(), f.problems)
 		}
 	}
 }
 
 // covers reports whether exactly these tables are covered, without an interruption.
-func (ct *trackerFixture) covers(names ...string) bool {
+func (f *trackerFixture) covers(names ...string) bool {
 	covered := map[string]bool{}
-	for _, c := range ct.memory.CapturedTables() {
+	for _, c := range f.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); !dropped {
 			covered[c.Table] = c.Until == "" && !covered[c.Table]
 		}

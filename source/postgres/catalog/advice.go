@@ -10,23 +10,23 @@ import (
 
 // AdviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
 // identity of the table or partition. If columns is empty, any usable replica identity will do.
-func (h *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
-	if fix := h.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
+func (r *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
+	if fix := r.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
 		return fix
 	}
 
-	if h.UnsentIfFull {
+	if r.UnsentIfFull {
 		with := "a primary key"
 		if len(columns) > 0 {
 			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
-		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
+		return faults.Fix{Text: "give " + r.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
 
-	if h.PrimaryKey() != nil {
-		return h.AdviseReplicaIdentityFull()
+	if r.PrimaryKey() != nil {
+		return r.AdviseReplicaIdentityFull()
 	}
-	return h.AdviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
+	return r.AdviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
 }
 
 // fullIdentityWarning is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE
@@ -35,28 +35,28 @@ const fullIdentityWarning = "it makes the application's UPDATE and DELETE fail i
 	"omits a generated column"
 
 // AdviseReplicaIdentityFull returns the statement that logs the whole old row.
-func (h *Relation) AdviseReplicaIdentityFull() faults.Fix {
-	return faults.SQLFix("ALTER TABLE "+h.QuotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
+func (r *Relation) AdviseReplicaIdentityFull() faults.Fix {
+	return faults.SQLFix("ALTER TABLE "+r.QuotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
 // adviseReplicaIdentityIndex returns the statement that makes an existing index with these columns
 // the replica identity, or the zero Fix if no index fits.
-func (h *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
-	alter := "ALTER TABLE " + h.QuotedName() + " REPLICA IDENTITY "
+func (r *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
+	alter := "ALTER TABLE " + r.QuotedName() + " REPLICA IDENTITY "
 	fits := func(x Index) bool {
-		return x.Usable && slicesx.ContainsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
+		return x.Usable && slicesx.ContainsAll(x.Columns, columns) && (!r.UnsentIfFull || !x.Generated)
 	}
 
-	for _, x := range h.Indexes {
+	for _, x := range r.Indexes {
 		if x.Primary && fits(x) {
 			return faults.SQLFix(alter+"DEFAULT;", "")
 		}
 	}
 
-	for _, x := range h.Indexes {
+	for _, x := range r.Indexes {
 		if x.NotNull && fits(x) {
 			fix := faults.SQLFix(alter+"USING INDEX "+server.QuoteName(x.Name)+";", "")
-			if h.UnsentIfFull {
+			if r.UnsentIfFull {
 				fix.Text += " -- if a publication has a column list, the list must include the replica identity's columns"
 			}
 			return fix
@@ -68,10 +68,10 @@ func (h *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 // AdviseLoggingFullOldRows returns the advice for a table whose config rule uses the option
 // `ignore` or `changed`. These options need the full old row in the WAL. The advice is to remove
 // the option or, where that is safe, to set REPLICA IDENTITY FULL.
-func (h *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
+func (r *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
 	or := "remove " + option + " from the rule"
-	if h.UnsentIfFull {
+	if r.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
-	return h.AdviseReplicaIdentityFull().Append("; or " + or)
+	return r.AdviseReplicaIdentityFull().Append("; or " + or)
 }

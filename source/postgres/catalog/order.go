@@ -48,8 +48,8 @@ func (t *Table) uniqueKeyOfAllPartitions(key []string) []string {
 
 // ColumnOrderOfUniqueIndex finds a non-partial unique index on exactly these NOT NULL columns, and
 // returns them in index order, or nil.
-func (h *Relation) ColumnOrderOfUniqueIndex(columns []string) []string {
-	for _, x := range h.Indexes {
+func (r *Relation) ColumnOrderOfUniqueIndex(columns []string) []string {
+	for _, x := range r.Indexes {
 		if (x.Usable || x.Deferrable) && x.NotNull && slicesx.SameElements(x.Columns, columns) {
 			return x.Columns
 		}

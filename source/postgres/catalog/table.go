@@ -71,11 +71,11 @@ type Column struct {
 }
 
 // QuotedName returns the schema-qualified name, quoted for SQL.
-func (h *Relation) QuotedName() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
+func (r *Relation) QuotedName() string { return pgx.Identifier{r.Schema, r.Rel}.Sanitize() }
 
 // PrimaryKey returns the primary key columns in key order, or nil.
-func (h *Relation) PrimaryKey() []string {
-	for _, x := range h.Indexes {
+func (r *Relation) PrimaryKey() []string {
+	for _, x := range r.Indexes {
 		if x.Primary {
 			return x.Columns
 		}
@@ -85,9 +85,9 @@ func (h *Relation) PrimaryKey() []string {
 
 // ReplicaIdentityIndex returns the replica identity index, or nil if the replica identity is FULL,
 // NOTHING or unusable.
-func (h *Relation) ReplicaIdentityIndex() *Index {
-	return slicesx.Find(h.Indexes, func(x Index) bool {
-		return x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity)
+func (r *Relation) ReplicaIdentityIndex() *Index {
+	return slicesx.Find(r.Indexes, func(x Index) bool {
+		return x.Usable && (r.Identity == 'd' && x.Primary || r.Identity == 'i' && x.ReplicaIdentity)
 	})
 }
 
@@ -113,11 +113,11 @@ func (t *Table) IdentityColumns() []string {
 }
 
 // InReplicaIdentity reports whether the replica identity includes the column.
-func (h *Relation) InReplicaIdentity(column string) bool {
-	if h.Identity == 'f' {
+func (r *Relation) InReplicaIdentity(column string) bool {
+	if r.Identity == 'f' {
 		return true
 	}
-	x := h.ReplicaIdentityIndex()
+	x := r.ReplicaIdentityIndex()
 	return x != nil && slices.Contains(x.Columns, column)
 }
 
@@ -140,22 +140,22 @@ func (t *Table) IsUnlogged() bool {
 
 // ReplicaIdentityProblem returns why the application's UPDATE and DELETE would fail once the table
 // or partition is published, or "".
-func (h *Relation) ReplicaIdentityProblem() string {
-	if h.Unsent != 0 {
+func (r *Relation) ReplicaIdentityProblem() string {
+	if r.Unsent != 0 {
 		return "its replica identity includes a generated column, which the publication does not send"
 	}
-	if h.Identity == 'f' || h.ReplicaIdentityIndex() != nil {
+	if r.Identity == 'f' || r.ReplicaIdentityIndex() != nil {
 		return ""
 	}
 
-	switch h.Identity {
+	switch r.Identity {
 	case 'n':
 		return "its replica identity is NOTHING"
 	case 'i':
 		return "the index of its replica identity was dropped or is not usable"
 	}
 
-	for _, x := range h.Indexes {
+	for _, x := range r.Indexes {
 		if x.Primary && x.Deferrable {
 			return "its primary key is deferrable, so it cannot be the replica identity"
 		}

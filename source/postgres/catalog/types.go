@@ -101,12 +101,12 @@ func (t *Table) Definition() source.Definition {
 
 // valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
 // rare in keys.
-func (a *Column) valueTextFormat() source.TextFormat {
-	if a.Folds {
+func (c *Column) valueTextFormat() source.TextFormat {
+	if c.Folds {
 		return source.FormUnknown
 	}
 
-	switch a.TypeOID {
+	switch c.TypeOID {
 	case pgtype.Int2OID, pgtype.Int4OID:
 		return source.FormInt
 	case pgtype.Int8OID:
@@ -114,15 +114,15 @@ func (a *Column) valueTextFormat() source.TextFormat {
 	case pgtype.TextOID, pgtype.VarcharOID:
 		return "text"
 	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
-		return source.TextFormat(a.TypeName)
+		return source.TextFormat(c.TypeName)
 	case pgtype.NumericOID:
 		// Values of "numeric(10,2)" always have two decimal places. Without a declared scale, the
 		// number of decimal places varies.
-		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
+		if _, scale, ok := strings.Cut(c.TypeName, ","); ok {
 			return source.TextFormat("numeric " + strings.TrimSuffix(scale, ")"))
 		}
 	case pgtype.UUIDOID, pgtype.ByteaOID, pgtype.DateOID, pgtype.BoolOID:
-		return source.TextFormat(a.TypeName)
+		return source.TextFormat(c.TypeName)
 	}
 	return source.FormUnknown
 }

@@ -247,15 +247,15 @@ func (m *relationMessage) currentDefinition(ctx context.Context, catalog Catalog
 // requireOldKeysInWAL returns an error if the WAL lacks the key of old rows, which updates and
 // deletes need. A row does not identify its partition, so the replica identities of all partitions
 // are checked.
-func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector) error {
+func (rels relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector) error {
 	if rel.oldKeysVerified {
 		return nil
 	}
 
 	t := rel.table
 	columns := ColumnsNeededFromOldRow(sel.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range all.leafOIDs(rel) {
-		if err := all[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
+	for _, oid := range rels.leafOIDs(rel) {
+		if err := rels[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
 	}
@@ -267,8 +267,8 @@ func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector
 // leafOIDs returns the OIDs of the relation's partitions, or its own OID if it
 // has none. Each has its own replica identity. Detached partitions are omitted, because their key
 // may have changed since.
-func (all relationsByOID) leafOIDs(rel *relation) []uint32 {
-	present := slicesx.Filter(rel.partitions, func(oid uint32) bool { return all[oid].root == rel.message.oid })
+func (rels relationsByOID) leafOIDs(rel *relation) []uint32 {
+	present := slicesx.Filter(rel.partitions, func(oid uint32) bool { return rels[oid].root == rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
 	}
@@ -311,9 +311,9 @@ func (m *relationMessage) hasColumns(names []string) bool {
 }
 
 // walLacksOldValues reports whether the WAL lacks the old value of any of the columns.
-func (all relationsByOID) walLacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(all.leafOIDs(rel), func(oid uint32) bool {
-		return all[oid].message.requireInReplicaIdentity("", columns) != nil
+func (rels relationsByOID) walLacksOldValues(rel *relation, columns []string) bool {
+	return len(columns) > 0 && slices.ContainsFunc(rels.leafOIDs(rel), func(oid uint32) bool {
+		return rels[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }
 

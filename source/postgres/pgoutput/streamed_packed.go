@@ -43,7 +43,7 @@ func appendLengthPrefixed(dst, data []byte) []byte {
 
 // packRow appends the tuples of an insert, update or delete message to dst. The caller must already
 // have read the message up to and including the table OID.
-func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
+func (c *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	for {
 		tuple := r.byte()
 		n := int(r.uint16())
@@ -52,14 +52,14 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 			return dst, nil // the caller reports it
 		case tuple != 'K' && tuple != 'O' && tuple != 'N':
 			return nil, fmt.Errorf("decoding the WAL: unexpected tuple type %q", tuple)
-		case n != len(l.keep):
-			return nil, fmt.Errorf("decoding the WAL: a row has %d columns, but the Relation message has %d", n, len(l.keep))
+		case n != len(c.keep):
+			return nil, fmt.Errorf("decoding the WAL: a row has %d columns, but the Relation message has %d", n, len(c.keep))
 		}
 
 		dst = append(dst, tuple)
 		followed := kind == 'U' && tuple != 'N'
-		for i, kept := range l.keep {
-			if i > l.last && !followed {
+		for i, kept := range c.keep {
+			if i > c.last && !followed {
 				break
 			}
 			var err error
@@ -106,12 +106,12 @@ func packColumnIfWanted(dst []byte, wanted bool, r *reader) ([]byte, error) {
 
 // unpackRow reads a packed row and appends its tuples to dst, as they were in the message except
 // for the columns that were left out.
-func (l *bufferedColumns) unpackRow(dst []byte, kind byte, r *reader) []byte {
+func (c *bufferedColumns) unpackRow(dst []byte, kind byte, r *reader) []byte {
 	for !r.broken {
 		tuple := r.byte()
-		dst = binary.BigEndian.AppendUint16(append(dst, tuple), uint16(len(l.keep)))
+		dst = binary.BigEndian.AppendUint16(append(dst, tuple), uint16(len(c.keep)))
 
-		for _, kept := range l.keep {
+		for _, kept := range c.keep {
 			if kept == 0 {
 				dst = append(dst, omitted)
 				continue

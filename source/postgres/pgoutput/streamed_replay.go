@@ -142,35 +142,35 @@ func (d *Decoder) failAndDisableStreaming(why error) error {
 	return fmt.Errorf("a large transaction has committed, and must be read from the WAL again: %w", why)
 }
 
-// unpackNextMessage unpacks the transaction's next message into p.message.
-func (p *replay) unpackNextMessage() {
-	r := &p.rest
+// unpackNextMessage unpacks the transaction's next message into rp.message.
+func (rp *replay) unpackNextMessage() {
+	r := &rp.rest
 	kind := r.byte()
 	if kind == 't' {
-		p.table = r.uint32()
+		rp.table = r.uint32()
 		kind = r.byte()
 	}
 
-	p.message = append(p.message[:0], kind)
+	rp.message = append(rp.message[:0], kind)
 	switch kind {
 	case 'R':
 		keep := r.take(int(r.uvarint()))
 		message := r.take(int(r.uvarint()))
 		if len(message) >= 4 {
-			p.layouts[binary.BigEndian.Uint32(message)] = newBufferedColumns(bytes.Clone(keep))
+			rp.layouts[binary.BigEndian.Uint32(message)] = newBufferedColumns(bytes.Clone(keep))
 		}
-		p.message = append(p.message, message...)
+		rp.message = append(rp.message, message...)
 	case 'T':
-		p.message = append(p.message, r.take(int(r.uvarint()))...)
+		rp.message = append(rp.message, r.take(int(r.uvarint()))...)
 	case ignoredUpdateMarker:
-		p.message = binary.BigEndian.AppendUint32(p.message, p.table)
+		rp.message = binary.BigEndian.AppendUint32(rp.message, rp.table)
 	default:
-		l := p.layouts[p.table]
+		l := rp.layouts[rp.table]
 		if l == nil {
 			r.broken = true
 			return
 		}
-		p.message = l.unpackRow(binary.BigEndian.AppendUint32(p.message, p.table), kind, r)
+		rp.message = l.unpackRow(binary.BigEndian.AppendUint32(rp.message, rp.table), kind, r)
 	}
 }
 

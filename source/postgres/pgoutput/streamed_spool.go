@@ -37,8 +37,8 @@ type block struct {
 // spoolPosition is a position in a spool.
 type spoolPosition struct{ block, offset int }
 
-func (m spoolPosition) before(other spoolPosition) bool {
-	return m.block < other.block || m.block == other.block && m.offset < other.offset
+func (p spoolPosition) before(other spoolPosition) bool {
+	return p.block < other.block || p.block == other.block && p.offset < other.offset
 }
 
 // end returns where the next record begins.

@@ -181,7 +181,7 @@ func parseTxSnapshot(snapshot, next, end string) (p txSnapshot, err error) {
 	return p, err
 }
 
-func (p txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Visibility) {
+func (s txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Visibility) {
 	for i, c := range commits {
 		if c.Xid == 0 || i > 0 && c.Xid == commits[i-1].Xid {
 			continue
@@ -189,9 +189,9 @@ func (p txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Vi
 
 		at, _ := pglogrepl.ParseLSN(c.Pos) // 0 if there is none
 		switch {
-		case at >= p.end || int32(c.Xid-p.next) >= 0:
+		case at >= s.end || int32(c.Xid-s.next) >= 0:
 			a.Lacked = append(a.Lacked, c)
-		case int32(c.Xid-p.xmax) >= 0 || slices.Contains(p.running, c.Xid):
+		case int32(c.Xid-s.xmax) >= 0 || slices.Contains(s.running, c.Xid):
 			a.Running = true
 		}
 	}

@@ -182,11 +182,11 @@ func (s *documentStatement) classifyError(err error) error {
 // serverMessage formats a server error with its hint and without its SQLSTATE.
 type serverMessage struct{ err *pgconn.PgError } //nolint:errname // a wrapper, named after its effect
 
-func (e serverMessage) Error() string {
-	if e.err.Hint == "" {
-		return server.JoinLines(e.err.Message)
+func (m serverMessage) Error() string {
+	if m.err.Hint == "" {
+		return server.JoinLines(m.err.Message)
 	}
-	return server.JoinLines(e.err.Message + " (" + e.err.Hint + ")")
+	return server.JoinLines(m.err.Message + " (" + m.err.Hint + ")")
 }
 
-func (e serverMessage) Unwrap() error { return e.err }
+func (m serverMessage) Unwrap() error { return m.err }

@@ -72,33 +72,33 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
 
 // RequireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
 // but report a different name in version().
-func (s *Facts) RequireVersion() *kafkasync.Fault {
-	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
+func (f *Facts) RequireVersion() *kafkasync.Fault {
+	if f.Version >= 140000 && strings.HasPrefix(f.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.NewRetryableFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
+	return faults.NewRetryableFault("the server is "+f.VersionText+", but kafkasync requires Postgres 14 or later",
 		"upgrade the server to Postgres 14 or later")
 }
 
 // RequireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
-func (s *Facts) RequireLogicalWAL() *kafkasync.Fault {
-	if s.walLevel == "logical" {
+func (f *Facts) RequireLogicalWAL() *kafkasync.Fault {
+	if f.walLevel == "logical" {
 		return nil
 	}
-	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
-		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.walLevel))
+	return f.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
+		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", f.walLevel))
 }
 
 // RequireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
 // pipeline has none yet.
-func (s *Facts) RequireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
+func (f *Facts) RequireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
 	switch {
-	case !hasSlot && s.Slots >= s.MaxSlots:
-		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
-	case s.Senders >= s.MaxSenders:
-		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
+	case !hasSlot && f.Slots >= f.MaxSlots:
+		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", f.MaxSlots),
+			f.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(f.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
+	case f.Senders >= f.MaxSenders:
+		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", f.MaxSenders),
+			f.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(f.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
 }
@@ -112,8 +112,8 @@ func RejectStandby(recovery bool) *kafkasync.Fault {
 }
 
 // PatroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.
-func (s *Facts) PatroniReminder() string {
-	if !s.Patroni {
+func (f *Facts) PatroniReminder() string {
+	if !f.Patroni {
 		return ""
 	}
 	return " (first remove the slot from Patroni's slots setting, or Patroni creates it again)"

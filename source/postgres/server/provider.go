@@ -81,19 +81,19 @@ func providerForHost(host string) Provider {
 
 // DetectProvider detects the server's provider. Provider roles are ignored if we are a superuser:
 // no managed service allows that, so the roles must have been restored from a dump.
-func (s *Facts) DetectProvider() Provider {
+func (f *Facts) DetectProvider() Provider {
 	all := knownProviders()
-	byRole := slices.IndexFunc(all, func(p Provider) bool { return slices.Contains(s.providerRoles, p.role) })
+	byRole := slices.IndexFunc(all, func(p Provider) bool { return slices.Contains(f.providerRoles, p.role) })
 
 	switch {
-	case s.Patroni:
+	case f.Patroni:
 		return Provider{Name: patroni}
-	case s.aurora:
+	case f.aurora:
 		return Provider{
 			Name: aurora, settingsLocation: "in the parameter group of the cluster",
 			enableLogicalAdvice: "set rds.logical_replication = 1 in the parameter group of the cluster, then reboot the writer",
 		}
-	case byRole >= 0 && !s.Superuser:
+	case byRole >= 0 && !f.Superuser:
 		return all[byRole]
 	}
 	return Provider{}
@@ -108,13 +108,13 @@ type setting struct {
 }
 
 // AdviseSetting returns the instructions to change a setting that needs no restart.
-func (s *Facts) AdviseSetting(name, value, remark string) string {
-	return s.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text
+func (f *Facts) AdviseSetting(name, value, remark string) string {
+	return f.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text
 }
 
 // adviseSettingChange returns the instructions for the operator to change a setting on this server.
-func (s *Facts) adviseSettingChange(to setting) faults.Fix {
-	p := s.DetectProvider()
+func (f *Facts) adviseSettingChange(to setting) faults.Fix {
+	p := f.DetectProvider()
 
 	remarks := []string{to.remark}
 	if to.restart {
@@ -141,9 +141,9 @@ func (s *Facts) adviseSettingChange(to setting) faults.Fix {
 		return faults.Fix{Text: p.FormatAdvice(p.enableLogicalAdvice)}
 	case p.Name != "":
 		return faults.Fix{Text: p.FormatAdvice(join("set " + assign + " " + p.settingsLocation))}
-	case slices.Contains(s.commanded, to.name):
+	case slices.Contains(f.commanded, to.name):
 		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + ManagedServerNote}
-	case s.noAlterSystem:
+	case f.noAlterSystem:
 		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote}
 	}
 

@@ -263,10 +263,10 @@ type FakeDelayers struct{ Unacknowledged uint64 }
 // Status returns nil.
 func (*FakeDelayers) Status() []api.Delay { return nil }
 
-// AcknowledgeLostMessages returns l.Unacknowledged, and resets it to 0.
-func (l *FakeDelayers) AcknowledgeLostMessages() (lost uint64) {
-	lost = l.Unacknowledged
-	l.Unacknowledged = 0
+// AcknowledgeLostMessages returns d.Unacknowledged, and resets it to 0.
+func (d *FakeDelayers) AcknowledgeLostMessages() (lost uint64) {
+	lost = d.Unacknowledged
+	d.Unacknowledged = 0
 	return lost
 }
 

@@ -27,41 +27,41 @@ type Source struct {
 }
 
 // CheckReachable implements source.Server.
-func (l *Source) CheckReachable(context.Context) error {
-	if l.ReachError == nil {
+func (s *Source) CheckReachable(context.Context) error {
+	if s.ReachError == nil {
 		return nil
 	}
-	return l.ReachError()
+	return s.ReachError()
 }
 
 // CheckLogRetained implements source.Server.
-func (l *Source) CheckLogRetained(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {
-	if gone := l.GuardFault.Load(); gone != nil {
+func (s *Source) CheckLogRetained(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {
+	if gone := s.GuardFault.Load(); gone != nil {
 		return source.RetainedLog{}, gone
 	}
 	return source.RetainedLog{Bytes: 4096, Data: "log behind " + string(at)}, nil
 }
 
 // UnpublishTablesWithFailingDML implements source.Server.
-func (l *Source) UnpublishTablesWithFailingDML(context.Context, source.Position) error {
-	l.KeepWritableCalls.Add(1)
+func (s *Source) UnpublishTablesWithFailingDML(context.Context, source.Position) error {
+	s.KeepWritableCalls.Add(1)
 	return nil
 }
 
 // CaptureProblems implements source.Server.
-func (l *Source) CaptureProblems() map[string]error { return nil }
+func (s *Source) CaptureProblems() map[string]error { return nil }
 
 // RetainedBytes implements source.Server.
-func (l *Source) RetainedBytes() int64 { return 4096 }
+func (s *Source) RetainedBytes() int64 { return 4096 }
 
 // UnpublishTableSQL implements source.Server.
-func (l *Source) UnpublishTableSQL(table string) string {
+func (s *Source) UnpublishTableSQL(table string) string {
 	return "ALTER PUBLICATION p DROP TABLE " + table
 }
 
 // PrepareFirstStart implements source.Source. It claims the slot "first" at the very first start.
-func (l *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
-	at, err := l.Memory.PrepareFirstStart(ctx, memory)
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+	at, err := s.Memory.PrepareFirstStart(ctx, memory)
 	if err != nil || memory.ServerSetupStarted() {
 		return at, err
 	}
@@ -69,35 +69,35 @@ func (l *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 }
 
 // RequireOwnSlot implements source.Server.
-func (l *Source) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
-	return l.ForeignSlot
+func (s *Source) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
+	return s.ForeignSlot
 }
 
 // DropOldSlotsSQL implements source.Server.
-func (l *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return l.OldSlots, nil }
+func (s *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return s.OldSlots, nil }
 
 // DropServerObjects implements source.Server.
-func (l *Source) DropServerObjects(ctx context.Context) ([]string, error) {
-	_, err := l.Memory.DropServerObjects(ctx)
-	return l.Left, err
+func (s *Source) DropServerObjects(ctx context.Context) ([]string, error) {
+	_, err := s.Memory.DropServerObjects(ctx)
+	return s.Left, err
 }
 
 // UsesSlotOfRemovedPipeline implements source.Server. It returns HasRemovedSlots, provided that
 // both the removed pipeline and this source's own pipeline have a position.
-func (l *Source) UsesSlotOfRemovedPipeline(_ string, removedPosition, ownPosition source.Position) bool {
-	return l.HasRemovedSlots && removedPosition != "" && ownPosition != ""
+func (s *Source) UsesSlotOfRemovedPipeline(_ string, removedPosition, ownPosition source.Position) bool {
+	return s.HasRemovedSlots && removedPosition != "" && ownPosition != ""
 }
 
 // DropObjectsOfPipeline implements source.Server. It finds a slot only for the pipeline named
 // "shop".
-func (l *Source) DropObjectsOfPipeline(
+func (s *Source) DropObjectsOfPipeline(
 	_ context.Context, pipeline string, at source.Position, covered []source.Coverage,
 ) (bool, []string, error) {
-	return pipeline == "shop" && at != "" && len(covered) > 0, l.Left, nil
+	return pipeline == "shop" && at != "" && len(covered) > 0, s.Left, nil
 }
 
 // ValidateSeek implements source.Server.
-func (l *Source) ValidateSeek(ctx context.Context, from, to source.Position) (bool, error) {
-	skips, err := l.Memory.ValidateSeek(ctx, from, to)
-	return skips && !l.SeekSkipsNothing, err
+func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (bool, error) {
+	skips, err := s.Memory.ValidateSeek(ctx, from, to)
+	return skips && !s.SeekSkipsNothing, err
 }

@@ -29,23 +29,23 @@ const maxTouchRounds = 5
 // is running. The generation must have been built with the query and settings that are now in the
 // config file. If a restart of the embedded Kafka broker has lost messages, the generation must
 // also have been repaired.
-func (w *call) awaitGenerationLoaded(ctx context.Context) error {
-	w.live = nil
-	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		live, liveGeneration := w.stores.Live(w.name), known.Live
-		ready := w.stores.Raft.Ready() == nil
+func (cl *call) awaitGenerationLoaded(ctx context.Context) error {
+	cl.live = nil
+	return cl.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
+		live, liveGeneration := cl.stores.Live(cl.name), known.Live
+		ready := cl.stores.Raft.Ready() == nil
 		if !ready || liveGeneration.Phase() != record.Following || known.Next != nil || liveGeneration.AdoptAlias != "" {
 			return false, nil
 		}
 
-		if len(live) == 0 || w.isConfigReloadPending(&live[0]) || live.DefinitionsDiffer() {
+		if len(live) == 0 || cl.isConfigReloadPending(&live[0]) || live.DefinitionsDiffer() {
 			return false, nil
 		}
 		if d := &live[0].Definition; d.Hash != liveGeneration.Definition.Hash || !d.Tenants.Equal(liveGeneration.Definition.Tenants) {
 			return false, nil
 		}
 
-		w.live = new(*liveGeneration)
+		cl.live = new(*liveGeneration)
 		return true, nil
 	})
 }
@@ -53,66 +53,66 @@ func (w *call) awaitGenerationLoaded(ctx context.Context) error {
 // isConfigReloadPending reports whether the store process that sent r has probably not yet loaded
 // the config file that this node has just reloaded. It returns false once record.ProcessTimeout has
 // passed since the reload, because a process on another machine may never be told to reload.
-func (w *call) isConfigReloadPending(r *record.Report) bool {
-	reloaded := w.stores.ReloadedAt()
+func (cl *call) isConfigReloadPending(r *record.Report) bool {
+	reloaded := cl.stores.ReloadedAt()
 	return r.Started.Before(reloaded) && time.Since(reloaded) < record.ProcessTimeout
 }
 
 // awaitChangesPublished waits until the pipeline has handled all transactions that were
 // committed before the call. Each change is then either in Kafka, or covered by a request to
 // compare all documents with the query.
-func (w *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
-	token := w.ask(w.name, w.state, &w.state.analyze) // the process checks the catalog meanwhile
+func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
+	token := cl.ask(cl.name, cl.state, &cl.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
-		w.state.mu.Lock()
-		defer w.state.mu.Unlock()
-		w.state.analyze = 0
-		w.state.published = time.Now()
+		cl.state.mu.Lock()
+		defer cl.state.mu.Unlock()
+		cl.state.analyze = 0
+		cl.state.published = time.Now()
 	}()
 
-	if err := w.awaitLogEnd(ctx, m); err != nil {
+	if err := cl.awaitLogEnd(ctx, m); err != nil {
 		return err
 	}
-	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
+	if err := cl.awaitQueryAnalysis(ctx, token); err != nil {
 		return err
 	}
-	if err := w.awaitCensusOfDrops(ctx); err != nil {
+	if err := cl.awaitCensusOfDrops(ctx); err != nil {
 		return err
 	}
-	if err := w.awaitTenantCapture(ctx, m); err != nil {
+	if err := cl.awaitTenantCapture(ctx, m); err != nil {
 		return err
 	}
-	return w.awaitBackfills(ctx, m, w.live.Definition.Table)
+	return cl.awaitBackfills(ctx, m, cl.live.Definition.Table)
 }
 
 // awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
 // response to requestID. The analysis is needed because the WAL does not show that a view was
 // replaced. If the schema has changed, the wait continues until the pipeline tracks the query's new
 // tables and a pass has been requested.
-func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
-	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
-		r := w.stores.Live(w.name).InCharge(known)
+func (cl *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
+	err := cl.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
+		r := cl.stores.Live(cl.name).InCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
 	})
 	if err != nil {
 		return err
 	}
 
-	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
+	return cl.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
 		if !known.Live.HasUnhandledSchemaChange() {
 			return true, nil
 		}
-		return false, w.updateLiveGenerationRecord(ctx, func(*record.Generation) {})
+		return false, cl.updateLiveGenerationRecord(ctx, func(*record.Generation) {})
 	})
 }
 
 // updateLiveGenerationRecord applies edit to the live generation's Raft state. In the same write,
 // it records whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have
 // to wait until the next status report records that.
-func (w *call) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
-	return w.stores.Update(ctx, w.name, func(known *record.Record) {
-		w.stores.MarkTracked(w.name, known)
-		if gen := known.Generation(w.live.Name); gen != nil {
+func (cl *call) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
+	return cl.stores.Update(ctx, cl.name, func(known *record.Record) {
+		cl.stores.MarkTracked(cl.name, known)
+		if gen := known.Generation(cl.live.Name); gen != nil {
 			edit(gen)
 		}
 	})
@@ -121,20 +121,20 @@ func (w *call) updateLiveGenerationRecord(ctx context.Context, edit func(*record
 // awaitLogEnd waits until the pipeline has published the WAL or binlog up to its current end, and
 // has finished the store's lookups. The checkpoint proves both, but the lookups of any other store
 // can hold the checkpoint back.
-func (w *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
+func (cl *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.CatchUpChecker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
 
 	var passed func(source.Position) bool
-	ownWork := ownLookups{pipeline: m, group: w.stores.Group(w.name, w.live.Name)}
-	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
+	ownWork := ownLookups{pipeline: m, group: cl.stores.Group(cl.name, cl.live.Name)}
+	return cl.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
 		}
 
-		checkpoint := cluster.PipelineState(w.stores.Raft, m.Name).Position
+		checkpoint := cluster.PipelineState(cl.stores.Raft, m.Name).Position
 		if passed == nil {
 			passed, err = marker.NewCaughtUpCheck(ctx, checkpoint)
 			switch {
@@ -178,7 +178,7 @@ func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
 
 // awaitBackfills waits for the touch backfills, which republish rows after a change in another
 // table, and for the backfills that repair gaps (missed changes) in the given table.
-func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
+func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool { return registry.IsOpenTouchOf(m, &b, table) }
 	for range maxTouchRounds {
 		listed := slicesx.Filter(m.Backfills.View().Backfills, open)
@@ -186,7 +186,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 			break
 		}
 
-		err := w.pollUntil(ctx, "the query that finds the rows affected by changes to related tables", func(*record.Record) (bool, error) {
+		err := cl.pollUntil(ctx, "the query that finds the rows affected by changes to related tables", func(*record.Record) (bool, error) {
 			return !slices.ContainsFunc(m.Backfills.View().Backfills, func(b backfill.Backfill) bool {
 				return open(b) && slices.ContainsFunc(listed, func(l backfill.Backfill) bool { return l.ID == b.ID })
 			}), nil
@@ -196,7 +196,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 		}
 	}
 
-	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
+	return cl.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
 		var tenants *source.Tenants
 		if known.Live != nil {
 			tenants = known.Live.Definition.Tenants
@@ -211,7 +211,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 				// rows.
 			case owner != "" && isStuckTenant(known.Live, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
-				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",
+				return false, cl.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",
 					"kafkasync backfill start "+m.Name+" --table "+g.Table)
 			default:
 				closed = false
@@ -224,20 +224,20 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 // awaitChangesSearchable waits until searches reflect the messages that Kafka has now. The leader
 // has no connection to the target, so it asks the 'kafkasync stores' processes to catch up and to
 // refresh the index.
-func (w *call) awaitChangesSearchable(ctx context.Context) error {
+func (cl *call) awaitChangesSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
-		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
+		err := cl.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			gen := known.Live
 			before = gen.Sweep
-			return gen.Sweep == gen.Swept || gen.Passes.MustPostponeSweep() && gen.Definition.InPlace && !w.request.Strict, nil
+			return gen.Sweep == gen.Swept || gen.Passes.MustPostponeSweep() && gen.Definition.InPlace && !cl.request.Strict, nil
 		})
 		if err != nil {
 			return err
 		}
 
-		token := w.ask(w.name, w.state, &w.state.catchUp)
-		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
-			live := w.stores.Live(w.name)
+		token := cl.ask(cl.name, cl.state, &cl.state.catchUp)
+		err = cl.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
+			live := cl.stores.Live(cl.name)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
 		})
 		if err != nil {
@@ -247,7 +247,7 @@ func (w *call) awaitChangesSearchable(ctx context.Context) error {
 		// Repeat the wait if the store has read a backfill's final message while catching up, which
 		// changes Live.Sweep. The store then sweeps stale documents, and searches see those deletes
 		// only after another index refresh.
-		known, err := w.stores.Record(w.name)
+		known, err := cl.stores.Record(cl.name)
 		if err != nil || known.Live == nil {
 			return cmp.Or(err, errGenerationReplaced)
 		}
@@ -258,12 +258,12 @@ func (w *call) awaitChangesSearchable(ctx context.Context) error {
 
 // awaitDeferredRows waits until Kafka has the messages for the store's rows that were deferred when
 // its changes counted as published. It releases those rows, unless a drift check is waiting.
-func (w *call) awaitDeferredRows(ctx context.Context, m *supervisor.Pipeline) error {
-	w.state.mu.Lock()
-	until := w.state.published
-	w.state.mu.Unlock()
-	group := w.stores.Group(w.name, w.live.Name)
-	return w.pollUntil(ctx, "the lookups of deferred rows", func(*record.Record) (bool, error) {
-		return !m.Dependencies.HasDeferredRows(group, until, !w.request.SkipPass), nil
+func (cl *call) awaitDeferredRows(ctx context.Context, m *supervisor.Pipeline) error {
+	cl.state.mu.Lock()
+	until := cl.state.published
+	cl.state.mu.Unlock()
+	group := cl.stores.Group(cl.name, cl.live.Name)
+	return cl.pollUntil(ctx, "the lookups of deferred rows", func(*record.Record) (bool, error) {
+		return !m.Dependencies.HasDeferredRows(group, until, !cl.request.SkipPass), nil
 	})
 }

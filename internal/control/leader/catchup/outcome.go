@@ -14,13 +14,13 @@ import (
 )
 
 // conditions returns the store's conditions, as the status has them.
-func (w *call) conditions(known *record.Record) condition.Set {
-	return w.reporter.Describe(w.name, known, nil).Conditions
+func (cl *call) conditions(known *record.Record) condition.Set {
+	return cl.reporter.Describe(cl.name, known, nil).Conditions
 }
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
-func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
-	c := w.conditions(known).First(func(c *condition.Condition) bool {
+func (cl *call) failIfStoreNeedsOperator(known *record.Record) error {
+	c := cl.conditions(known).First(func(c *condition.Condition) bool {
 		switch c.Kind {
 		case condition.Paused, condition.PipelineStopped:
 			return true
@@ -28,43 +28,43 @@ func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
 			return false
 		case condition.AliasTaken:
 			// A reindex decides about the alias, and a drift check reads the index by its own name.
-			return c.Effect == condition.NeedsApproval && known.Next == nil && !w.request.SkipPass
+			return c.Effect == condition.NeedsApproval && known.Next == nil && !cl.request.SkipPass
 		default:
 			return c.Effect == condition.NeedsApproval
 		}
 	})
-	return w.needsOperator(known, c)
+	return cl.needsOperator(known, c)
 }
 
 // needsOperator returns the error for a condition that no wait can outlast, or nil if c is nil.
-func (w *call) needsOperator(known *record.Record, c *condition.Condition) error {
+func (cl *call) needsOperator(known *record.Record, c *condition.Condition) error {
 	if c == nil {
 		return nil
 	}
 
-	all := condition.Set{*c}.With(w.conditions(known)...)
-	return w.newNeedsOperatorError(w.describeObstacles(known, all))
+	all := condition.Set{*c}.With(cl.conditions(known)...)
+	return cl.newNeedsOperatorError(cl.describeObstacles(known, all))
 }
 
 // describeObstacles returns all conditions that hold up a wait in one line, and the first fix.
-func (w *call) describeObstacles(known *record.Record, all condition.Set) (what, fix string) {
+func (cl *call) describeObstacles(known *record.Record, all condition.Set) (what, fix string) {
 	var causes []string
 	for i := range all {
 		if c := &all[i]; c.Stops() || c.Effect == condition.NeedsApproval {
-			causes = append(causes, w.describe(known, c))
+			causes = append(causes, cl.describe(known, c))
 			fix = cmp.Or(fix, c.Fix)
 		}
 	}
 	return strings.Join(causes, "; and "), fix
 }
 
-func (w *call) newNeedsOperatorError(what, fix string) error {
-	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
+func (cl *call) newNeedsOperatorError(what, fix string) error {
+	return api.Refuse(api.Conflict, "store "+cl.name+" cannot catch up automatically: "+what, "", fix)
 }
 
 // describe returns a condition in one line. The status shows a pipeline's error beside its stores,
 // but a wait has only this line.
-func (w *call) describe(known *record.Record, c *condition.Condition) string {
+func (cl *call) describe(known *record.Record, c *condition.Condition) string {
 	if c.Kind == condition.Paused {
 		return "the store is paused"
 	}
@@ -74,7 +74,7 @@ func (w *call) describe(known *record.Record, c *condition.Condition) string {
 		return text
 	}
 
-	if m := w.stores.PipelineOf(w.name, known); m != nil {
+	if m := cl.stores.PipelineOf(cl.name, known); m != nil {
 		if err := m.Status.Snapshot(time.Now()).Err; err != nil {
 			text += ": " + kafkasync.Flatten(err).What
 		}
@@ -85,39 +85,39 @@ func (w *call) describe(known *record.Record, c *condition.Condition) string {
 // result builds the response of a successful 'store wait'. The response lists what may still be
 // stale, such as rejected documents. In strict mode, missing documents, vectors or changes are an
 // error instead.
-func (w *call) result() (api.Result, error) {
-	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
+func (cl *call) result() (api.Result, error) {
+	result := api.Result{Done: true, Text: "Store " + cl.name + " has applied all changes that were committed before this command."}
 
-	known, err := w.stores.Record(w.name)
+	known, err := cl.stores.Record(cl.name)
 	gen := known.Live
 	if err != nil || gen == nil {
 		return result, err
 	}
 
 	var fix string
-	for _, c := range w.conditions(&known) {
+	for _, c := range cl.conditions(&known) {
 		if c.Effect == condition.Stale && !c.Next {
 			result.Except = append(result.Except, describeStale(&c, gen))
 			fix = cmp.Or(fix, c.Fix)
 		}
 	}
 
-	if n := w.stores.Live(w.name).Progress(&known, gen.Name).PendingVectors; n > 0 {
+	if n := cl.stores.Live(cl.name).Progress(&known, gen.Name).PendingVectors; n > 0 {
 		result.Except = append(result.Except, "the pending vectors of "+human.Pluralize(int(n), "document"))
 	}
-	if w.skipped != "" {
-		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
+	if cl.skipped != "" {
+		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+cl.skipped)
 	}
 
-	if w.request.Strict && len(result.Except) > 0 {
-		what := "store " + w.name + " lacks " + strings.Join(result.Except, "; and ")
+	if cl.request.Strict && len(result.Except) > 0 {
+		what := "store " + cl.name + " lacks " + strings.Join(result.Except, "; and ")
 		return api.Result{}, api.Refuse(api.Conflict, what, "", cmp.Or(fix, "kafkasync store list"))
 	}
 
-	if volatile := volatileReasons(gen); w.skipped == "" && len(volatile) > 0 {
+	if volatile := volatileReasons(gen); cl.skipped == "" && len(volatile) > 0 {
 		result.Except = append(result.Except, "results that change later without a logged write: "+volatile[0])
 	}
-	result.Except = append(result.Except, w.upstream.except...)
+	result.Except = append(result.Except, cl.upstream.except...)
 
 	for _, except := range result.Except {
 		result.Text += "\nNot included: " + except
@@ -139,25 +139,25 @@ func describeStale(c *condition.Condition, gen *record.Generation) string {
 }
 
 // timeoutError names the step that has not ended, and all that stops the store.
-func (w *call) timeoutError(timeout time.Duration) error {
-	if other := w.upstream.pending; other != nil {
+func (cl *call) timeoutError(timeout time.Duration) error {
+	if other := cl.upstream.pending; other != nil {
 		return other.timeoutError(timeout)
 	}
 
-	w.state.mu.Lock()
-	step := cmp.Or(w.step, w.state.step)
-	w.state.mu.Unlock()
+	cl.state.mu.Lock()
+	step := cmp.Or(cl.step, cl.state.step)
+	cl.state.mu.Unlock()
 
-	known, err := w.stores.Record(w.name)
-	shown := w.reporter.Describe(w.name, &known, err)
+	known, err := cl.stores.Record(cl.name)
+	shown := cl.reporter.Describe(cl.name, &known, err)
 
-	causes, fix := w.describeObstacles(&known, shown.Conditions)
+	causes, fix := cl.describeObstacles(&known, shown.Conditions)
 
-	what := fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, w.name, step)
+	what := fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, cl.name, step)
 	if causes != "" {
 		what += ": " + causes
 	}
-	if t := w.stores.Throttle(shown.Pipeline); t != nil {
+	if t := cl.stores.Throttle(shown.Pipeline); t != nil {
 		what += "; bulk work is throttled, because " + t.Why
 	}
 

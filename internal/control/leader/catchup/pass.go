@@ -35,10 +35,10 @@ type awaitedPass struct {
 // lastAwaitedPassID returns the highest ID of a reconciliation of the live generation that a 'store
 // wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
 // record.Answer.Hurry). The caller holds shared.mu.
-func (w *shared) lastAwaitedPassID(liveGeneration *record.Generation) int {
-	last := len(w.awaitedPasses) - 1
-	if last >= 0 && liveGeneration != nil && w.awaitedPasses[last].generation == liveGeneration.Name {
-		return w.awaitedPasses[last].id
+func (s *shared) lastAwaitedPassID(liveGeneration *record.Generation) int {
+	last := len(s.awaitedPasses) - 1
+	if last >= 0 && liveGeneration != nil && s.awaitedPasses[last].generation == liveGeneration.Name {
+		return s.awaitedPasses[last].id
 	}
 	return 0
 }
@@ -46,48 +46,48 @@ func (w *shared) lastAwaitedPassID(liveGeneration *record.Generation) int {
 // awaitPass waits for a full comparison of the store's documents with the query, if Kafka messages
 // alone cannot bring the store up to date. The comparison must see all changes that were committed
 // before the 'store wait' call.
-func (w *call) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
-	if w.request.SkipPass || w.live.Definition.Queue {
+func (cl *call) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
+	if cl.request.SkipPass || cl.live.Definition.Queue {
 		return nil
 	}
 
 	var id int
-	return w.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
+	return cl.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
 		gen := known.Live
 		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
 
-		id = cmp.Or(id, w.requestedPassID(gen))
+		id = cmp.Or(id, cl.requestedPassID(gen))
 		if id == 0 {
-			why, always := w.whyPassIsNeeded(gen, m)
-			w.skipped = ""
+			why, always := cl.whyPassIsNeeded(gen, m)
+			cl.skipped = ""
 			if why == "" {
 				return true, nil
 			}
-			if w.request.Strict || w.expectsQuickPass(known) {
-				id, err = w.requestPass(ctx, always)
+			if cl.request.Strict || cl.expectsQuickPass(known) {
+				id, err = cl.requestPass(ctx, always)
 				return false, err
 			}
-			w.skipped = why
+			cl.skipped = why
 		} else if gen.Passes.CurrentOrNextID() <= id {
 			return false, nil
 		}
 
-		return true, w.needsOperator(known, w.conditions(known).OfKind(condition.HeldDeletes))
+		return true, cl.needsOperator(known, cl.conditions(known).OfKind(condition.HeldDeletes))
 	})
 }
 
 // whyPassIsNeeded returns why documents may still be stale after the store has applied all Kafka
 // messages, or "". If needsNewPass is set, the caller must request a new pass over all documents.
-func (w *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewPass bool) {
-	w.state.mu.Lock()
-	traced := w.state.traced
-	w.state.mu.Unlock()
+func (cl *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewPass bool) {
+	cl.state.mu.Lock()
+	traced := cl.state.traced
+	cl.state.mu.Unlock()
 
 	var unnoticed string
 	if gen.Trace != nil {
-		if tables := w.stores.ClassifyTables(gen, m); dependency.TenantsChangingUnnoticed(gen.Trace, tables) == nil {
+		if tables := cl.stores.ClassifyTables(gen, m); dependency.TenantsChangingUnnoticed(gen.Trace, tables) == nil {
 			unnoticed = dependency.WhyResultMayChangeUnnoticed(gen.Trace, tables)
 		}
 	}
@@ -108,7 +108,7 @@ func (w *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (
 		return "a table that the query reads is not captured", true
 	}
 
-	if _, damaged := w.needOfDamage(gen); damaged {
+	if _, damaged := cl.needOfDamage(gen); damaged {
 		return record.WhyDamage, false
 	}
 	if volatileTenants(gen) != nil {
@@ -119,10 +119,10 @@ func (w *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (
 
 // needOfDamage returns what a pass must do about a generation's damage, if the wait needs one. A
 // deletion that may still have been going on makes a strict wait distrust any older pass.
-func (w *call) needOfDamage(gen *record.Generation) (_ record.Need, damaged bool) {
+func (cl *call) needOfDamage(gen *record.Generation) (_ record.Need, damaged bool) {
 	d := &gen.Damage
-	if d.IsOpen() && d.Growing && w.request.Strict {
-		return record.Need{OnlyMissing: true, Since: later(d.Found, w.called)}, true
+	if d.IsOpen() && d.Growing && cl.request.Strict {
+		return record.Need{OnlyMissing: true, Since: later(d.Found, cl.called)}, true
 	}
 	return d.Need(), d.IsOpen() && !d.IsConfirming()
 }
@@ -135,15 +135,15 @@ func later(a, b time.Time) time.Time {
 }
 
 // expectsQuickPass reports whether a pass is expected to take at most maxQuickPass.
-func (w *call) expectsQuickPass(known *record.Record) bool {
-	r := w.stores.Live(w.name).InCharge(known)
+func (cl *call) expectsQuickPass(known *record.Record) bool {
+	r := cl.stores.Live(cl.name).InCharge(known)
 	gen := known.Live
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
 
 	p := &gen.Passes
-	_, damaged := w.needOfDamage(gen)
+	_, damaged := cl.needOfDamage(gen)
 	onlySomeTenants := gen.Definition.Tenants != nil && p.NeedsOnlySomeTenants() && !damaged
 	if onlySomeTenants && cmp.Or(p.ReasonForRequested(), p.Regular) != "" {
 		return p.Partial == nil || p.Partial.Work <= maxQuickPass
@@ -159,19 +159,19 @@ func (w *call) expectsQuickPass(known *record.Record) bool {
 // requestedPassID returns the ID of an already requested pass that covers everything committed
 // before this 'store wait' began, or 0. The request may come from a concurrent 'store wait', or
 // from this client before it retried.
-func (w *call) requestedPassID(gen *record.Generation) int {
+func (cl *call) requestedPassID(gen *record.Generation) int {
 	// No commit causes damage, so that pass may be too early for it.
 	var repair int
-	if need, damaged := w.needOfDamage(gen); damaged {
+	if need, damaged := cl.needOfDamage(gen); damaged {
 		if repair = gen.Passes.PassFor(need); repair == 0 {
 			return 0
 		}
 	}
 
-	w.state.mu.Lock()
-	defer w.state.mu.Unlock()
-	for _, g := range w.state.awaitedPasses {
-		if g.generation == w.live.Name && g.covers.After(w.called) && g.id >= repair {
+	cl.state.mu.Lock()
+	defer cl.state.mu.Unlock()
+	for _, g := range cl.state.awaitedPasses {
+		if g.generation == cl.live.Name && g.covers.After(cl.called) && g.id >= repair {
 			return g.id
 		}
 	}
@@ -179,7 +179,7 @@ func (w *call) requestedPassID(gen *record.Generation) int {
 }
 
 // requestNeededPasses adds to the pending passes what the wait needs beyond them.
-func (w *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
+func (cl *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
 	if needsNewPass {
 		gen.RequestFullPass(record.WhyWait, source.Commit{})
 	}
@@ -187,39 +187,39 @@ func (w *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
 		gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
 	}
 
-	need, damaged := w.needOfDamage(gen)
+	need, damaged := cl.needOfDamage(gen)
 	if damaged && gen.Passes.PassFor(need) == 0 {
 		gen.RequestMissingDocuments()
 	}
-	if damaged && w.request.Strict {
+	if damaged && cl.request.Strict {
 		gen.Damage.Growing = false // the wait's pass takes the place of the one that would confirm
 	}
 }
 
 // requestPass speeds up the passes that the wait needs, and returns the ID of the last; 0 if it
 // needs none. Those passes see all changes that the pipeline has published.
-func (w *call) requestPass(ctx context.Context, needsNewPass bool) (id int, err error) {
+func (cl *call) requestPass(ctx context.Context, needsNewPass bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 
-	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
-		w.state.mu.Lock()
+	err = cl.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
+		cl.state.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
-			hurried = w.state.lastAwaitedPassID(gen)
+			hurried = cl.state.lastAwaitedPassID(gen)
 		}
-		covers = cmp.Or(w.published, w.state.publishPhaseBegan)
-		if len(w.upstream.stores) > 0 {
-			covers = w.called // the upstream stores may lack later commits
+		covers = cmp.Or(cl.published, cl.state.publishPhaseBegan)
+		if len(cl.upstream.stores) > 0 {
+			covers = cl.called // the upstream stores may lack later commits
 		}
-		w.state.mu.Unlock()
+		cl.state.mu.Unlock()
 
-		w.requestNeededPasses(gen, needsNewPass)
+		cl.requestNeededPasses(gen, needsNewPass)
 
 		p := &gen.Passes
 
 		// The running pass only speeds up, unless the next one would repeat its work. The passes of
 		// a write-only target are backfills, which cannot be aborted.
-		r := w.stores.Live(w.name).InCharge(&record.Record{Live: gen})
+		r := cl.stores.Live(cl.name).InCharge(&record.Record{Live: gen})
 		if p.NextRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.AbortCurrent()
 		}
@@ -231,22 +231,22 @@ func (w *call) requestPass(ctx context.Context, needsNewPass bool) (id int, err 
 
 		// Mark the pass as urgent before the request is saved. Otherwise a store process could see
 		// the request first, and start the pass throttled.
-		w.trackAwaitedPass(awaitedPass{generation: gen.Name, id: id})
+		cl.trackAwaitedPass(awaitedPass{generation: gen.Name, id: id})
 	})
 	if err != nil || id == 0 {
 		return 0, err
 	}
 
-	w.trackAwaitedPass(awaitedPass{generation: w.live.Name, id: id, covers: covers})
-	w.stores.Wake(w.name)
+	cl.trackAwaitedPass(awaitedPass{generation: cl.live.Name, id: id, covers: covers})
+	cl.stores.Wake(cl.name)
 	return id, nil
 }
 
-func (w *call) trackAwaitedPass(g awaitedPass) {
-	w.state.mu.Lock()
-	defer w.state.mu.Unlock()
+func (cl *call) trackAwaitedPass(g awaitedPass) {
+	cl.state.mu.Lock()
+	defer cl.state.mu.Unlock()
 
-	neededPasses := w.state.awaitedPasses
+	neededPasses := cl.state.awaitedPasses
 	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].id == g.id {
 		if g.covers.After(neededPasses[last].covers) {
 			neededPasses[last] = g
@@ -254,28 +254,28 @@ func (w *call) trackAwaitedPass(g awaitedPass) {
 		return
 	}
 
-	w.state.awaitedPasses = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedPasses):], g)
+	cl.state.awaitedPasses = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedPasses):], g)
 }
 
 // awaitSpotCheck makes a strict wait notice damage that is older than the call, but that no
 // periodic spot check has found yet. It must not hold the turn of the waits: a spot check that
 // misses documents starts a wait of its own.
-func (w *call) awaitSpotCheck(ctx context.Context) error {
-	if !w.request.Strict || w.request.SkipPass {
+func (cl *call) awaitSpotCheck(ctx context.Context) error {
+	if !cl.request.Strict || cl.request.SkipPass {
 		return nil
 	}
 
-	token := w.ask(w.name, w.state, &w.state.spotCheck)
-	return w.pollUntil(ctx, "a spot check of the target", func(known *record.Record) (bool, error) {
-		r := w.stores.Live(w.name).InCharge(known)
+	token := cl.ask(cl.name, cl.state, &cl.state.spotCheck)
+	return cl.pollUntil(ctx, "a spot check of the target", func(known *record.Record) (bool, error) {
+		r := cl.stores.Live(cl.name).InCharge(known)
 		if r == nil || r.SpotCheck == nil {
 			return r != nil, nil
 		}
 
 		// A concurrent wait may have replaced the request. A higher ID than the latest is from a
 		// former leader, whose clock was ahead.
-		w.state.mu.Lock()
-		defer w.state.mu.Unlock()
-		return token <= r.SpotCheck.Request && r.SpotCheck.Request <= w.state.spotCheck, nil
+		cl.state.mu.Lock()
+		defer cl.state.mu.Unlock()
+		return token <= r.SpotCheck.Request && r.SpotCheck.Request <= cl.state.spotCheck, nil
 	})
 }

@@ -30,20 +30,20 @@ type shared struct {
 }
 
 // turn returns the semaphore of the call that runs a phase.
-func (w *shared) turn() chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *shared) turn() chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	if w.tokens == nil {
-		w.tokens = make(chan struct{}, 1)
+	if s.tokens == nil {
+		s.tokens = make(chan struct{}, 1)
 	}
-	return w.tokens
+	return s.tokens
 }
 
 // ask sends a request to a store's processes. It stores a new ID in request, which is a field of
 // state, and returns that ID. A process that has finished echoes the ID in its report.
-func (s *Waiter) ask(name string, state *shared, request *int64) int64 {
-	defer s.stores.Wake(name)
+func (wt *Waiter) ask(name string, state *shared, request *int64) int64 {
+	defer wt.stores.Wake(name)
 
 	state.mu.Lock()
 	defer state.mu.Unlock()
@@ -55,14 +55,14 @@ func (s *Waiter) ask(name string, state *shared, request *int64) int64 {
 
 // AskToDrain asks a store's processes to apply all remaining messages, and returns the request's
 // ID.
-func (s *Waiter) AskToDrain(name string) int64 {
-	state := s.shared.Of(name)
-	return s.ask(name, state, &state.drain)
+func (wt *Waiter) AskToDrain(name string) int64 {
+	state := wt.shared.Of(name)
+	return wt.ask(name, state, &state.drain)
 }
 
 // Hurry returns the record.Answer.Hurry of a store's live generation.
-func (s *Waiter) Hurry(name string, gen *record.Generation) int {
-	state := s.shared.Of(name)
+func (wt *Waiter) Hurry(name string, gen *record.Generation) int {
+	state := wt.shared.Of(name)
 	state.mu.Lock()
 	defer state.mu.Unlock()
 	return state.lastAwaitedPassID(gen)
@@ -70,8 +70,8 @@ func (s *Waiter) Hurry(name string, gen *record.Generation) int {
 
 // Exchange notes a process's report, whose event is stored, and adds the requests to the answer.
 // before is the live generation's trace before that event, or nil.
-func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, answer *record.Answer) {
-	state := s.shared.Of(name)
+func (wt *Waiter) Exchange(name string, r *record.Report, before *source.Trace, answer *record.Answer) {
+	state := wt.shared.Of(name)
 	state.mu.Lock()
 	defer state.mu.Unlock()
 
@@ -90,12 +90,12 @@ func (s *Waiter) Exchange(name string, r *record.Report, before *source.Trace, a
 }
 
 // noteTrace notes whether a reported trace may have a replaced table. The caller holds shared.mu.
-func (w *shared) noteTrace(before, reported *source.Trace) {
+func (s *shared) noteTrace(before, reported *source.Trace) {
 	now := time.Now()
-	w.listed = now // a new tenant changes the trace, and must not cost a wait a whole pass
+	s.listed = now // a new tenant changes the trace, and must not cost a wait a whole pass
 
 	if before == nil || !haveSameTables(before, reported) {
-		w.traced = now
+		s.traced = now
 	}
 }
 

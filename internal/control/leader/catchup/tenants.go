@@ -13,37 +13,37 @@ import (
 
 // awaitCensusOfDrops repeats the census if it has come before the pipeline read a tenant's drop. It
 // may have taken that tenant for one whose grant is missing.
-func (w *call) awaitCensusOfDrops(ctx context.Context) error {
-	known := w.stores.SharedRecords()[w.name]
+func (cl *call) awaitCensusOfDrops(ctx context.Context) error {
+	known := cl.stores.SharedRecords()[cl.name]
 	if known == nil || known.Live == nil || !known.Live.Tenants.HasUnlisted() {
 		return nil
 	}
-	return w.awaitQueryAnalysis(ctx, w.ask(w.name, w.state, &w.state.analyze))
+	return cl.awaitQueryAnalysis(ctx, cl.ask(cl.name, cl.state, &cl.state.analyze))
 }
 
 // awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census
 // has found. Until then, the changes of a new tenant have no messages.
-func (w *call) awaitTenantCapture(ctx context.Context, m *supervisor.Pipeline) error {
-	w.state.mu.Lock()
-	listed := w.state.listed
-	w.state.mu.Unlock()
+func (cl *call) awaitTenantCapture(ctx context.Context, m *supervisor.Pipeline) error {
+	cl.state.mu.Lock()
+	listed := cl.state.listed
+	cl.state.mu.Unlock()
 
 	poller, polls := m.Source.(source.CatalogPoller)
-	if w.live.Definition.Tenants == nil || !polls {
+	if cl.live.Definition.Tenants == nil || !polls {
 		return nil
 	}
-	if poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.live, m) {
+	if poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(cl.live, m) {
 		return nil
 	}
 
 	began := time.Now()
-	err := w.pollUntil(ctx, "the pipeline to capture the tables of new tenants", func(known *record.Record) (bool, error) {
+	err := cl.pollUntil(ctx, "the pipeline to capture the tables of new tenants", func(known *record.Record) (bool, error) {
 		return poller.LastCatalogPollTime().After(began) && !registry.IsCapturingTenants(known.Live, m), nil
 	})
 	if err != nil {
 		return err
 	}
-	return w.awaitLogEnd(ctx, m)
+	return cl.awaitLogEnd(ctx, m)
 }
 
 // isStuckTenant reports whether a table belongs to a tenant that 'store wait' names instead of

@@ -19,22 +19,22 @@ type upstreamWait struct {
 
 // awaitUpstream waits for the stores whose targets the query reads, and then until the pipeline has
 // published their writes.
-func (w *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error {
+func (cl *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error {
 	// A drift check compares the store with the tables as they are.
-	if w.request.SkipPass {
+	if cl.request.SkipPass {
 		return nil
 	}
 
-	w.upstream.stores = w.findUpstream()
-	w.upstream.except = nil
-	if len(w.upstream.stores) == 0 {
+	cl.upstream.stores = cl.findUpstream()
+	cl.upstream.except = nil
+	if len(cl.upstream.stores) == 0 {
 		return nil
 	}
 
-	for _, name := range w.upstream.stores {
-		other := &call{Waiter: w.Waiter, request: w.request, name: name, state: w.shared.Of(name), called: w.called}
-		other.upstream.readers = append(slices.Clone(w.upstream.readers), w.name)
-		w.upstream.pending = other
+	for _, name := range cl.upstream.stores {
+		other := &call{Waiter: cl.Waiter, request: cl.request, name: name, state: cl.shared.Of(name), called: cl.called}
+		other.upstream.readers = append(slices.Clone(cl.upstream.readers), cl.name)
+		cl.upstream.pending = other
 
 		err := errGenerationReplaced
 		for errors.Is(err, errGenerationReplaced) {
@@ -49,17 +49,17 @@ func (w *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error 
 			return err
 		}
 		for _, except := range result.Except {
-			w.upstream.except = append(w.upstream.except, "in store "+name+", whose target the query reads: "+except)
+			cl.upstream.except = append(cl.upstream.except, "in store "+name+", whose target the query reads: "+except)
 		}
 	}
 
-	w.upstream.pending = nil
-	return w.runSharedPhase(ctx, &w.state.publishPhaseBegan, time.Now(), func() error { return w.awaitChangesPublished(ctx, m) })
+	cl.upstream.pending = nil
+	return cl.runSharedPhase(ctx, &cl.state.publishPhaseBegan, time.Now(), func() error { return cl.awaitChangesPublished(ctx, m) })
 }
 
 // findUpstream returns the stores that this wait must wait for.
-func (w *call) findUpstream() []string {
-	all := w.stores.SharedRecords()
-	names := w.stores.UpstreamOf(w.name, w.stores.TableWriters(all), all)
-	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(w.upstream.readers, name) })
+func (cl *call) findUpstream() []string {
+	all := cl.stores.SharedRecords()
+	names := cl.stores.UpstreamOf(cl.name, cl.stores.TableWriters(all), all)
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(cl.upstream.readers, name) })
 }

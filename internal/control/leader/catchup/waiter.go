@@ -33,7 +33,7 @@ func New(stores *registry.Registry, reporter *reporting.Reporter) *Waiter {
 }
 
 // Forget discards what the waits have shared, as a follower must.
-func (s *Waiter) Forget() { s.shared.Forget() }
+func (wt *Waiter) Forget() { wt.shared.Forget() }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
 // waits for three phases in turn:
@@ -43,21 +43,21 @@ func (s *Waiter) Forget() { s.shared.Forget() }
 //  2. If some changes produce no message, as in a table that is not captured, the store compares
 //     all documents with the query.
 //  3. The store applies the messages, and makes the documents searchable.
-func (s *Waiter) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
+func (wt *Waiter) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
 	timeout, err := o.Timeout()
-	if err := cmp.Or(err, cluster.RequireLeader(s.stores.Raft)); err != nil {
+	if err := cmp.Or(err, cluster.RequireLeader(wt.stores.Raft)); err != nil {
 		return api.Result{}, err
 	}
-	if s.stores.Raft.EncodedStoreState(o.Store) == "" && !s.stores.InConfig(o.Store) && s.stores.Raft.Ready() == nil {
-		fix := typo.DidYouMean(o.Store, slices.Sorted(maps.Keys(s.stores.Raft.Stores())), "'kafkasync store list' shows the stores")
+	if wt.stores.Raft.EncodedStoreState(o.Store) == "" && !wt.stores.InConfig(o.Store) && wt.stores.Raft.Ready() == nil {
+		fix := typo.DidYouMean(o.Store, slices.Sorted(maps.Keys(wt.stores.Raft.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 
 	w := &call{
-		Waiter:  s,
+		Waiter:  wt,
 		request: o,
 		name:    o.Store,
-		state:   s.shared.Of(o.Store),
+		state:   wt.shared.Of(o.Store),
 		called:  time.Now().Add(-o.TimeSinceFirstAttempt()),
 	}
 	deadline := time.Now().Add(timeout)
@@ -102,60 +102,60 @@ type call struct {
 	upstream upstreamWait
 }
 
-func (w *call) run(ctx context.Context) error {
-	if err := w.awaitGenerationLoaded(ctx); err != nil {
+func (cl *call) run(ctx context.Context) error {
+	if err := cl.awaitGenerationLoaded(ctx); err != nil {
 		return err
 	}
 
-	m, err := w.stores.Pipelines.Require(w.stores.Raft, w.live.Definition.Pipeline)
+	m, err := cl.stores.Pipelines.Require(cl.stores.Raft, cl.live.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
 
-	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitChangesPublished(ctx, m) })
+	err = cl.runSharedPhase(ctx, &cl.state.publishPhaseBegan, cl.called, func() error { return cl.awaitChangesPublished(ctx, m) })
 	if err == nil {
-		err = w.awaitDeferredRows(ctx, m)
+		err = cl.awaitDeferredRows(ctx, m)
 	}
 	if err == nil {
-		err = w.awaitUpstream(ctx, m)
+		err = cl.awaitUpstream(ctx, m)
 	}
 
-	if err == nil && w.live.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
-		w.state.mu.Lock()
-		w.published = w.state.publishPhaseBegan
-		w.state.mu.Unlock()
+	if err == nil && cl.live.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
+		cl.state.mu.Lock()
+		cl.published = cl.state.publishPhaseBegan
+		cl.state.mu.Unlock()
 
-		err = w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
+		err = cl.runSharedPhase(ctx, &cl.state.searchablePhaseBegan, time.Now(), func() error { return cl.awaitChangesSearchable(ctx) })
 	}
 	if err == nil {
-		err = w.awaitSpotCheck(ctx)
+		err = cl.awaitSpotCheck(ctx)
 	}
 	if err == nil {
-		err = w.awaitPass(ctx, m)
+		err = cl.awaitPass(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
 
-	return w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
+	return cl.runSharedPhase(ctx, &cl.state.searchablePhaseBegan, time.Now(), func() error { return cl.awaitChangesSearchable(ctx) })
 }
 
 // runSharedPhase runs one phase of 'store wait', unless a concurrent request has already done the
 // work. *lastStart is the start time of the phase's last successful run; the phase is skipped if
 // that time is after notBefore. Only one request runs a phase at a time.
-func (w *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
+func (cl *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
-		w.state.mu.Lock()
-		defer w.state.mu.Unlock()
+		cl.state.mu.Lock()
+		defer cl.state.mu.Unlock()
 		return lastStart.After(notBefore)
 	}
 
-	w.step = ""
+	cl.step = ""
 	if covered() {
 		return nil
 	}
 
-	release, err := wait.Acquire(ctx, w.state.turn(), nil)
+	release, err := wait.Acquire(ctx, cl.state.turn(), nil)
 	if err != nil {
 		return err
 	}
@@ -170,31 +170,31 @@ func (w *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefo
 		return err
 	}
 
-	w.state.mu.Lock()
-	defer w.state.mu.Unlock()
+	cl.state.mu.Lock()
+	defer cl.state.mu.Unlock()
 	*lastStart = began
 	return nil
 }
 
 // pollUntil calls done repeatedly with the store's current Raft state, until done returns true or
 // an error. step says what is being waited for, and appears in the error after a timeout.
-func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
-	w.state.mu.Lock()
-	w.step, w.state.step = step, step
-	w.state.mu.Unlock()
+func (cl *call) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
+	cl.state.mu.Lock()
+	cl.step, cl.state.step = step, step
+	cl.state.mu.Unlock()
 
 	var text string
 	var known record.Record
 	return wait.Until(ctx, func() (_ bool, err error) {
-		if now := w.stores.Raft.EncodedStoreState(w.name); now != text {
+		if now := cl.stores.Raft.EncodedStoreState(cl.name); now != text {
 			text = now
 			known, err = registry.Decode(text)
 		}
 
-		if err := cmp.Or(err, cluster.RequireLeader(w.stores.Raft), w.failIfStoreNeedsOperator(&known)); err != nil {
+		if err := cmp.Or(err, cluster.RequireLeader(cl.stores.Raft), cl.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if gen := known.Live; w.live != nil && (gen.Phase() != record.Following || gen.Name != w.live.Name) {
+		if gen := known.Live; cl.live != nil && (gen.Phase() != record.Following || gen.Name != cl.live.Name) {
 			return false, errGenerationReplaced
 		}
 		return done(&known)

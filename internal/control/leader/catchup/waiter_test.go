@@ -42,21 +42,21 @@ func definition() record.Definition {
 	return record.Definition{Hash: "query", Pipeline: "shop", Table: "public.t"}
 }
 
-func (w *fixture) editRecord(edit func(*record.Record)) {
-	w.t.Helper()
-	if err := w.stores.Update(w.t.Context(), "search", edit); err != nil {
-		w.t.Fatal(err)
+func (f *fixture) editRecord(edit func(*record.Record)) {
+	f.t.Helper()
+	if err := f.stores.Update(f.t.Context(), "search", edit); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
 // sendReport returns the answer to a report. The first report starts the initial load.
-func (w *fixture) sendReport(r record.Report) record.Answer {
-	w.t.Helper()
-	w.stores.Receive("search", &r)
-	w.editRecord(func(known *record.Record) { known.StartReindexIfNeeded(r.Definition, time.Now()) })
+func (f *fixture) sendReport(r record.Report) record.Answer {
+	f.t.Helper()
+	f.stores.Receive("search", &r)
+	f.editRecord(func(known *record.Record) { known.StartReindexIfNeeded(r.Definition, time.Now()) })
 
-	answer := record.Answer{Record: *w.stores.SharedRecord("search")}
-	w.Exchange("search", &r, nil, &answer)
+	answer := record.Answer{Record: *f.stores.SharedRecord("search")}
+	f.Exchange("search", &r, nil, &answer)
 	return answer
 }
 

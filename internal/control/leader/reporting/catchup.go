@@ -9,7 +9,7 @@ import (
 )
 
 // addCatchUp adds the progress of the work that a store waits for, if the store is far behind.
-func (s *Reporter) addCatchUp(one *api.Store, known *record.Record, backfills []api.Backfill, now time.Time) {
+func (rep *Reporter) addCatchUp(one *api.Store, known *record.Record, backfills []api.Backfill, now time.Time) {
 	if !one.IsFarBehind() {
 		return
 	}
@@ -22,7 +22,7 @@ func (s *Reporter) addCatchUp(one *api.Store, known *record.Record, backfills []
 	case api.StageGap, api.StageLoad:
 		addBackfillProgress(one, backfills, now)
 	case api.StageDeferred:
-		addLookupProgress(one, s.stores.PipelineConfig(one.Pipeline).Backfill.Rate)
+		addLookupProgress(one, rep.stores.PipelineConfig(one.Pipeline).Backfill.Rate)
 	default:
 	}
 }

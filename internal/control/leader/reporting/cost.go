@@ -43,35 +43,35 @@ func (c *costHistory) status(now time.Time) *api.StoreCost {
 
 // RecordLookupTime adds the time of the pipeline's new lookups to a store's cost. The pipeline's
 // totals outlast the leadership, so those seen are never forgotten.
-func (s *Reporter) RecordLookupTime(name string, known *record.Record) {
+func (rep *Reporter) RecordLookupTime(name string, known *record.Record) {
 	for _, gen := range known.ActiveGenerations() {
-		m := s.stores.Pipelines.Find(gen.Definition.Pipeline)
+		m := rep.stores.Pipelines.Find(gen.Definition.Pipeline)
 		if m == nil || gen.Trace == nil {
 			continue
 		}
 
 		for _, t := range gen.Trace.Tables {
 			total := m.Dependencies.Usage(name, t.Table).LookupTime
-			seen := s.lookupTimes.Of(name + "/" + t.Table).Swap(int64(total))
+			seen := rep.lookupTimes.Of(name + "/" + t.Table).Swap(int64(total))
 
 			if grown := total - time.Duration(seen); grown > 0 {
-				s.RecordCost(name, record.Cost{Lookups: grown.Seconds()})
+				rep.RecordCost(name, record.Cost{Lookups: grown.Seconds()})
 			}
 		}
 	}
 }
 
 // addLoadStatus adds a store's cost, throttle and bottleneck. The store's lag must be complete.
-func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
-	h := s.tallies.Of(one.Name)
-	live := s.stores.Live(one.Name)
+func (rep *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
+	h := rep.tallies.Of(one.Name)
+	live := rep.stores.Live(one.Name)
 	h.mu.Lock()
 	one.Cost = h.cost.status(time.Now())
 	h.mu.Unlock()
 
 	one.WriteOnly = len(live) > 0 && !live[0].Verifiable
-	one.Throttle = s.stores.Throttle(one.Pipeline)
-	if gen := known.Live; gen != nil && len(live) > 0 && !one.WriteOnly && s.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
+	one.Throttle = rep.stores.Throttle(one.Pipeline)
+	if gen := known.Live; gen != nil && len(live) > 0 && !one.WriteOnly && rep.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
 		checked := gen.LoadStartTime()
 		if last := gen.Passes.Last; last != nil {
 			checked = last.Ended

@@ -41,51 +41,51 @@ func New(stores *registry.Registry, meter *staleness.Meter, mayOverwrite func(st
 // AddStoresToStatus adds all stores to the leader's status, including those that were removed from
 // the config file but still have a record. It removes the stores' consumer groups from the list of
 // consumers, because each store shows its own lag.
-func (s *Reporter) AddStoresToStatus(status *api.Status) {
+func (rep *Reporter) AddStoresToStatus(status *api.Status) {
 	for i := range status.Pipelines {
-		status.Pipelines[i].Throttle = s.stores.Throttle(status.Pipelines[i].Name)
+		status.Pipelines[i].Throttle = rep.stores.Throttle(status.Pipelines[i].Name)
 	}
 
-	stale := s.meter.Measure()
+	stale := rep.meter.Measure()
 
-	for _, name := range s.namesToShow(s.stores.Raft.Stores()) {
-		known, err := s.recordOf(name)
-		f := s.gather(name, known, err)
+	for _, name := range rep.namesToShow(rep.stores.Raft.Stores()) {
+		known, err := rep.recordOf(name)
+		f := rep.gather(name, known, err)
 		f.Repairs = status.Repairs
 		f.Pipeline = slicesx.Find(status.Pipelines, func(p api.Pipeline) bool { return p.Name == f.Store.Pipeline })
 
-		s.addLag(f, status)
+		rep.addLag(f, status)
 		stale.AddTo(f.Store)
 		if known.Next != nil {
 			f.Store.Loading.Total = estimateTotalRows(status.Backfills, known.Next)
 		}
 
-		s.addTableStatus(f.Store, known)
-		s.addLoadStatus(f.Store, known, status.Pipelines)
-		s.addCatchUp(f.Store, known, status.Backfills, f.Now)
+		rep.addTableStatus(f.Store, known)
+		rep.addLoadStatus(f.Store, known, status.Pipelines)
+		rep.addCatchUp(f.Store, known, status.Backfills, f.Now)
 		status.Stores = append(status.Stores, diagnose(f))
 	}
 }
 
 // recordOf returns a record that must not be modified. The leader builds its status all the time,
 // and a record with thousands of tenants takes milliseconds to decode.
-func (s *Reporter) recordOf(name string) (*record.Record, error) {
-	if known := s.stores.SharedRecord(name); known != nil && known.NewestGeneration() != nil {
+func (rep *Reporter) recordOf(name string) (*record.Record, error) {
+	if known := rep.stores.SharedRecord(name); known != nil && known.NewestGeneration() != nil {
 		return known, nil
 	}
 
-	known, err := s.stores.Record(name)
+	known, err := rep.stores.Record(name)
 	return &known, err
 }
 
 // Describe returns what a command needs of a store's status. It is cheap, because it measures no
 // staleness and no tables. decodeErr is the error of decoding known.
-func (s *Reporter) Describe(name string, known *record.Record, decodeErr error) api.Store {
-	f := s.gather(name, known, decodeErr)
+func (rep *Reporter) Describe(name string, known *record.Record, decodeErr error) api.Store {
+	f := rep.gather(name, known, decodeErr)
 	f.Store.StaleSeconds = -1
 	f.Store.StaleBoundSeconds = api.UsualStaleBoundSeconds
 
-	if m := s.stores.PipelineOf(name, known); m != nil {
+	if m := rep.stores.PipelineOf(name, known); m != nil {
 		now := m.Status.Snapshot(f.Now)
 		f.Pipeline = &api.Pipeline{Name: m.Name, State: string(now.State), LastError: api.LastErrorOf(now.Err)}
 
@@ -98,15 +98,15 @@ func (s *Reporter) Describe(name string, known *record.Record, decodeErr error) 
 }
 
 // DescribeWithTables is Describe with the tables of the store's query.
-func (s *Reporter) DescribeWithTables(name string, known *record.Record) api.Store {
-	one := s.Describe(name, known, nil)
-	s.addTableStatus(&one, known)
+func (rep *Reporter) DescribeWithTables(name string, known *record.Record) api.Store {
+	one := rep.Describe(name, known, nil)
+	rep.addTableStatus(&one, known)
 	return one
 }
 
 // namesToShow has the name "" for a config file whose stores cannot be read.
-func (s *Reporter) namesToShow(records map[string]string) []string {
-	cfg := s.stores.Configured()
+func (rep *Reporter) namesToShow(records map[string]string) []string {
+	cfg := rep.stores.Configured()
 	names := slicesx.SortedSet(slices.Collect(maps.Keys(records)), slicesx.Map(cfg.Stores, func(one config.Store) string { return one.Name }))
 
 	if len(names) == 0 && cfg.StoresProblem != nil {
@@ -116,9 +116,9 @@ func (s *Reporter) namesToShow(records map[string]string) []string {
 }
 
 // gather collects what the leader knows about a store without a look at the cluster's status.
-func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *diagnosis.Facts {
-	live := s.stores.Live(name)
-	own, embedded := s.tallies.Of(name).snapshot()
+func (rep *Reporter) gather(name string, known *record.Record, decodeErr error) *diagnosis.Facts {
+	live := rep.stores.Live(name)
+	own, embedded := rep.tallies.Of(name).snapshot()
 
 	f := &diagnosis.Facts{
 		Store:         &api.Store{Name: name, Processes: len(live), Documents: -1, LagSeconds: -1},
@@ -126,22 +126,22 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 		Reports:       live,
 		Own:           condition.Of("", decodeErr).With(own...),
 		Uncaptured:    map[string]map[string]error{},
-		HeardFromAll:  s.stores.HeardFromAll(),
-		InvalidConfig: s.stores.Configured().StoresProblem != nil,
-		MayOverwrite:  s.mayOverwrite(name, known),
-		Embedded:      s.stores.Config.Embedded,
-		Cluster:       s.stores.Config.Name,
+		HeardFromAll:  rep.stores.HeardFromAll(),
+		InvalidConfig: rep.stores.Configured().StoresProblem != nil,
+		MayOverwrite:  rep.mayOverwrite(name, known),
+		Embedded:      rep.stores.Config.Embedded,
+		Cluster:       rep.stores.Config.Name,
 		Now:           time.Now(),
 	}
 	if known.IsPaused() {
-		f.PauseRisk = s.RetentionRisk(known.Paused)
+		f.PauseRisk = rep.RetentionRisk(known.Paused)
 	}
 	for _, gen := range known.ActiveGenerations() {
-		f.Uncaptured[gen.Name] = registry.UncapturedTenants(gen, s.stores.Pipelines.Find(gen.Definition.Pipeline))
+		f.Uncaptured[gen.Name] = registry.UncapturedTenants(gen, rep.stores.Pipelines.Find(gen.Definition.Pipeline))
 	}
 
 	one := f.Store
-	entry := slicesx.Find(s.stores.Configured().Stores, func(entry config.Store) bool { return entry.Name == name })
+	entry := slicesx.Find(rep.stores.Configured().Stores, func(entry config.Store) bool { return entry.Name == name })
 	if entry != nil {
 		f.InConfig = true
 		one.Kind = entry.Target.Kind
@@ -165,7 +165,7 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 
 // addLag adds the lag of the store's pipeline and consumer group. A process counts only the
 // messages that it has fetched, and reports nothing while it cannot reach a node.
-func (s *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
+func (rep *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 	one := f.Store
 
 	if p := f.Pipeline; p != nil && one.LagSeconds >= 0 {
@@ -176,7 +176,7 @@ func (s *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 	}
 
 	status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
-		if gen := f.Record.Live; gen != nil && c.Group == s.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
+		if gen := f.Record.Live; gen != nil && c.Group == rep.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
 			one.LagSeconds = max(one.LagSeconds, c.IdleSeconds)
 		}
 		return record.IsStoreGroup(c.Group, f.Cluster, one.Name)
@@ -211,16 +211,16 @@ func diagnose(f *diagnosis.Facts) api.Store {
 }
 
 // RetentionRisk says when the broker may delete messages that a paused store has not read.
-func (s *Reporter) RetentionRisk(paused time.Time) string {
+func (rep *Reporter) RetentionRisk(paused time.Time) string {
 	// Kafka's default for messages, and for the offsets of a group without members.
 	retention, whose := 7*24*time.Hour, "Kafka's default retention"
-	ms, err := strconv.ParseInt(s.stores.Config.Kafka.Topics.Config["retention.ms"], 10, 64)
+	ms, err := strconv.ParseInt(rep.stores.Config.Kafka.Topics.Config["retention.ms"], 10, 64)
 	if err == nil && ms > 0 && ms < retention.Milliseconds() {
 		retention = time.Duration(ms) * time.Millisecond
 		whose = "the configured retention.ms"
 	}
-	if s.stores.Config.Embedded {
-		retention = s.EmbeddedRetention
+	if rep.stores.Config.Embedded {
+		retention = rep.EmbeddedRetention
 		whose = "the embedded broker's retention"
 	}
 

@@ -13,12 +13,12 @@ import (
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
 // long the table's changes take to reach the documents. one.LagSeconds must already be set; the age
 // of deferred rows is added to it.
-func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
+func (rep *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 	gen := known.NewestGeneration()
 	if gen == nil || gen.Trace == nil || gen.Followed == "" {
 		return
 	}
-	m := s.stores.Pipelines.Find(gen.Definition.Pipeline)
+	m := rep.stores.Pipelines.Find(gen.Definition.Pipeline)
 	if m == nil {
 		return
 	}
@@ -29,12 +29,12 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 		generation: gen,
 		now:        time.Now(),
 	}
-	deferred, age := s.stores.DeferredRows(one.Name, known.Live)
+	deferred, age := rep.stores.DeferredRows(one.Name, known.Live)
 	if one.LagSeconds >= 0 {
 		one.LagSeconds = max(one.LagSeconds, age.Seconds())
 	}
 
-	for i, t := range s.stores.ClassifyTables(gen, m) {
+	for i, t := range rep.stores.ClassifyTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
 
@@ -70,23 +70,23 @@ type tableLagInputs struct {
 
 // replicationLagOfTable returns the maximum age of a change to the table that has not reached the
 // store's documents yet.
-func (d *tableLagInputs) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
+func (i *tableLagInputs) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
-		return d.lag
+		return i.lag
 	}
 
-	delay := d.lag + d.queued
-	passes := api.NewReconciliationStatus(&d.generation.Passes, d.now)
+	delay := i.lag + i.queued
+	passes := api.NewReconciliationStatus(&i.generation.Passes, i.now)
 	awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""
 	if !awaitsPass {
 		return delay
 	}
 
-	compared := d.generation.LoadStartTime()
-	if last := d.generation.Passes.Last; last != nil {
+	compared := i.generation.LoadStartTime()
+	if last := i.generation.Passes.Last; last != nil {
 		compared = last.Began
 	}
-	return max(delay, d.now.Sub(compared))
+	return max(delay, i.now.Sub(compared))
 }
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.

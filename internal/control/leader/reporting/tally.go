@@ -25,11 +25,11 @@ func (t *tally) snapshot() (steps condition.Set, embedded record.EmbedCounts) {
 }
 
 // Forget discards the tallies, as a follower must.
-func (s *Reporter) Forget() { s.tallies.Forget() }
+func (rep *Reporter) Forget() { rep.tallies.Forget() }
 
 // RecordWork adds what a process has done between two of its reports.
-func (s *Reporter) RecordWork(name string, before, latest *record.Report) {
-	t := s.tallies.Of(name)
+func (rep *Reporter) RecordWork(name string, before, latest *record.Report) {
+	t := rep.tallies.Of(name)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -41,8 +41,8 @@ func (s *Reporter) RecordWork(name string, before, latest *record.Report) {
 }
 
 // RecordCost adds the cost of work that the leader has done for a store.
-func (s *Reporter) RecordCost(name string, cost record.Cost) {
-	t := s.tallies.Of(name)
+func (rep *Reporter) RecordCost(name string, cost record.Cost) {
+	t := rep.tallies.Of(name)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -50,8 +50,8 @@ func (s *Reporter) RecordCost(name string, cost record.Cost) {
 }
 
 // RecordSteps keeps the conditions of the leader's last steps for a store.
-func (s *Reporter) RecordSteps(name string, found condition.Set) {
-	t := s.tallies.Of(name)
+func (rep *Reporter) RecordSteps(name string, found condition.Set) {
+	t := rep.tallies.Of(name)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -60,27 +60,27 @@ func (s *Reporter) RecordSteps(name string, found condition.Set) {
 
 // ChartSamples returns the number of written documents and the lag of each store, for the charts on
 // the status page. The lag is -1 if no process is running the store.
-func (s *Reporter) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
+func (rep *Reporter) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 	all := map[string]pipeline.MetricsSample{}
 
-	for _, name := range s.stores.Names() {
-		t := s.tallies.Of(name)
+	for _, name := range rep.stores.Names() {
+		t := rep.tallies.Of(name)
 		t.mu.Lock()
 		written := t.written
 		t.mu.Unlock()
 
-		all[name] = pipeline.MetricsSample{Messages: written, LagBytes: -1, LagSeconds: s.lagSeconds(name, now)}
+		all[name] = pipeline.MetricsSample{Messages: written, LagBytes: -1, LagSeconds: rep.lagSeconds(name, now)}
 	}
 	return all
 }
 
-func (s *Reporter) lagSeconds(name string, now time.Time) float64 {
+func (rep *Reporter) lagSeconds(name string, now time.Time) float64 {
 	lag := -1.0
-	if now.Sub(s.stores.LastSeen(name)) > record.ProcessTimeout {
+	if now.Sub(rep.stores.LastSeen(name)) > record.ProcessTimeout {
 		return lag
 	}
 
-	for _, r := range s.stores.Live(name) {
+	for _, r := range rep.stores.Live(name) {
 		if r.Paused != nil && *r.Paused {
 			continue
 		}
@@ -88,7 +88,7 @@ func (s *Reporter) lagSeconds(name string, now time.Time) float64 {
 		for _, progress := range r.Generations {
 			lag = max(lag, progress.Lag.Seconds())
 		}
-		if p := s.stores.Pipelines.Find(r.Definition.Pipeline); p != nil {
+		if p := rep.stores.Pipelines.Find(r.Definition.Pipeline); p != nil {
 			lag = max(lag, p.Status.SampleMetrics(now).LagSeconds)
 		}
 	}

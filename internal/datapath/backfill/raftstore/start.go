@@ -15,8 +15,8 @@ import (
 )
 
 // RequireSupportOnAllNodes returns an error until every node can read backfills from the Raft log.
-func (b *Repository) RequireSupportOnAllNodes(ctx context.Context) error {
-	err := b.CheckNodesSupportBackfills(ctx, false)
+func (repo *Repository) RequireSupportOnAllNodes(ctx context.Context) error {
+	err := repo.CheckNodesSupportBackfills(ctx, false)
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
@@ -29,7 +29,7 @@ const maxConcurrentStarts = 64
 
 // StartBackfills stores a requested backfill for each of the tables. It continues if ctx is
 // canceled, so that a client that disconnects does not leave only some of them started.
-func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
@@ -49,7 +49,7 @@ func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.
 				Why:   backfill.Requested,
 				State: backfill.Running,
 			}
-			started[i], errs[i] = b.Save(ctx, bf, nil)
+			started[i], errs[i] = repo.Save(ctx, bf, nil)
 		})
 	}
 	storing.Wait()
@@ -67,11 +67,11 @@ func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.
 
 // StartFor stores a backfill of a whole table for one consumer group. tenants may be nil. Like
 // StartBackfills, it continues if ctx is canceled.
-func (b *Repository) StartFor(ctx context.Context, group, table string, tenants *source.Tenants) (backfill.Backfill, error) {
+func (repo *Repository) StartFor(ctx context.Context, group, table string, tenants *source.Tenants) (backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
 	bf := backfill.Backfill{Table: table, Tenants: tenants, For: group, Why: backfill.Requested, State: backfill.Running}
-	started, err := b.Save(ctx, bf, nil)
+	started, err := repo.Save(ctx, bf, nil)
 	return started, cluster.RefusalIfNoLeader(err)
 }

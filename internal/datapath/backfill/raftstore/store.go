@@ -62,16 +62,16 @@ const (
 // Set forTouch for a backfill that republishes rows because another table has changed. Such a
 // backfill needs an even newer release, so the nodes are asked even after the first backfill. This
 // second check ignores unreachable nodes.
-func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error {
-	state := b.Raft.Status()
-	b.mu.Lock()
-	known := !forTouch || b.allSupportTouch || time.Since(b.touchSupportChecked) < recheckInterval
-	b.mu.Unlock()
+func (repo *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error {
+	state := repo.Raft.Status()
+	repo.mu.Lock()
+	known := !forTouch || repo.allSupportTouch || time.Since(repo.touchSupportChecked) < recheckInterval
+	repo.mu.Unlock()
 	if state.Backfilled && known {
 		return nil
 	}
 
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, repo.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if fault := CheckNodesSupportBackfills(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
@@ -83,12 +83,12 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bo
 		return fault
 	}
 
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.touchSupportChecked = time.Now()
-	b.allSupportTouch = true
+	repo.mu.Lock()
+	defer repo.mu.Unlock()
+	repo.touchSupportChecked = time.Now()
+	repo.allSupportTouch = true
 	for _, r := range replies {
-		b.allSupportTouch = b.allSupportTouch && r.Err == nil
+		repo.allSupportTouch = repo.allSupportTouch && r.Err == nil
 	}
 	return nil
 }
@@ -109,10 +109,10 @@ func CheckNodesSupportBackfills(replies map[string]cluster.Reply[cluster.SelfRep
 }
 
 // View implements backfill.Repository.
-func (b *Repository) View() backfill.View {
-	for _, p := range b.Raft.Status().Pipelines {
-		if p.Name == b.Pipeline {
-			return backfill.View{Backfills: b.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered, Checkpoint: p.Position}
+func (repo *Repository) View() backfill.View {
+	for _, p := range repo.Raft.Status().Pipelines {
+		if p.Name == repo.Pipeline {
+			return backfill.View{Backfills: repo.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered, Checkpoint: p.Position}
 		}
 	}
 	return backfill.View{}
@@ -120,30 +120,30 @@ func (b *Repository) View() backfill.View {
 
 // Decode returns the stored backfills. It decodes only those that have changed since the last call,
 // and returns the same slice if none has. Neither the argument nor the result may be modified.
-func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (repo *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
+	repo.mu.Lock()
+	defer repo.mu.Unlock()
 
-	if !slicesx.Identical(stored, b.stored) {
-		b.decoded = b.decodeChanges(stored)
-		b.stored = stored
+	if !slicesx.Identical(stored, repo.stored) {
+		repo.decoded = repo.decodeChanges(stored)
+		repo.stored = stored
 	}
-	return slices.Clip(b.decoded)
+	return slices.Clip(repo.decoded)
 }
 
-func (b *Repository) decodeChanges(stored []raftstate.Backfill) []backfill.Backfill {
+func (repo *Repository) decodeChanges(stored []raftstate.Backfill) []backfill.Backfill {
 	// An initial snapshot only adds backfills, and appending to the last result does not affect it.
-	if known := len(b.stored); len(stored) >= known && slices.Equal(stored[:known], b.stored) {
-		return append(b.decoded, slicesx.Map(stored[known:], decodeBackfill)...)
+	if known := len(repo.stored); len(stored) >= known && slices.Equal(stored[:known], repo.stored) {
+		return append(repo.decoded, slicesx.Map(stored[known:], decodeBackfill)...)
 	}
 
 	at := 0 // both lists are sorted by ID
 	return slicesx.Map(stored, func(s raftstate.Backfill) backfill.Backfill {
-		for at < len(b.stored) && b.stored[at].ID < s.ID {
+		for at < len(repo.stored) && repo.stored[at].ID < s.ID {
 			at++
 		}
-		if at < len(b.stored) && b.stored[at] == s {
-			return b.decoded[at]
+		if at < len(repo.stored) && repo.stored[at] == s {
+			return repo.decoded[at]
 		}
 		return decodeBackfill(s)
 	})
@@ -166,7 +166,7 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 }
 
 // Save implements backfill.Repository.
-func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closedGaps []source.Gap) (backfill.Backfill, error) {
+func (repo *Repository) Save(ctx context.Context, bf backfill.Backfill, closedGaps []source.Gap) (backfill.Backfill, error) {
 	changed := raftstate.Backfill{ID: bf.ID, Revision: bf.Revision}
 	if bf.State != "" {
 		data, err := json.Marshal(bf)
@@ -180,7 +180,7 @@ func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closedGaps 
 		return bf, nil
 	}
 
-	stored, err := b.Raft.SaveBackfill(ctx, b.Pipeline, changed, closedGaps)
+	stored, err := repo.Raft.SaveBackfill(ctx, repo.Pipeline, changed, closedGaps)
 	if errors.Is(err, raftstate.ErrBackfillChanged) {
 		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}

@@ -53,8 +53,8 @@ type handshake struct {
 	client, server net.Conn
 }
 
-func (l *handshake) verify(token, user string) error {
-	return l.account.VerifyDatabaseToken(token, l.client.LocalAddr().String(), user)
+func (h *handshake) verify(token, user string) error {
+	return h.account.VerifyDatabaseToken(token, h.client.LocalAddr().String(), user)
 }
 
 // startAuthenticatingProxy accepts connections, and forwards those for which authenticate succeeds.
@@ -96,32 +96,32 @@ func (a *Account) startAuthenticatingProxy(t testing.TB, server string, authenti
 	return listener.Addr().String()
 }
 
-func (l *handshake) authenticateAndRelayTraffic(authenticate func(*handshake) error) {
-	if authenticate(l) == nil {
+func (h *handshake) authenticateAndRelayTraffic(authenticate func(*handshake) error) {
+	if authenticate(h) == nil {
 		go func() {
-			_, _ = io.Copy(l.server, l.client)
-			_ = l.server.Close()
+			_, _ = io.Copy(h.server, h.client)
+			_ = h.server.Close()
 		}()
-		_, _ = io.Copy(l.client, l.server)
+		_, _ = io.Copy(h.client, h.server)
 	}
 
-	_ = l.client.Close()
-	_ = l.server.Close()
+	_ = h.client.Close()
+	_ = h.server.Close()
 }
 
-func (l *handshake) authenticatePostgres() error {
-	first, err := pgproto3.NewBackend(l.client, l.client).ReceiveStartupMessage()
+func (h *handshake) authenticatePostgres() error {
+	first, err := pgproto3.NewBackend(h.client, h.client).ReceiveStartupMessage()
 	if _, secure := first.(*pgproto3.SSLRequest); !secure {
 		return errors.Join(err, errors.New("the client has not asked for TLS"))
 	}
 
-	if _, err := l.client.Write([]byte("S")); err != nil {
+	if _, err := h.client.Write([]byte("S")); err != nil {
 		return err
 	}
-	l.client = tls.Server(l.client, l.tls)
+	h.client = tls.Server(h.client, h.tls)
 
-	client := pgproto3.NewBackend(l.client, l.client)
-	server := pgproto3.NewFrontend(l.server, l.server)
+	client := pgproto3.NewBackend(h.client, h.client)
+	server := pgproto3.NewFrontend(h.server, h.server)
 	message, err := client.ReceiveStartupMessage()
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (l *handshake) authenticatePostgres() error {
 			return errors.Join(err, errors.New("the client has sent no password"))
 		}
 
-		if err := l.verify(password.Password, user); err != nil {
+		if err := h.verify(password.Password, user); err != nil {
 			message := fmt.Sprintf("PAM authentication failed for user %q", user)
 			client.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "28000", Message: message})
 			return errors.Join(err, client.Flush())
@@ -159,9 +159,9 @@ const (
 
 // authenticateMySQL forwards the server's greeting, makes the client switch to mysql_clear_password
 // as RDS does, and authenticates to the server without a password.
-func (l *handshake) authenticateMySQL() error {
-	client := &mysqlPacketConn{conn: l.client}
-	server := &mysqlPacketConn{conn: l.server}
+func (h *handshake) authenticateMySQL() error {
+	client := &mysqlPacketConn{conn: h.client}
+	server := &mysqlPacketConn{conn: h.server}
 	greeting := server.read()
 	if server.err != nil {
 		return server.err
@@ -176,8 +176,8 @@ func (l *handshake) authenticateMySQL() error {
 		return errors.New("the client has not asked for TLS")
 	}
 
-	l.client = tls.Server(l.client, l.tls)
-	client.conn = l.client
+	h.client = tls.Server(h.client, h.tls)
+	client.conn = h.client
 
 	response := client.read()
 	client.write(append([]byte{mysqlAuthSwitch}, "mysql_clear_password\x00"...))
@@ -187,7 +187,7 @@ func (l *handshake) authenticateMySQL() error {
 	}
 
 	user, rest, _ := bytes.Cut(response[mysqlHeader:], []byte{0})
-	if err := l.verify(string(token), string(user)); err != nil {
+	if err := h.verify(string(token), string(user)); err != nil {
 		client.write([]byte("\xff\x15\x04#28000Access denied")) // error 1045
 		return err
 	}

@@ -95,16 +95,16 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 
 // copyRecordsToBuffer copies records into buffer's memory, and returns the copies. It first
 // overwrites the buffer's previous contents with garbage. k.mu is held.
-func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, size int) []group.Record {
-	b := x.buffers[buffer]
+func (m *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, size int) []group.Record {
+	b := m.buffers[buffer]
 	for i := range b {
 		b[i] = 0xff
 	}
 
 	size = max(size, records[0].size())
 	if cap(b) < size {
-		x.held += size - cap(b)
-		x.maxHeld = max(x.maxHeld, x.held)
+		m.held += size - cap(b)
+		m.maxHeld = max(m.maxHeld, m.held)
 		b = make([]byte, 0, size)
 	}
 	b = b[:0]
@@ -133,6 +133,6 @@ func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, 
 		}
 	}
 
-	x.buffers[buffer] = b
+	m.buffers[buffer] = b
 	return copies
 }

@@ -55,56 +55,56 @@ func (g *Group) Join(size int, faultHook func(point string) error) *Member {
 }
 
 // WithLock calls do while the simulation is locked.
-func (x *Member) WithLock(do func()) {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
+func (m *Member) WithLock(do func()) {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
 	do()
-	x.wakePoll()
+	m.wakePoll()
 }
 
 // ReadOffset returns the offset after the last record that the member has taken from a partition.
-func (x *Member) ReadOffset(topic string, partition int32) int64 {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
-	return x.Feeds[rdkafka.KeyOf(topic, partition)].Offset
+func (m *Member) ReadOffset(topic string, partition int32) int64 {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	return m.Feeds[rdkafka.KeyOf(topic, partition)].Offset
 }
 
 // PeakBufferedBytes returns the peak number of record bytes that the member has held.
-func (x *Member) PeakBufferedBytes() int {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
-	return x.maxHeld
+func (m *Member) PeakBufferedBytes() int {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	return m.maxHeld
 }
 
 // ExpectedPartitionCount implements group.Subscriber.
-func (x *Member) ExpectedPartitionCount() int { return x.size }
+func (m *Member) ExpectedPartitionCount() int { return m.size }
 
 // Close implements group.Member.
-func (x *Member) Close() {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
+func (m *Member) Close() {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
 
-	for _, p := range sortedPartitions(x.Feeds) {
-		if !x.Feeds[p].closed {
-			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
+	for _, p := range sortedPartitions(m.Feeds) {
+		if !m.Feeds[p].closed {
+			m.k.violations = append(m.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
 	}
 
-	x.sessionTimer.Stop()
-	x.leave()
+	m.sessionTimer.Stop()
+	m.leave()
 }
 
 // leave takes the member out of the group. k.mu is held.
-func (x *Member) leave() {
-	g := x.group
-	if !x.joined {
+func (m *Member) leave() {
+	g := m.group
+	if !m.joined {
 		return
 	}
 
-	x.joined = false
-	g.members = slices.DeleteFunc(g.members, func(o *Member) bool { return o == x })
+	m.joined = false
+	g.members = slices.DeleteFunc(g.members, func(o *Member) bool { return o == m })
 	for p, owner := range g.owner {
-		if owner == x {
+		if owner == m {
 			delete(g.owner, p)
 			delete(g.revoking, p)
 		}
@@ -113,93 +113,93 @@ func (x *Member) leave() {
 }
 
 // expireSession expels a member whose session has timed out.
-func (x *Member) expireSession() {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
-	x.expelled = x.joined
-	x.leave()
+func (m *Member) expireSession() {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	m.expelled = m.joined
+	m.leave()
 }
 
 // heartbeat renews the session.
-func (x *Member) heartbeat() { x.sessionTimer.Reset(x.k.Session) }
+func (m *Member) heartbeat() { m.sessionTimer.Reset(m.k.Session) }
 
 // queueEvent queues an event for Poll. k.mu is held.
-func (x *Member) queueEvent(event any) {
-	x.Events = append(x.Events, event)
-	x.wakePoll()
+func (m *Member) queueEvent(event any) {
+	m.Events = append(m.Events, event)
+	m.wakePoll()
 }
 
-func (x *Member) wakePoll() {
+func (m *Member) wakePoll() {
 	select {
-	case x.signal <- struct{}{}:
+	case m.signal <- struct{}{}:
 	default:
 	}
 }
 
 // callWithFaultHook runs do under the lock. Before and after that, it calls the test's fault
 // injection hook, and returns the hook's error.
-func (x *Member) callWithFaultHook(name string, do func()) error {
-	if err := x.faultHook(name + ", before"); err != nil {
+func (m *Member) callWithFaultHook(name string, do func()) error {
+	if err := m.faultHook(name + ", before"); err != nil {
 		return err
 	}
-	x.k.mu.Lock()
+	m.k.mu.Lock()
 	do()
-	x.k.mu.Unlock()
-	return x.faultHook(name + ", after")
+	m.k.mu.Unlock()
+	return m.faultHook(name + ", after")
 }
 
 // Subscribe implements group.Subscriber.
-func (x *Member) Subscribe(topics []string) error {
-	return x.callWithFaultHook("Subscribe", func() {
-		x.heartbeat()
-		x.topics = slices.Clone(topics)
-		x.joinGroup()
+func (m *Member) Subscribe(topics []string) error {
+	return m.callWithFaultHook("Subscribe", func() {
+		m.heartbeat()
+		m.topics = slices.Clone(topics)
+		m.joinGroup()
 	})
 }
 
 // Rejoin makes the group rebalance.
-func (x *Member) Rejoin(topics []string) error { return x.Subscribe(topics) }
+func (m *Member) Rejoin(topics []string) error { return m.Subscribe(topics) }
 
-// joinGroup adds x to the group if necessary, and rebalances. k.mu is held.
-func (x *Member) joinGroup() {
-	if !x.joined {
-		x.joined = true
-		x.group.members = append(x.group.members, x)
+// joinGroup adds m to the group if necessary, and rebalances. k.mu is held.
+func (m *Member) joinGroup() {
+	if !m.joined {
+		m.joined = true
+		m.group.members = append(m.group.members, m)
 	}
-	x.group.balance()
+	m.group.balance()
 }
 
 // Poll implements group.Subscriber.
-func (x *Member) Poll(limit time.Duration) (event any, err error) {
-	if err := x.faultHook("Poll, before"); err != nil {
+func (m *Member) Poll(limit time.Duration) (event any, err error) {
+	if err := m.faultHook("Poll, before"); err != nil {
 		return nil, err
 	}
 
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	x.WithLock(x.revokePartitionsIfExpelled)
-	event = x.awaitEvent(timer.C)
+	m.WithLock(m.revokePartitionsIfExpelled)
+	event = m.awaitEvent(timer.C)
 
-	if err := x.faultHook("Poll, after"); err != nil {
+	if err := m.faultHook("Poll, after"); err != nil {
 		return nil, err
 	}
-	x.WithLock(x.heartbeat)
+	m.WithLock(m.heartbeat)
 	return event, nil
 }
 
 // revokePartitionsIfExpelled queues an rdkafka.Revoked event if the group has expelled the member.
 // k.mu is held.
-func (x *Member) revokePartitionsIfExpelled() {
-	x.heartbeat()
-	if !x.expelled {
+func (m *Member) revokePartitionsIfExpelled() {
+	m.heartbeat()
+	if !m.expelled {
 		return
 	}
-	x.expelled = false
+	m.expelled = false
 
 	// An expelled member has lost all its partitions, so queue an rdkafka.Revoked event for them.
 	// Leave out the partitions for which such an event is already queued.
 	asked := map[rdkafka.PartitionKey]bool{}
-	x.Events = slices.DeleteFunc(x.Events, func(e any) bool {
+	m.Events = slices.DeleteFunc(m.Events, func(e any) bool {
 		if r, ok := e.(rdkafka.Revoked); ok {
 			for _, p := range r.Places {
 				asked[p.Key()] = true
@@ -210,32 +210,32 @@ func (x *Member) revokePartitionsIfExpelled() {
 	})
 
 	var lost []rdkafka.Position
-	for _, p := range sortedPartitions(x.Feeds) {
+	for _, p := range sortedPartitions(m.Feeds) {
 		if !asked[p] {
 			lost = append(lost, p.At(0))
 		}
 	}
-	x.queueEvent(rdkafka.Revoked{Places: lost, Lost: true})
+	m.queueEvent(rdkafka.Revoked{Places: lost, Lost: true})
 }
 
-func (x *Member) awaitEvent(limit <-chan time.Time) any {
+func (m *Member) awaitEvent(limit <-chan time.Time) any {
 	for {
-		x.k.mu.Lock()
+		m.k.mu.Lock()
 		var event any
-		woken := x.woken
-		if len(x.Events) > 0 {
-			event, x.Events = x.Events[0], x.Events[1:]
+		woken := m.woken
+		if len(m.Events) > 0 {
+			event, m.Events = m.Events[0], m.Events[1:]
 		} else {
-			x.woken = false
+			m.woken = false
 		}
-		x.k.mu.Unlock()
+		m.k.mu.Unlock()
 
 		if event != nil || woken {
 			return event
 		}
 
 		select {
-		case <-x.signal:
+		case <-m.signal:
 		case <-limit:
 			return nil
 		}
@@ -243,18 +243,18 @@ func (x *Member) awaitEvent(limit <-chan time.Time) any {
 }
 
 // InterruptPoll implements group.Member.
-func (x *Member) InterruptPoll() { x.WithLock(func() { x.woken = true }) }
+func (m *Member) InterruptPoll() { m.WithLock(func() { m.woken = true }) }
 
 // Assign implements group.PartitionAssigner.
-func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionReader, err error) {
-	err = x.callWithFaultHook("Assign", func() {
-		x.heartbeat()
+func (m *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionReader, err error) {
+	err = m.callWithFaultHook("Assign", func() {
+		m.heartbeat()
 		for _, p := range positions {
-			if x.Feeds[p.Key()] != nil {
-				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was assigned twice", p.Partition, p.Topic))
+			if m.Feeds[p.Key()] != nil {
+				m.k.violations = append(m.k.violations, fmt.Sprintf("partition %d of %s was assigned twice", p.Partition, p.Topic))
 			}
-			f := &Feed{x: x, at: p.Key(), Offset: p.Offset}
-			x.Feeds[p.Key()] = f
+			f := &Feed{x: m, at: p.Key(), Offset: p.Offset}
+			m.Feeds[p.Key()] = f
 			feeds = append(feeds, f)
 		}
 	})
@@ -268,21 +268,21 @@ func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionRe
 }
 
 // Unassign implements group.PartitionAssigner. An expelled member then rejoins.
-func (x *Member) Unassign(positions []rdkafka.Position) error {
-	return x.callWithFaultHook("Unassign", func() {
-		x.heartbeat()
+func (m *Member) Unassign(positions []rdkafka.Position) error {
+	return m.callWithFaultHook("Unassign", func() {
+		m.heartbeat()
 
-		g := x.group
+		g := m.group
 		balance := false
 		for _, p := range positions {
 			at := p.Key()
-			if f := x.Feeds[at]; f != nil && !f.closed {
-				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed",
+			if f := m.Feeds[at]; f != nil && !f.closed {
+				m.k.violations = append(m.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed",
 					p.Partition, p.Topic))
 			}
 
-			delete(x.Feeds, at)
-			if g.owner[at] == x && g.revoking[at] {
+			delete(m.Feeds, at)
+			if g.owner[at] == m && g.revoking[at] {
 				delete(g.owner, at)
 				delete(g.revoking, at)
 				balance = true
@@ -290,70 +290,70 @@ func (x *Member) Unassign(positions []rdkafka.Position) error {
 		}
 
 		switch {
-		case !x.joined && len(x.Feeds) == 0:
-			x.joinGroup()
-		case x.joined && balance:
+		case !m.joined && len(m.Feeds) == 0:
+			m.joinGroup()
+		case m.joined && balance:
 			g.balance()
 		}
 	})
 }
 
 // Commit implements group.PartitionAssigner.
-func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
+func (m *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	positions = slices.Clone(positions)
 	generation := 0
-	if err := x.faultHook("Commit, before"); err != nil {
+	if err := m.faultHook("Commit, before"); err != nil {
 		return err
 	}
 
-	x.WithLock(func() {
-		x.heartbeat()
-		generation = x.generation
+	m.WithLock(func() {
+		m.heartbeat()
+		generation = m.generation
 	})
 
 	if wait {
-		x.simulateNetworkDelay(nil)
-		if err := x.commit(positions, generation); err != nil {
+		m.simulateNetworkDelay(nil)
+		if err := m.commit(positions, generation); err != nil {
 			return err
 		}
-		return x.faultHook("Commit, after")
+		return m.faultHook("Commit, after")
 	}
 
 	answer := func() {
-		err := x.commit(positions, generation)
-		x.WithLock(func() {
-			if !x.Ignored {
-				x.queueEvent(rdkafka.Committed{Err: err})
+		err := m.commit(positions, generation)
+		m.WithLock(func() {
+			if !m.Ignored {
+				m.queueEvent(rdkafka.Committed{Err: err})
 			}
 		})
 	}
 
-	if x.k.Trip == 0 {
+	if m.k.Trip == 0 {
 		answer()
 	} else {
-		time.AfterFunc(x.k.Trip, answer)
+		time.AfterFunc(m.k.Trip, answer)
 	}
-	return x.faultHook("Commit, after")
+	return m.faultHook("Commit, after")
 }
 
 // commit simulates how the group coordinator processes an offset commit.
-func (x *Member) commit(positions []rdkafka.Position, generation int) error {
-	if err := x.faultHook("Committing, before"); err != nil {
+func (m *Member) commit(positions []rdkafka.Position, generation int) error {
+	if err := m.faultHook("Committing, before"); err != nil {
 		return err
 	}
-	if err := x.storeOffsets(positions, generation); err != nil {
+	if err := m.storeOffsets(positions, generation); err != nil {
 		return err
 	}
-	return x.faultHook("Committing, after")
+	return m.faultHook("Committing, after")
 }
 
-func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) error {
-	g := x.group
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
+func (m *Member) storeOffsets(positions []rdkafka.Position, generation int) error {
+	g := m.group
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
 
-	isForeign := func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }
-	if !x.joined || slices.ContainsFunc(positions, isForeign) {
+	isForeign := func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != m }
+	if !m.joined || slices.ContainsFunc(positions, isForeign) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {
@@ -361,7 +361,7 @@ func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) erro
 	}
 
 	for _, p := range positions {
-		if x.k.topics[p.Topic] == nil {
+		if m.k.topics[p.Topic] == nil {
 			return ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
 		}
 		g.committed[p.Key()] = p

@@ -14,16 +14,16 @@ import (
 )
 
 // FetchOffsets implements group.Offsets.
-func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []group.Partition, err error) {
-	if !x.simulateNetworkDelay(ctx.Done()) {
+func (m *Member) FetchOffsets(ctx context.Context, topics []string) (found []group.Partition, err error) {
+	if !m.simulateNetworkDelay(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
 
 	deaf := false
-	err = x.callWithFaultHook("Survey", func() {
-		deaf = x.Deaf
+	err = m.callWithFaultHook("Survey", func() {
+		deaf = m.Deaf
 		for _, name := range topics {
-			t := x.k.topics[name]
+			t := m.k.topics[name]
 			if t == nil {
 				continue
 			}
@@ -35,7 +35,7 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 					one.End = 0
 					one.Leaderless = true
 				}
-				if at, ok := x.group.committed[one.Key()]; ok {
+				if at, ok := m.group.committed[one.Key()]; ok {
 					one.Committed = at.Offset
 					one.Note = at.Metadata
 				}
@@ -51,14 +51,14 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 }
 
 // OffsetAtTime implements group.Offsets.
-func (x *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
+func (m *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
 	key := rdkafka.KeyOf(topic, partition)
-	offsets, err := x.OffsetsAtTimes(ctx, map[rdkafka.PartitionKey]time.Time{key: t})
+	offsets, err := m.OffsetsAtTimes(ctx, map[rdkafka.PartitionKey]time.Time{key: t})
 	return offsets[key], err
 }
 
 // OffsetsAtTimes implements group.Client.
-func (x *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error) {
+func (m *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error) {
 	times = maps.Clone(times)
 	maps.DeleteFunc(times, func(_ rdkafka.PartitionKey, t time.Time) bool { return t.IsZero() })
 
@@ -66,14 +66,14 @@ func (x *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.Partition
 	if len(times) == 0 {
 		return offsets, nil
 	}
-	if !x.simulateNetworkDelay(ctx.Done()) {
+	if !m.simulateNetworkDelay(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
 
 	led := true
-	err := x.callWithFaultHook("At", func() {
+	err := m.callWithFaultHook("At", func() {
 		for key, t := range times {
-			p := x.k.topics[key.Topic].Partitions[key.Number]
+			p := m.k.topics[key.Topic].Partitions[key.Number]
 			led = led && p.Led == nil
 
 			offsets[key] = p.End()
@@ -89,12 +89,12 @@ func (x *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.Partition
 }
 
 // FetchedEndOffset implements group.Client.
-func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
+func (m *Member) FetchedEndOffset(topic string, partition int32) int64 {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
 
-	f := x.Feeds[rdkafka.KeyOf(topic, partition)]
-	t := x.k.topics[topic]
+	f := m.Feeds[rdkafka.KeyOf(topic, partition)]
+	t := m.k.topics[topic]
 	switch {
 	case f == nil || t == nil:
 		return -1
@@ -108,14 +108,14 @@ func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 }
 
 // AllowSlowTieredStorageReads implements group.Client. There is no tiered storage.
-func (x *Member) AllowSlowTieredStorageReads() {}
+func (m *Member) AllowSlowTieredStorageReads() {}
 
 // ExcludePartitionsOfOthers implements group.PartitionOwnership.
-func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafka.Position) (kept []rdkafka.Position, err error) {
-	x.k.mu.Lock()
-	defer x.k.mu.Unlock()
+func (m *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafka.Position) (kept []rdkafka.Position, err error) {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
 	for _, p := range positions {
-		if owner := x.group.owner[p.Key()]; owner == nil && !x.group.external[p.Key()] || owner == x {
+		if owner := m.group.owner[p.Key()]; owner == nil && !m.group.external[p.Key()] || owner == m {
 			kept = append(kept, p)
 		}
 	}
@@ -123,16 +123,16 @@ func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafk
 }
 
 // simulateNetworkDelay waits for one round trip. It returns false if done is closed first.
-func (x *Member) simulateNetworkDelay(done <-chan struct{}) bool {
+func (m *Member) simulateNetworkDelay(done <-chan struct{}) bool {
 	// Use no timer if there is no delay. A goroutine that waits for a timer counts as blocked, so a
 	// test's synctest.Wait could return before the simulated request has finished.
-	if x.k.Trip == 0 {
+	if m.k.Trip == 0 {
 		return true
 	}
 	select {
 	case <-done:
 		return false
-	case <-time.After(x.k.Trip):
+	case <-time.After(m.k.Trip):
 		return true
 	}
 }

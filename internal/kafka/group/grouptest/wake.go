@@ -7,8 +7,8 @@ import (
 
 // WakeOnRecords makes Poll return when records are added to or deleted from a subscribed topic.
 // Without it a consumer polls every few milliseconds, and an hour of virtual time takes seconds.
-func (x *Member) WakeOnRecords(time.Duration) error {
-	x.WithLock(func() { x.k.waking = append(x.k.waking, x) })
+func (m *Member) WakeOnRecords(time.Duration) error {
+	m.WithLock(func() { m.k.waking = append(m.k.waking, m) })
 	return nil
 }
 
