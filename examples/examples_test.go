@@ -129,7 +129,7 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 
 // changeRelated gives the products categories and variants, changes these, and waits until the
 // search index has caught up.
-func (w *fixture) changeRelated(t *testing.T) {
+func (f *fixture) changeRelated(t *testing.T) {
 	t.Helper()
 	for _, sql := range []string{
 		"UPDATE products SET category_id = id % 5",
@@ -140,11 +140,11 @@ func (w *fixture) changeRelated(t *testing.T) {
 		"DELETE FROM variants WHERE id % 10 = 1",
 		"UPDATE categories SET name = 'rain' WHERE id = (SELECT category_id FROM products WHERE name = 'umbrella')",
 	} {
-		w.exec(t, sql)
+		f.exec(t, sql)
 	}
-	w.awaitConsumed(t, "searchindex")
-	w.awaitTouches(t)
-	w.awaitConsumed(t, "searchindex")
+	f.awaitConsumed(t, "searchindex")
+	f.awaitTouches(t)
+	f.awaitConsumed(t, "searchindex")
 }
 
 // installPackages installs the dependencies of the examples in other languages. It returns the
@@ -199,12 +199,12 @@ func absPath(t *testing.T, path string) string {
 }
 
 // startRedis starts a Redis and returns a client for it.
-func (w *fixture) startRedis(t *testing.T) *redis.Client {
+func (f *fixture) startRedis(t *testing.T) *redis.Client {
 	t.Helper()
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRedis); err != nil {
 		t.Fatal(err)
 	}
-	server := w.run(t, "redis", 1, func(_ string, ports []int) []string {
+	server := f.run(t, "redis", 1, func(_ string, ports []int) []string {
 		return []string{"redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(ports[0]), "--save", ""}
 	}, func(ctx context.Context, ports []int) bool {
 		client := redis.NewClient(&redis.Options{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))})
@@ -222,11 +222,11 @@ func (w *fixture) startRedis(t *testing.T) *redis.Client {
 }
 
 // fillCache requests some products, which puts them in the cache.
-func (w *fixture) fillCache(t *testing.T, cache *devstack.Program) {
+func (f *fixture) fillCache(t *testing.T, cache *devstack.Program) {
 	t.Helper()
 	var ids []int64
 	const query = "SELECT array_agg(id) FROM (SELECT id FROM products LIMIT 500) few"
-	if err := w.primary.QueryRow(t.Context(), query).Scan(&ids); err != nil {
+	if err := f.primary.QueryRow(t.Context(), query).Scan(&ids); err != nil {
 		t.Error(err)
 	}
 	for _, id := range ids {
@@ -238,10 +238,10 @@ func (w *fixture) fillCache(t *testing.T, cache *devstack.Program) {
 }
 
 // checkSearch checks that a search finds the product with the given name.
-func (w *fixture) checkSearch(t *testing.T, searchindex *devstack.Program, word string) {
+func (f *fixture) checkSearch(t *testing.T, searchindex *devstack.Program, word string) {
 	t.Helper()
 	var want string
-	if err := w.primary.QueryRow(t.Context(), "SELECT id FROM products WHERE name = $1", word).Scan(&want); err != nil {
+	if err := f.primary.QueryRow(t.Context(), "SELECT id FROM products WHERE name = $1", word).Scan(&want); err != nil {
 		t.Fatal(err)
 	}
 
@@ -257,10 +257,10 @@ func (w *fixture) checkSearch(t *testing.T, searchindex *devstack.Program, word 
 
 // checkCacheEviction checks that no stale row stays in the cache, even if a slow reader puts one
 // back.
-func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entries *redis.Client) {
+func (f *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entries *redis.Client) {
 	t.Helper()
 	var id int64
-	if err := w.primary.QueryRow(t.Context(), "SELECT max(id) FROM products").Scan(&id); err != nil {
+	if err := f.primary.QueryRow(t.Context(), "SELECT max(id) FROM products").Scan(&id); err != nil {
 		t.Fatal(err)
 	}
 
@@ -268,15 +268,15 @@ func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entr
 	key := fmt.Sprintf("product:%d", id)
 
 	var old []byte
-	w.eventually(t, func() string {
+	f.eventually(t, func() string {
 		var err error
 		if _, old, err = get(t.Context(), page); err != nil {
 			t.Fatal(err)
 		}
 
 		began := time.Now()
-		w.exec(t, "UPDATE products SET name = name || ' again' WHERE id = $1", id)
-		w.eventually(t, func() string {
+		f.exec(t, "UPDATE products SET name = name || ' again' WHERE id = $1", id)
+		f.eventually(t, func() string {
 			n, err := entries.Exists(t.Context(), key).Result()
 			return problem(err, n == 0, "got %s in the cache after its change, want it evicted", key)
 		})
@@ -292,16 +292,16 @@ func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entr
 			"got the old row back %s after the change, want it before the delay message", took)
 	})
 
-	w.eventually(t, func() string {
+	f.eventually(t, func() string {
 		_, body, err := get(t.Context(), page)
 		return problem(err, string(body) != string(old), "got the old row %s from the cache, want the new one", body)
 	})
 
-	w.fillCache(t, cache)
-	w.eventually(t, func() string {
-		wrong, count := w.findStaleEntry(t.Context(), entries)
+	f.fillCache(t, cache)
+	f.eventually(t, func() string {
+		wrong, count := f.findStaleEntry(t.Context(), entries)
 		if count < 400 { // delay messages have just evicted the others
-			w.fillCache(t, cache)
+			f.fillCache(t, cache)
 			return fmt.Sprintf("got %d cache entries, want at least 400 to compare", count)
 		}
 		return wrong

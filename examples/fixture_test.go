@@ -85,13 +85,13 @@ func build(t *testing.T, module, dir string, packages ...string) {
 }
 
 // writeConfig writes the node's config file and returns its path.
-func (w *fixture) writeConfig(t *testing.T, dir string, port int) string {
+func (f *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
 	rules := strings.Replace(string(readmeBlock(t, "yaml")), "- match: public.products\n",
-		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
+		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", f.topic, delay), 1)
 	rules = strings.Replace(rules, "- match: public.categories\n",
-		"- match: public.categories\n        topic: "+w.topic+"-categories\n", 1)
+		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
 
 	text := fmt.Sprintf(`
 name: examples
@@ -104,7 +104,7 @@ pipelines:
   - name: shop
     source:
       postgres: {url: %q}
-%s`, filepath.Join(dir, "data"), port, w.brokers, w.url, rules)
+%s`, filepath.Join(dir, "data"), port, f.brokers, f.url, rules)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func readmeBlock(t *testing.T, language string) []byte {
 }
 
 // run starts a program, which ends with the test.
-func (w *fixture) run(
+func (f *fixture) run(
 	t *testing.T, name string, ports int,
 	line func(dir string, ports []int) []string, ready func(context.Context, []int) bool,
 ) *devstack.Program {
@@ -137,7 +137,7 @@ func (w *fixture) run(
 	}
 
 	p := started.All[0]
-	w.programs = append(w.programs, p)
+	f.programs = append(f.programs, p)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("%s said:\n%s", name, p.Log())
@@ -150,12 +150,12 @@ func (w *fixture) run(
 }
 
 // startExample starts one of the examples, as its README says.
-func (w *fixture) startExample(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
+func (f *fixture) startExample(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
 	t.Helper()
-	return w.run(t, name, ports, func(_ string, ports []int) []string {
+	return f.run(t, name, ports, func(_ string, ports []int) []string {
 		env := []string{
-			"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic,
-			"CATEGORIES_TOPIC=" + w.topic + "-categories", "GROUP=" + name, "STORE=" + store,
+			"env", "DATABASE_URL=" + f.url, "KAFKA_BROKERS=" + f.brokers, "TOPIC=" + f.topic,
+			"CATEGORIES_TOPIC=" + f.topic + "-categories", "GROUP=" + name, "STORE=" + store,
 		}
 		for _, port := range ports {
 			env = append(env, fmt.Sprintf("LISTEN=127.0.0.1:%d", port))
@@ -192,8 +192,8 @@ func get(ctx context.Context, url string) (code int, body []byte, err error) {
 }
 
 // state returns the state of the pipeline.
-func (w *fixture) state(ctx context.Context) (string, error) {
-	_, body, err := get(ctx, "http://"+w.address+"/api/status")
+func (f *fixture) state(ctx context.Context) (string, error) {
+	_, body, err := get(ctx, "http://"+f.address+"/api/status")
 	if err != nil {
 		return "", err
 	}
@@ -205,54 +205,54 @@ func (w *fixture) state(ctx context.Context) (string, error) {
 }
 
 // awaitTouches waits until all products that a category change has touched are published.
-func (w *fixture) awaitTouches(t *testing.T) {
+func (f *fixture) awaitTouches(t *testing.T) {
 	t.Helper()
-	w.eventually(t, func() string {
-		_, body, err := get(t.Context(), "http://"+w.address+"/api/status")
+	f.eventually(t, func() string {
+		_, body, err := get(t.Context(), "http://"+f.address+"/api/status")
 		return problem(err, !bytes.Contains(body, []byte(`"touch"`)), "got the status %s, want no pending touch", body)
 	})
 }
 
 // exec runs a statement on the primary.
-func (w *fixture) exec(t *testing.T, sql string, args ...any) {
+func (f *fixture) exec(t *testing.T, sql string, args ...any) {
 	t.Helper()
-	if _, err := w.primary.Exec(t.Context(), sql, args...); err != nil {
+	if _, err := f.primary.Exec(t.Context(), sql, args...); err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
 }
 
 // awaitConsumed waits until the consumer groups have handled all changes so far.
-func (w *fixture) awaitConsumed(t *testing.T, groups ...string) {
+func (f *fixture) awaitConsumed(t *testing.T, groups ...string) {
 	t.Helper()
 	var pos string
-	if err := w.primary.QueryRow(t.Context(), "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos); err != nil {
+	if err := f.primary.QueryRow(t.Context(), "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos); err != nil {
 		t.Fatal(err)
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for _, group := range groups {
-		cfg := consumer.Config{Brokers: []string{w.brokers}, Topics: []string{w.topic}, Name: group}
-		if err := consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{w.address}}, pos); err != nil {
+		cfg := consumer.Config{Brokers: []string{f.brokers}, Topics: []string{f.topic}, Name: group}
+		if err := consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{f.address}}, pos); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 // backfill publishes the existing rows.
-func (w *fixture) backfill(t *testing.T, flags ...string) {
+func (f *fixture) backfill(t *testing.T, flags ...string) {
 	t.Helper()
-	args := []string{"backfill", "start", "shop", "-c", w.config, "--table", "public.products", "--watch"}
-	cmd := exec.CommandContext(t.Context(), filepath.Join(w.bin, "kafkasync"), append(args, flags...)...)
+	args := []string{"backfill", "start", "shop", "-c", f.config, "--table", "public.products", "--watch"}
+	cmd := exec.CommandContext(t.Context(), filepath.Join(f.bin, "kafkasync"), append(args, flags...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("starting a backfill: %v\n%s", err, out)
 	}
 }
 
 // awaitSweep returns the message that ended a backfill for one consumer.
-func (w *fixture) awaitSweep(t *testing.T, name string) kafkasync.Message {
+func (f *fixture) awaitSweep(t *testing.T, name string) kafkasync.Message {
 	t.Helper()
-	c, err := consumer.New(consumer.Config{Brokers: []string{w.brokers}, Topics: []string{w.topic}, Name: name})
+	c, err := consumer.New(consumer.Config{Brokers: []string{f.brokers}, Topics: []string{f.topic}, Name: name})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -292,10 +292,10 @@ func problem(err error, good bool, format string, args ...any) string {
 
 // eventually polls ask until it returns "". It fails the test after waitLimit, or if a program
 // exits.
-func (w *fixture) eventually(t *testing.T, ask func() (problem string)) {
+func (f *fixture) eventually(t *testing.T, ask func() (problem string)) {
 	t.Helper()
 	devtest.Eventually(t, waitLimit, func() string {
-		for _, p := range w.programs {
+		for _, p := range f.programs {
 			select {
 			case <-p.Ended():
 				t.Fatalf("%s has ended by itself", p.Name())
@@ -307,9 +307,9 @@ func (w *fixture) eventually(t *testing.T, ask func() (problem string)) {
 }
 
 // terminate sends SIGTERM to a program and waits for it to exit.
-func (w *fixture) terminate(t *testing.T, p *devstack.Program) {
+func (f *fixture) terminate(t *testing.T, p *devstack.Program) {
 	t.Helper()
-	w.programs = slices.DeleteFunc(w.programs, func(other *devstack.Program) bool { return other == p })
+	f.programs = slices.DeleteFunc(f.programs, func(other *devstack.Program) bool { return other == p })
 	ended := p.Ended()
 	if err := syscall.Kill(p.PID(), syscall.SIGTERM); err != nil {
 		t.Fatalf("sending SIGTERM to %s: %v", p.Name(), err)

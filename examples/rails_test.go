@@ -121,41 +121,41 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 
 // checkStoreSync runs kafkasync with the README's store, and compares the documents with the table
 // after each kind of change.
-func (w *fixture) checkStoreSync(t *testing.T, rails *devstack.Program) {
-	w.bin = t.TempDir()
-	w.brokers = devtest.Kafka(t).Brokers()
-	w.topic = devtest.Topic(t)
-	build(t, "..", w.bin, "./cmd/kafkasync")
-	w.exec(t, string(readmeBlock(t, "sql")))
-	w.exec(t, insertSome, 2000)
-	w.exec(t, `INSERT INTO product_documents VALUES ('77000000', '{"name": "deleted unseen"}', 2, now())`)
+func (f *fixture) checkStoreSync(t *testing.T, rails *devstack.Program) {
+	f.bin = t.TempDir()
+	f.brokers = devtest.Kafka(t).Brokers()
+	f.topic = devtest.Topic(t)
+	build(t, "..", f.bin, "./cmd/kafkasync")
+	f.exec(t, string(readmeBlock(t, "sql")))
+	f.exec(t, insertSome, 2000)
+	f.exec(t, `INSERT INTO product_documents VALUES ('77000000', '{"name": "deleted unseen"}', 2, now())`)
 
 	_, stores, _ := strings.Cut(string(readFile(t, "README.md")), "```yaml\nstores:")
 	stores, _, _ = strings.Cut(stores, "```")
 	stores = "stores:" + strings.Replace(stores, "127.0.0.1:3000", rails.Addr(), 1)
 
-	w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
-		file := w.writeConfig(t, dir, ports[0])
+	f.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
+		file := f.writeConfig(t, dir, ports[0])
 		if err := os.WriteFile(file, append(readFile(t, file), stores...), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return []string{"env", "STORE_TOKEN=secret", filepath.Join(w.bin, "kafkasync"), "run", "-c", file}
+		return []string{"env", "STORE_TOKEN=secret", filepath.Join(f.bin, "kafkasync"), "run", "-c", file}
 	}, respondsAt("/healthz"))
 
 	equal := func() string {
 		var wrong int
-		err := w.primary.QueryRow(t.Context(), `SELECT count(*) FROM products p
+		err := f.primary.QueryRow(t.Context(), `SELECT count(*) FROM products p
 			FULL JOIN (SELECT * FROM product_documents WHERE document IS NOT NULL) d ON d.id = p.id::text
 			WHERE d.document::jsonb IS DISTINCT FROM
 				jsonb_build_object('id', p.id, 'name', p.name, 'price', p.price)`).Scan(&wrong)
 		return problem(err, wrong == 0, "got %d documents that differ from the table, want none", wrong)
 	}
-	w.eventually(t, equal)
+	f.eventually(t, equal)
 
-	w.runLoad(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
-	w.eventually(t, equal)
+	f.runLoad(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
+	f.eventually(t, equal)
 
-	w.exec(t, "TRUNCATE products")
-	w.exec(t, insertSome, 100)
-	w.eventually(t, equal)
+	f.exec(t, "TRUNCATE products")
+	f.exec(t, insertSome, 100)
+	f.eventually(t, equal)
 }

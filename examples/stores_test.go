@@ -20,9 +20,9 @@ import (
 type document struct{ name, price, category, variants string }
 
 // documents returns the expected contents of the search index.
-func (w *fixture) documents(t *testing.T) map[int64]document {
+func (f *fixture) documents(t *testing.T) map[int64]document {
 	t.Helper()
-	rows, err := w.primary.Query(t.Context(), `SELECT p.id, p.name, p.price::text,
+	rows, err := f.primary.Query(t.Context(), `SELECT p.id, p.name, p.price::text,
 			coalesce((SELECT c.name FROM categories c WHERE c.id = p.category_id), ''),
 			coalesce((SELECT string_agg(v.name, ', ' ORDER BY v.id) FROM variants v WHERE v.product_id = p.id), '')
 		FROM products p`)
@@ -50,9 +50,9 @@ type product struct {
 }
 
 // table returns the rows in Postgres.
-func (w *fixture) table(t *testing.T) map[int64]product {
+func (f *fixture) table(t *testing.T) map[int64]product {
 	t.Helper()
-	rows, err := w.primary.Query(t.Context(), "SELECT id, name, price::text FROM products")
+	rows, err := f.primary.Query(t.Context(), "SELECT id, name, price::text FROM products")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func differences[T comparable](want, got map[int64]T) string {
 
 // findStaleEntry describes a cache entry that differs from Postgres, or returns "". It also returns
 // the number of entries.
-func (w *fixture) findStaleEntry(ctx context.Context, entries *redis.Client) (wrong string, count int) {
+func (f *fixture) findStaleEntry(ctx context.Context, entries *redis.Client) (wrong string, count int) {
 	keys, err := entries.Keys(ctx, "product:*").Result()
 	if err != nil {
 		return err.Error(), 0
@@ -178,7 +178,7 @@ func (w *fixture) findStaleEntry(ctx context.Context, entries *redis.Client) (wr
 		var want string
 		const query = "SELECT coalesce((SELECT to_json(products)::text FROM products " +
 			"WHERE 'product:' || id = $1), 'nothing')"
-		err = w.primary.QueryRow(ctx, query, key).Scan(&want)
+		err = f.primary.QueryRow(ctx, query, key).Scan(&want)
 		if err != nil || got != want {
 			return fmt.Sprintf("%s: got %s, want %s (%v)", key, got, want, err), len(keys)
 		}

@@ -20,7 +20,7 @@ const insertSome = `INSERT INTO products (name, price)
 
 // runLoad runs small transactions concurrently with the bulk statements, and returns when both are
 // done.
-func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
+func (f *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 	t.Helper()
 	const writers, transactions = 3, 150
 	group, ctx := errgroup.WithContext(t.Context())
@@ -29,7 +29,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 		group.Go(func() error {
 			rng := rand.New(rand.NewPCG(seed, uint64(n)))
 			for range transactions {
-				if err := w.randomWrite(ctx, rng); err != nil {
+				if err := f.randomWrite(ctx, rng); err != nil {
 					return err
 				}
 			}
@@ -39,7 +39,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 
 	group.Go(func() error {
 		for _, sql := range bulk {
-			if _, err := w.primary.Exec(ctx, sql); err != nil {
+			if _, err := f.primary.Exec(ctx, sql); err != nil {
 				return fmt.Errorf("%s: %w", sql, err)
 			}
 		}
@@ -52,7 +52,7 @@ func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 }
 
 // randomWrite runs one small transaction.
-func (w *fixture) randomWrite(ctx context.Context, rng *rand.Rand) error {
+func (f *fixture) randomWrite(ctx context.Context, rng *rand.Rand) error {
 	const some = "(SELECT id FROM products OFFSET $1 LIMIT 1)"
 	n := rng.IntN(2000)
 	var sql string
@@ -72,7 +72,7 @@ func (w *fixture) randomWrite(ctx context.Context, rng *rand.Rand) error {
 		sql = "UPDATE products SET price = price + 1 WHERE id = " + some
 	}
 
-	if _, err := w.primary.Exec(ctx, sql, args...); err != nil {
+	if _, err := f.primary.Exec(ctx, sql, args...); err != nil {
 		return fmt.Errorf("%s: %w", sql, err)
 	}
 	return nil

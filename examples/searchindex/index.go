@@ -58,26 +58,26 @@ func newIndexMapping() mapping.IndexMapping {
 	return m
 }
 
-func (x *index) upsert(ctx context.Context, found []consumer.Item[int64, product]) error {
+func (ix *index) upsert(ctx context.Context, found []consumer.Item[int64, product]) error {
 	docs := make(map[string]document, len(found))
 	for _, item := range found {
 		docs[key(item.ID)] = document{&item.Row, float64(item.Version)}
 	}
-	return x.write(ctx, docs)
+	return ix.write(ctx, docs)
 }
 
-func (x *index) remove(ctx context.Context, missing []consumer.Ref[int64]) error {
+func (ix *index) remove(ctx context.Context, missing []consumer.Ref[int64]) error {
 	docs := make(map[string]document, len(missing))
 	for _, ref := range missing {
 		docs[key(ref.ID)] = document{Version: float64(ref.Version)}
 	}
-	return x.write(ctx, docs)
+	return ix.write(ctx, docs)
 }
 
 // truncate replaces every row older than the given version with a tombstone.
-func (x *index) truncate(ctx context.Context, version int64) error {
+func (ix *index) truncate(ctx context.Context, version int64) error {
 	for {
-		older, err := x.idsWithVersionBelow(ctx, version)
+		older, err := ix.idsWithVersionBelow(ctx, version)
 		if err != nil || len(older) == 0 {
 			return err
 		}
@@ -86,18 +86,18 @@ func (x *index) truncate(ctx context.Context, version int64) error {
 		for _, id := range older {
 			docs[key(id)] = document{Version: float64(version)}
 		}
-		if err := x.write(ctx, docs); err != nil {
+		if err := ix.write(ctx, docs); err != nil {
 			return err
 		}
 	}
 }
 
 // idsWithVersionBelow returns the ids of at most 1000 rows that are older than the given version.
-func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64, error) {
+func (ix *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64, error) {
 	below := float64(version)
 	query := bleve.NewNumericRangeQuery(nil, &below)
 	query.SetField("version")
-	older, err := x.bleve.SearchInContext(ctx, bleve.NewSearchRequestOptions(query, 1000, 0, false))
+	older, err := ix.bleve.SearchInContext(ctx, bleve.NewSearchRequestOptions(query, 1000, 0, false))
 	if err != nil {
 		return nil, fmt.Errorf("looking for what is older than version %d: %w", version, err)
 	}
@@ -113,16 +113,16 @@ func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64
 
 // write stores documents, except those for which the index has a newer version. The documents are
 // on disk when write returns.
-func (x *index) write(ctx context.Context, docs map[string]document) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+func (ix *index) write(ctx context.Context, docs map[string]document) error {
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
 
-	stored, err := x.versions(ctx, docs)
+	stored, err := ix.versions(ctx, docs)
 	if err != nil {
 		return err
 	}
 
-	batch := x.bleve.NewBatch()
+	batch := ix.bleve.NewBatch()
 	for id, doc := range docs {
 		if doc.Version < stored[id] {
 			continue
@@ -132,18 +132,18 @@ func (x *index) write(ctx context.Context, docs map[string]document) error {
 		}
 	}
 
-	if err := x.bleve.Batch(batch); err != nil {
+	if err := ix.bleve.Batch(batch); err != nil {
 		return fmt.Errorf("writing to the index: %w", err)
 	}
 	return nil
 }
 
 // versions returns the stored versions of the documents, by id.
-func (x *index) versions(ctx context.Context, docs map[string]document) (map[string]float64, error) {
+func (ix *index) versions(ctx context.Context, docs map[string]document) (map[string]float64, error) {
 	ids := slices.Collect(maps.Keys(docs))
 	request := bleve.NewSearchRequestOptions(bleve.NewDocIDQuery(ids), len(ids), 0, false)
 	request.Fields = []string{"version"}
-	found, err := x.bleve.SearchInContext(ctx, request)
+	found, err := ix.bleve.SearchInContext(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("reading versions: %w", err)
 	}
@@ -156,8 +156,8 @@ func (x *index) versions(ctx context.Context, docs map[string]document) (map[str
 }
 
 // search returns the ids of the ten products that match best by name, category or variant.
-func (x *index) search(ctx context.Context, words string) ([]string, error) {
-	found, err := x.bleve.SearchInContext(ctx, bleve.NewSearchRequest(bleve.NewMatchQuery(words)))
+func (ix *index) search(ctx context.Context, words string) ([]string, error) {
+	found, err := ix.bleve.SearchInContext(ctx, bleve.NewSearchRequest(bleve.NewMatchQuery(words)))
 	if err != nil {
 		return nil, fmt.Errorf("searching: %w", err)
 	}
