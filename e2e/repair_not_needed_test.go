@@ -36,11 +36,20 @@ func migrations(flavour string) []string {
 	common = append(common, "ALTER TABLE items MODIFY name varchar(300), MODIFY id bigint",
 		"CREATE INDEX by_name ON items (name)", "DROP INDEX by_name ON items", "OPTIMIZE TABLE items")
 
-	ghost := []string{ // the statements of gh-ost
+	// The second run of each tool reuses the table names of the first. Every run widens the column,
+	// because a copy with INSERT IGNORE into a narrower one would cut its values.
+	return slices.Concat(common,
+		ghostStatements(400), perconaStatements(400, 500),
+		ghostStatements(600), perconaStatements(600, 700))
+}
+
+// ghostStatements returns the statements with which gh-ost changes the length of items.name.
+func ghostStatements(length int) []string {
+	return []string{
 		"CREATE TABLE _items_ghc (id bigint AUTO_INCREMENT, hint varchar(64) NOT NULL, " +
 			"PRIMARY KEY (id), UNIQUE KEY (hint))",
 		"create /* gh-ost */ table _items_gho like items",
-		"alter /* gh-ost */ table _items_gho MODIFY name varchar(400)",
+		fmt.Sprintf("alter /* gh-ost */ table _items_gho MODIFY name varchar(%d)", length),
 		"INSERT INTO _items_ghc (hint) VALUES ('heartbeat')",
 		"INSERT IGNORE INTO _items_gho (id, name) SELECT id, name FROM items",
 		"CREATE TABLE _items_del (id int AUTO_INCREMENT PRIMARY KEY)",
@@ -49,10 +58,13 @@ func migrations(flavour string) []string {
 		"DROP TABLE IF EXISTS _items_ghc",
 		"DROP TABLE IF EXISTS _items_del",
 	}
+}
 
-	percona := []string{ // those of pt-online-schema-change
-		"CREATE TABLE _items_new (id bigint NOT NULL, name varchar(400), PRIMARY KEY (id))",
-		"ALTER TABLE _items_new MODIFY name varchar(500)",
+// perconaStatements is like ghostStatements, for pt-online-schema-change.
+func perconaStatements(from, to int) []string {
+	return []string{
+		fmt.Sprintf("CREATE TABLE _items_new (id bigint NOT NULL, name varchar(%d), PRIMARY KEY (id))", from),
+		fmt.Sprintf("ALTER TABLE _items_new MODIFY name varchar(%d)", to),
 		"CREATE TRIGGER pt_osc_shop_items_del AFTER DELETE ON items FOR EACH ROW " +
 			"DELETE IGNORE FROM _items_new WHERE _items_new.id <=> OLD.id",
 		"CREATE TRIGGER pt_osc_shop_items_ins AFTER INSERT ON items FOR EACH ROW " +
@@ -66,9 +78,6 @@ func migrations(flavour string) []string {
 		"DROP TABLE IF EXISTS _items_old",
 		"DROP TRIGGER IF EXISTS pt_osc_shop_items_upd",
 	}
-
-	// the second run reuses the table names of the first
-	return slices.Concat(common, ghost, percona, ghost, percona)
 }
 
 // E2E_RESTARTS and E2E_FAILOVERS set the number of restarts and failovers.
