@@ -139,7 +139,7 @@ func mayImport() map[string][]string {
 		},
 		"internal/control/status/diagnosis": {"internal/control/api", "internal/lib/human", "internal/store/condition", "internal/store/record", "internal/store/targets"},
 		"internal/control/status/health": {
-			"internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/human",
+			"internal/lib/slicesx", "internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/human",
 			"internal/store/condition", "internal/store/record",
 		},
 		"internal/control/api/client": {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
@@ -158,10 +158,10 @@ func mayImport() map[string][]string {
 		"internal/kafka/tail": {"internal/lib/wait", ".", "internal/kafka/rdkafka", kafka},
 
 		// Lets edits pass a backlog, for stores and the library.
-		"internal/kafka/overtake": {".", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "github.com/cespare/xxhash/v2"},
+		"internal/kafka/overtake": {"internal/lib/slicesx", ".", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "github.com/cespare/xxhash/v2"},
 
 		// Consumer group code shared by consumer and delayer.
-		"internal/kafka/group": {".", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
+		"internal/kafka/group": {"internal/lib/slicesx", ".", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 
 		// The interface through which consumer uses Kafka.
 		"internal/kafka/group/broker": {".", "internal/kafka/group", "internal/kafka/tail"},
@@ -209,7 +209,7 @@ func mayImport() map[string][]string {
 		"source/mysql/capture":   {"internal/lib/slicesx", ".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/definition", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
 		"source/mysql/cascade":   {".", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/resume":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
-		"source/mysql/check":     {"internal/lib/findingid", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
+		"source/mysql/check":     {"internal/lib/slicesx", "internal/lib/findingid", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
@@ -219,7 +219,7 @@ func mayImport() map[string][]string {
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
-		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
+		"delayer": {"internal/lib/slicesx", ".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
 		"consumer":              {".", "internal/lib/proxy", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", kafka, "golang.org/x/text"},
@@ -231,7 +231,7 @@ func mayImport() map[string][]string {
 
 		// The parts of a store: writing, applying messages, comparing, and a fixture for their tests.
 		"internal/store/write": {
-			".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait",
+			"internal/lib/slicesx", ".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait",
 			"internal/store/condition", "internal/store/record", "internal/store/target", "source", "source/tenant",
 		},
 		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "internal/lib/slicesx", "source/tenant"},
@@ -247,7 +247,7 @@ func mayImport() map[string][]string {
 			"internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/condition",
 			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
 		},
-		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/embedding":  {"internal/lib/slicesx", ".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -293,7 +293,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/route/routetest": {"source", "internal/datapath/route", "internal/datapath/schema"},
 
 		// The control plane of a node.
-		"internal/control/cluster":             {".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/cluster":             {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/datapath/backfill/raftstore": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
 		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
@@ -303,9 +303,9 @@ func mayImport() map[string][]string {
 			"internal/datapath/schema", "internal/lib/slicesx", "source", "source/mysql", "source/postgres",
 			"source/sqltree", "source/tenant",
 		},
-		"internal/control/status": {".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
+		"internal/control/status": {"internal/lib/slicesx", ".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/events": {
-			"internal/control/api", "internal/control/cluster", "internal/control/status/diagnosis",
+			"internal/lib/slicesx", "internal/control/api", "internal/control/cluster", "internal/control/status/diagnosis",
 			"internal/control/status/health", "internal/lib/human", "internal/lib/wait", "internal/store/condition",
 			"internal/store/record", "raftstate",
 		},

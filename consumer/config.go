@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Config configures a consumer. Brokers, Topics and Name must be set.
@@ -176,7 +177,7 @@ func (c *Config) prepare() error {
 
 // missingTopics returns those of c.Topics that have no partition in found.
 func (c Config) missingTopics(found []group.Partition) []string {
-	return slices.DeleteFunc(slices.Clone(c.Topics), func(topic string) bool {
+	return slicesx.WithoutFunc(c.Topics, func(topic string) bool {
 		return slices.ContainsFunc(found, func(p group.Partition) bool { return p.Topic == topic })
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.
@@ -53,7 +54,7 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 			return fmt.Errorf("consumer: listing stale rows after a backfill of %s: %w", m.Table, err)
 		}
 
-		fresh := slices.DeleteFunc(slices.Clone(stale), func(id K) bool { return before[id] })
+		fresh := slicesx.WithoutFunc(stale, func(id K) bool { return before[id] })
 		if len(fresh) == 0 {
 			return failed
 		}

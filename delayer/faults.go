@@ -2,13 +2,13 @@ package delayer
 
 import (
 	"fmt"
-	"slices"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // explainKafkaError wraps a Kafka error in a Fault that says how to fix it. Unknown errors are
@@ -62,7 +62,7 @@ func (c Config) notJoinedFault(cause error) error {
 
 // leaderlessFault returns a Fault if any of the partitions has no leader, else nil.
 func (c Config) leaderlessFault(partitions []group.Partition) error {
-	leaderless := slices.DeleteFunc(slices.Clone(partitions), func(p group.Partition) bool { return !p.Leaderless })
+	leaderless := slicesx.Filter(partitions, func(p group.Partition) bool { return p.Leaderless })
 	if len(leaderless) == 0 {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 func newCheckCmd() *cobra.Command {
@@ -112,7 +113,7 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 // only counted.
 func writeFindingsSummary(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
-	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool {
+	attention := slicesx.WithoutFunc(findings, func(f setup.Finding) bool {
 		return severityForDisplay(&f) == kafkasync.SeverityOK
 	})
 

@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -114,7 +115,7 @@ func adviceForMissingTopic(options tail.Options) string {
 
 	topics, _ := tail.Topics(options) // without them, the rest of the advice still holds
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return strings.HasPrefix(topic, "__") })
-	similar := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
+	similar := slicesx.WithoutFunc(topics, func(topic string) bool {
 		return !strings.HasSuffix(topic, "."+options.Topic) && !strings.HasSuffix(options.Topic, "."+topic)
 	})
 	if near := typo.Nearest(options.Topic, topics); near != "" && len(similar) == 0 {

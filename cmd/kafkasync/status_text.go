@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // writeStatus prints a status as text: the health verdict, then the pipelines, then the other
@@ -39,7 +40,7 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 
 	appendDelayTable(&text, s.Delays, now)
 	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
-	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool {
+	appendTableIfNotEmpty(&text, gapTableRows(slicesx.WithoutFunc(s.Gaps, func(g api.Gap) bool {
 		return g.IsInitialSnapshot() || g.ShouldListAsProblem()
 	})))
 	appendTableIfNotEmpty(&text, repairTableRows(s.Repairs))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -86,7 +87,7 @@ func (s *PipelineState) currentGaps() []source.Gap {
 	if s.edits == nil || len(s.edits.closed) == 0 {
 		return s.gaps
 	}
-	return nilIfEmpty(slices.DeleteFunc(slices.Clone(s.gaps), func(g source.Gap) bool { return s.edits.closed[g] }))
+	return nilIfEmpty(slicesx.WithoutFunc(s.gaps, func(g source.Gap) bool { return s.edits.closed[g] }))
 }
 
 // nilIfEmpty returns a list as a restored snapshot has it.

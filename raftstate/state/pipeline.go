@@ -87,7 +87,7 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 	sameEdits := r.edits == l.from.edits && r.edits.size() == l.edits
 
 	if !sameTables {
-		l.covered = slices.Clip(slices.DeleteFunc(slices.Clone(r.Covered), isTableDropped))
+		l.covered = slices.Clip(slicesx.WithoutFunc(r.Covered, isTableDropped))
 		l.shadows = droppedShadowTables(r.Covered)
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // recordsToSample is how many records of a topic CheckForOtherPipelinesOnTopics reads.
@@ -26,7 +27,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
+	topics = slicesx.WithoutFunc(topics, func(t Topic) bool { return t.Pipelines == nil })
 	writers := findRecentWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
 
 	shared := map[string][]string{} // the topics of each other pipeline

@@ -48,7 +48,7 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 // librdkafka assigns a record's partition immediately, in the produce call. Records that are
 // partitioned by key thus stay in order with records that name their partition.
 func (s *Sink) openTopics(ctx context.Context, names []string) error {
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.topics[name] != nil })
+	names = slicesx.Filter(names, func(name string) bool { return s.topics[name] == nil })
 	if len(names) == 0 {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -262,7 +263,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 
 	if j.Natural || b.MySQL { // use the column order of the left side
 		var ordered []string
-		visible := slices.DeleteFunc(slices.Clone(right.fields), func(f field) bool { return f.hidden })
+		visible := slicesx.WithoutFunc(right.fields, func(f field) bool { return f.hidden })
 		for _, f := range left.fields {
 			if j.Natural && !f.hidden && b.findField(visible, f.name) != nil || listed(f) {
 				ordered = append(ordered, f.name)

@@ -34,7 +34,7 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 		// A set operation can change values: it converts its branches to a common type, and of two
 		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
 		// that could have a different result before and after such a change.
-		outerConditions = slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
+		outerConditions = slicesx.WithoutFunc(outerConditions, func(g expr) bool {
 			return !usesSameEqualityAsGroupBy(g, subquery) && g.referencesColumn(subquery, func(output int) bool {
 				c := q.outputColumnInfo(output)
 				return c == nil || q.removesDuplicates() && !c.Exact

@@ -1,6 +1,10 @@
 package trace
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
 
 // recursiveWalk describes how to follow a recursive CTE from a changed row to the affected
 // documents. It starts with the changed row's value in column `from`, finds the rows that have this
@@ -37,7 +41,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 
 	// Push an outer condition down into the CTE's non-recursive SELECT (the anchor) only if each
 	// iteration copies the condition's columns unchanged.
-	carried := slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
+	carried := slicesx.WithoutFunc(outerConditions, func(g expr) bool {
 		return g.referencesColumn(subquery, func(at int) bool {
 			return !recursive.outputs[at].equals(q.recursion.columnAt(at))
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -33,10 +34,7 @@ func (t Tables) Without(other Tables) Tables {
 	rest := Tables{}
 	for pipeline, tables := range t {
 		// Use a set, because there may be thousands of tables.
-		has := make(map[string]bool, len(other[pipeline]))
-		for _, table := range other[pipeline] {
-			has[table] = true
-		}
+		has := slicesx.Set(other[pipeline])
 
 		for _, table := range tables {
 			if !has[table] {

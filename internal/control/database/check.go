@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -97,7 +98,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Registry, err)}
 	}
 
-	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
+	tables = slicesx.SortedSet(tables)
 	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.UsesSchemaRegistry(table) })
 
 	// Errors from opening the database or describing its tables are ignored here, because Check

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -135,7 +136,7 @@ type loss struct {
 func gapsOf(status *api.Status) (all []fact) {
 	for _, l := range lossesOf(status) {
 		key := l.pipeline + "/" + l.from + "/" + l.cause
-		tables := human.ListUpTo(slices.Compact(slices.Sorted(slices.Values(l.tables))), 3)
+		tables := human.ListUpTo(slicesx.SortedSet(l.tables), 3)
 
 		text := fmt.Sprintf("Pipeline %s has missed changes to %s: %s", l.pipeline, tables, l.cause)
 		all = append(all, newFact("gap/"+key, api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))

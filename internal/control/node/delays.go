@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -53,7 +53,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 // slowedBy returns the causes of slow publishing, for a pipeline and for this node's delayers.
 func (n *Node) slowedBy(pipeline *kafka.Health) func() []string {
 	return func() []string {
-		return slices.Compact(slices.Sorted(slices.Values(append(pipeline.Notes(), n.delayHealth.Notes()...))))
+		return slicesx.SortedSet(pipeline.Notes(), n.delayHealth.Notes())
 	}
 }
 

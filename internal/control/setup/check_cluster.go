@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // peerTimeout is how long 'kafkasync check' waits for another node. It outlasts a stalled machine.
@@ -137,7 +137,7 @@ func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 }
 
 func otherNodes(cfg *config.Config) []config.Node {
-	return slices.DeleteFunc(slices.Clone(cfg.Cluster.Nodes), func(n config.Node) bool { return n.ID == cfg.NodeID })
+	return slicesx.WithoutFunc(cfg.Cluster.Nodes, func(n config.Node) bool { return n.ID == cfg.NodeID })
 }
 
 func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {

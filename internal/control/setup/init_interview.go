@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
@@ -253,7 +254,7 @@ func (db *inspectedDatabase) hasTenant(tenants *source.Tenants) bool {
 // the database in the URL narrows them down.
 func (db *inspectedDatabase) likelyTables() []string {
 	named := db.pipeline.DefaultDatabase()
-	return slices.DeleteFunc(slices.Clone(db.tables), func(table string) bool {
+	return slicesx.WithoutFunc(db.tables, func(table string) bool {
 		schema, _ := source.SplitName(table)
 		return named != "" && schema != named
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
@@ -96,7 +97,7 @@ func (s *draftStore) targetURL() string {
 // after the table. knownTables lists the database's tables; it may be nil.
 func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []string) error {
 	if !strings.Contains(s.Table, ".") {
-		named := slices.DeleteFunc(slices.Clone(knownTables), func(full string) bool {
+		named := slicesx.WithoutFunc(knownTables, func(full string) bool {
 			_, name := source.SplitName(full)
 			return name != s.Table
 		})

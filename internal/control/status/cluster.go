@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -168,7 +169,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 	switch majority := voters/2 + 1; {
 	case len(answer) < majority:
 		reached := "no other node"
-		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
+		if others := slicesx.Without(answer, id); len(others) > 0 {
 			reached = "only " + human.List(others)
 		}
 		fault.What = fmt.Sprintf("no leader can be elected: an election needs %d of the %d voting nodes, but node %s reaches %s",

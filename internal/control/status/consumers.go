@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -107,7 +108,7 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	}
 
 	isAnswered := func(g kafka.Group) bool { return !slices.Contains(listing.Unanswered, g.Name) }
-	c.last = slices.Concat(listing.Groups, slices.DeleteFunc(slices.Clone(c.last), isAnswered))
+	c.last = slices.Concat(listing.Groups, slicesx.WithoutFunc(c.last, isAnswered))
 	if c.onGroups != nil {
 		c.onGroups(c.last)
 	}

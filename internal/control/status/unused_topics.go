@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -40,7 +41,7 @@ func (c *Collector) logUnusedTopics(ctx context.Context, logged []string) (unuse
 		}
 	}
 
-	fresh := slices.DeleteFunc(slices.Clone(unused), func(topic string) bool { return slices.Contains(logged, topic) })
+	fresh := slicesx.Without(unused, logged...)
 	if len(fresh) > 0 {
 		c.Logger.WarnContext(ctx,
 			"these topics no longer receive messages, because their table was renamed, dropped or routed to a different topic",
@@ -83,10 +84,7 @@ func (c *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		}
 
 		// Use a set, because there may be thousands of tables.
-		published := make(map[string]bool, len(tables))
-		for _, table := range tables {
-			published[table] = true
-		}
+		published := slicesx.Set(tables)
 
 		found, _ := m.Router.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -102,7 +102,7 @@ func resumeTimeAfterWALLimit(earlierResumes []time.Time, now time.Time) time.Tim
 func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 	const day = 24 * time.Hour
 	const maxRecent = 5
-	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
+	recent := slicesx.WithoutFunc(overflows, func(at time.Time) bool { return now.Sub(at) > day })
 	return recent[max(0, len(recent)-maxRecent):]
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // chart is a small bar chart of the last hour, with one bar for each minute.
@@ -67,7 +68,7 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float64, text func(float64) string) chart {
 	present := now.Truncate(time.Minute)
 	age := func(m api.Minute) int { return int(present.Sub(m.Start) / time.Minute) }
-	minutes = slices.DeleteFunc(slices.Clone(minutes), func(m api.Minute) bool {
+	minutes = slicesx.WithoutFunc(minutes, func(m api.Minute) bool {
 		return age(m) < 0 || age(m) >= api.ChartMinutes || value(m) < 0
 	})
 	if len(minutes) == 0 {

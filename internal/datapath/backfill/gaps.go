@@ -4,10 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -63,7 +63,7 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 // forgetGaps keeps another backfill from claiming repaired gaps before the next poll.
 func (s *schedule) forgetGaps(table string, repaired []source.Gap) {
 	if ready := s.readyGaps[table]; len(ready) > 0 {
-		s.readyGaps[table] = slices.DeleteFunc(slices.Clone(ready), func(g source.Gap) bool { return slices.Contains(repaired, g) })
+		s.readyGaps[table] = slicesx.Without(ready, repaired...)
 	}
 }
 

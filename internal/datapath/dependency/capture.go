@@ -124,7 +124,7 @@ func (t *Tracker) destinationTablesChanged(generations []Generation) bool {
 // reads. It picks them from targets, and omits tables that match no table rule. See
 // route.StoreRequirements.Targets.
 func WriteOnlyDestinationTables(rules *route.Router, targets []string, generations []Generation) []string {
-	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
+	return slicesx.WithoutFunc(targets, func(table string) bool {
 		_, hasRule := rules.Rule(table)
 		return !hasRule || slices.ContainsFunc(generations, func(gen Generation) bool { return gen.readsTable(table) })
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -80,7 +81,7 @@ func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, qu
 // name a table captured only for a store's query, such as "+ public.brands", and drops those about
 // Kafka topics and offsets.
 func KeepQueryOnlyTableEntries(entries []string) []string {
-	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isQueryOnlyTableEntry(text) })
+	return slicesx.Filter(entries, isQueryOnlyTableEntry)
 }
 
 // QueryOnlyTables returns the tables that no rule in the config file lists, but that are captured
@@ -104,7 +105,7 @@ func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) err
 		return nil
 	}
 
-	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isQueryOnlyTableEntry)
+	entries := slicesx.WithoutFunc(l.Topics(), isQueryOnlyTableEntry)
 	for _, table := range tables {
 		entries = append(entries, queryOnlyTablePrefix+table)
 	}

@@ -1,6 +1,10 @@
 package route
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
 
 // HasDelay answers source.HasDelay.
 func (r *Router) HasDelay(table string) bool {
@@ -22,5 +26,5 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}
 
-	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
+	return slicesx.Without(rule.Ignore, needed...)
 }

@@ -3,6 +3,8 @@ package route
 import (
 	"maps"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // PipelineTopics holds the result of Router.Topics for one pipeline.
@@ -55,6 +57,6 @@ func isSharedSafely(uses []Topic) bool {
 	}
 
 	// On a named topic, consumers expect several tables, and tell them apart by the header "table".
-	distinct := slices.Compact(slices.Sorted(slices.Values(tables)))
+	distinct := slicesx.SortedSet(tables)
 	return shared || named && len(distinct) == len(tables)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -263,7 +264,7 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 				continue
 			}
 
-			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
+			unknown := slicesx.WithoutFunc(t.Columns, func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
 				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "in each column pair under "+
 					"touches, the name before the colon must be a column of "+t.Table+", such as "+strings.Join(parent.PrimaryKey, ", "),

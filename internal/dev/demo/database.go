@@ -81,7 +81,6 @@ func databaseKindByName(source string) (databaseKind, error) {
 
 // change is one transaction of the application.
 type change struct {
-	sql  string
 	tag  string          // the client's response, such as "UPDATE 1000"
 	rows map[string]bool // the changed rows, as Kafka message values such as {"id":7}
 

@@ -118,7 +118,7 @@ func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err erro
 	stop := context.AfterFunc(ctx, func() { _ = m.app.Close() }) // makes the current statement fail
 	defer stop()
 
-	c := &change{sql: sql, rows: map[string]bool{}}
+	c := &change{rows: map[string]bool{}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("running %s: %w", sql, err)

@@ -89,7 +89,7 @@ func createShopTables(ctx context.Context, conn *pgx.Conn, rows int) error {
 
 func (p *postgres) execChange(ctx context.Context, sql string) (_ *change, err error) {
 	conn := p.app
-	c := &change{sql: sql, rows: map[string]bool{}}
+	c := &change{rows: map[string]bool{}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("running %s: %w", sql, err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // AssignmentConfig holds the callbacks and settings that an Assignment's user (package consumer or
@@ -185,7 +186,7 @@ func withoutPartitions(positions, others []rdkafka.Position) []rdkafka.Position 
 	for _, o := range others {
 		has[o.Key()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return has[p.Key()] })
+	return slicesx.WithoutFunc(positions, func(p rdkafka.Position) bool { return has[p.Key()] })
 }
 
 // beginRevoke prepares the revocation of some partitions. The others keep running.

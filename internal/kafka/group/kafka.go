@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Settings are a member's librdkafka properties. Fixed overrides User, which overrides Defaults.
@@ -216,7 +216,7 @@ func (k *Kafka) ExcludePartitionsOfOthers(ctx context.Context, positions []rdkaf
 		return nil, err
 	}
 	self := k.MemberID()
-	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool {
+	return slicesx.WithoutFunc(positions, func(p rdkafka.Position) bool {
 		owner, assigned := described.Owners[p.Key()]
 		return assigned && owner != self
 	}), nil

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // EndOffsets implements rdkafka.EndOffsetsReader. Concurrent calls on the Pool share their
@@ -40,7 +41,7 @@ type endsBatch struct {
 
 // fetchEndOffsets returns the end offsets of topics, from a fetch that starts after the call.
 func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch endOffsetsFunc) ([]Partition, error) {
-	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
+	topics = slicesx.SortedSet(topics)
 	b := e.addToNextBatch(ctx, topics, fetch)
 
 	select {

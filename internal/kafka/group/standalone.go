@@ -3,11 +3,11 @@ package group
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // StandaloneConsumer implements Client for the only consumer of a group. It assigns itself all
@@ -170,7 +170,7 @@ func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) err
 func (s *StandaloneConsumer) uncommittedOffsets(positions []rdkafka.Position) []rdkafka.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
+	return slicesx.WithoutFunc(positions, func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
 }
 
 func (s *StandaloneConsumer) commitAndCache(positions []rdkafka.Position) error {

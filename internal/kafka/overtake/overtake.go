@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -147,10 +148,7 @@ func (q *Queues) Start(ctx context.Context, b *Batch) (stop func()) {
 
 // overtake handles queued messages until ctx ends. From lagsAt on, it keeps the topic tailed.
 func (q *Queues) overtake(ctx context.Context, b *Batch, lagsAt time.Time) {
-	busy := make(map[string]bool, len(b.Busy))
-	for _, key := range b.Busy {
-		busy[key] = true
-	}
+	busy := slicesx.Set(b.Busy)
 
 	ready := func(m *kafkasync.Message) bool {
 		return m.Offset >= b.Offset && !busy[string(m.Key)] && !b.Held(string(m.Key))

@@ -70,9 +70,6 @@ func AtRate(n int, rate float64) time.Duration {
 	return time.Duration(float64(n) * float64(time.Second) / rate)
 }
 
-// Share returns the share of the account's budget.
-func (a *Account) Share() float64 { return a.budget().share }
-
 // Charge adds cost to the debt. A negative cost corrects an estimate.
 func (a *Account) Charge(cost time.Duration) { a.ChargeSince(time.Now(), cost) }
 

@@ -7,7 +7,7 @@ import (
 
 // Filter returns a copy with only the elements that match.
 func Filter[T any](all []T, matches func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return !matches(one) })
+	return WithoutFunc(all, func(one T) bool { return !matches(one) })
 }
 
 // ContainsAll reports whether each wanted element is in all.
@@ -27,7 +27,12 @@ func All[T any](all []T, matches func(T) bool) bool {
 
 // Without returns a copy without the unwanted elements.
 func Without[T comparable](all []T, unwanted ...T) []T {
-	return Filter(all, func(one T) bool { return !slices.Contains(unwanted, one) })
+	return WithoutFunc(all, func(one T) bool { return slices.Contains(unwanted, one) })
+}
+
+// WithoutFunc returns a copy without the elements that match.
+func WithoutFunc[T any](all []T, matches func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), matches)
 }
 
 // SortedSet returns the elements of the lists in ascending order, each once; nil if there are none.

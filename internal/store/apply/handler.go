@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -332,7 +333,7 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
 	for time.Now().Before(until) && len(w.docs) < write.MaxKeys &&
 		!overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
-		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
+		edits := slicesx.WithoutFunc(w.docs, func(d *pendingDoc) bool { return d.repeat })
 		if len(edits) == len(w.docs) || len(edits) > pace.Small {
 			break
 		}

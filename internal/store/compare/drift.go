@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -247,7 +248,7 @@ func (p *pass) recordDrift(ctx context.Context, found drift) error {
 // Examples returns up to maxExamples distinct strings from the lists, in sorted order. Each
 // string is truncated to record.MaxReasonBytes bytes.
 func Examples(lists ...[]string) []string {
-	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+	all := slicesx.SortedSet(lists...)
 	all = all[:min(len(all), maxExamples)]
 	for i := range all {
 		all[i] = record.Truncate(all[i], record.MaxReasonBytes)

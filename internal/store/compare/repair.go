@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
@@ -136,7 +137,7 @@ func (p *pass) repairChangingDocuments(ctx context.Context, changed []target.Doc
 	}
 
 	return p.cfg.Loader.Load(ctx, changed, func(loaded []target.Document, rejected map[string]error) error {
-		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool {
+		loaded = slicesx.WithoutFunc(loaded, func(d target.Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -263,7 +264,7 @@ func (c *SpotChecker) keepMissing(ctx context.Context, ids []string) ([]string, 
 	stored, err := readStates(ctx, c.cfg.view(), ids)
 	c.cfg.Meter.Add(write.Target, time.Since(began))
 
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return stored[id].exists }), err
+	return slicesx.WithoutFunc(ids, func(id string) bool { return stored[id].exists }), err
 }
 
 // rewrite writes missing documents again, which shows whether a pass could repair the others. A

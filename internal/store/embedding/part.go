@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -181,7 +182,7 @@ func (p *part) keepPreviousVectors(stored map[string][]target.Vector) {
 // embedField asks the provider for the missing vectors of one field. Unless maySpend is set, it
 // leaves them pending.
 func (p *part) embedField(ctx context.Context, c writeContext, embed int, maySpend bool) {
-	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(w wantedVector) bool { return w.embed != embed })
+	gaps := slicesx.Filter(p.missing, func(w wantedVector) bool { return w.embed == embed })
 	flights := make([]inFlightText, len(gaps))
 	isOwn := make([]bool, len(gaps))
 	done := make(chan struct{})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -35,9 +36,7 @@ func (emb *Embedder) newPlan(known *record.Record, generation string, embeds []r
 
 	for _, e := range embeds {
 		p.hasChunks = p.hasChunks || e.Chunk.Size > 0
-		if !slices.Contains(p.fields, e.To) {
-			p.fields = append(p.fields, e.To)
-		}
+		p.fields = slicesx.AppendNew(p.fields, e.To)
 	}
 	return p
 }

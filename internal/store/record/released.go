@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -69,7 +70,7 @@ func (r *Report) SetConditions(all condition.Set) {
 
 	// Such a leader adds Reach.HandedOver to the warnings itself.
 	handedOver := func(c condition.Condition) bool { return c.Kind == condition.HandedOver }
-	r.Warnings = slices.DeleteFunc(slices.Clone(all), handedOver).ReleasedWarnings()
+	r.Warnings = slicesx.WithoutFunc(all, handedOver).ReleasedWarnings()
 
 	if c := all.OfKind(condition.Mismatch); c != nil {
 		r.Mismatch = c.Fault()

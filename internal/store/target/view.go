@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // View reads one generation, in the cheapest way that the target supports.
@@ -70,7 +72,7 @@ func (v View) Missing(ctx context.Context, ids []string) ([]string, error) {
 	}
 
 	existing, err := v.existing(ctx, ids)
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return existing[id] }), err
+	return slicesx.WithoutFunc(ids, func(id string) bool { return existing[id] }), err
 }
 
 func (v View) existing(ctx context.Context, ids []string) (map[string]bool, error) {

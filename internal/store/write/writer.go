@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source/tenant"
@@ -49,7 +50,7 @@ func (w *Writer) WriteSuspects(ctx context.Context, loaded []target.Document, re
 func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected map[string]error, suspects bool) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
-		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return rejected[d.ID] != nil })
+		toWrite = slicesx.Filter(loaded, func(d target.Document) bool { return rejected[d.ID] == nil })
 	}
 
 	done := w.cfg.Meter.waitFor(record.OnTarget)
@@ -244,7 +245,7 @@ func (w *Writer) dropRedundantWrites(ctx context.Context, docs []target.Document
 			return docs
 		}
 	}
-	docs = slices.DeleteFunc(slices.Clone(docs), func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
+	docs = slicesx.WithoutFunc(docs, func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 
 	var unrefreshed []string
 	for i := range docs {

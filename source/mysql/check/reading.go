@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -204,7 +205,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName) })
+		filled = slicesx.Filter(filled, func(t *catalog.Table) bool { return findings.RepublishesUnchangedRows(c.sel, t.FullName) })
 	}
 
 	if len(filled) == 0 {

@@ -138,7 +138,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
 	for _, h := range heaps {
-		missing := slices.DeleteFunc(slices.Clone(identifying), h.InReplicaIdentity)
+		missing := slicesx.WithoutFunc(identifying, h.InReplicaIdentity)
 		switch {
 		case h.ReplicaIdentityProblem() != "":
 		case len(missing) > 0:

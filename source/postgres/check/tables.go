@@ -156,7 +156,7 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	}
 
 	for _, h := range t.LeafPartitionsOrSelf() {
-		missing := slices.DeleteFunc(slices.Clone(columns), h.InReplicaIdentity)
+		missing := slicesx.WithoutFunc(columns, h.InReplicaIdentity)
 		if len(missing) > 0 && h.ReplicaIdentityProblem() == "" {
 			c.ErrorWithSQLFixf(findingid.TouchOldValues,
 				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+

@@ -175,7 +175,7 @@ func (rep *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 		one.Updates = record.UpdatesStopped
 	}
 
-	status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
+	status.Consumers = slicesx.WithoutFunc(status.Consumers, func(c api.Consumer) bool {
 		if gen := f.Record.Live; gen != nil && c.Group == rep.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
 			one.LagSeconds = max(one.LagSeconds, c.IdleSeconds)
 		}

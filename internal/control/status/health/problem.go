@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Problem describes a fault for an operator.
@@ -50,7 +51,7 @@ func (p *Problem) Affects(store string) bool {
 
 // moveToFront returns the problems for which first returns true, followed by the others.
 func moveToFront(all []Problem, first func(Problem) bool) []Problem {
-	front := slices.DeleteFunc(slices.Clone(all), func(p Problem) bool { return !first(p) })
+	front := slicesx.Filter(all, first)
 	return append(front, slices.DeleteFunc(all, first)...)
 }
 

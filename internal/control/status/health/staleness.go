@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // describeStaleness describes a store that is behind, but within its bound.
@@ -71,7 +72,7 @@ func sharedStageCause(pipeline string, stage api.StaleStage) string {
 // farBehindText returns the verdict on a healthy cluster whose stores are not all within a minute
 // of their databases, or "". It is about the stalest of them.
 func farBehindText(stores []api.Store) string {
-	behind := slices.DeleteFunc(slices.Clone(stores), func(s api.Store) bool { return !s.IsFarBehind() })
+	behind := slicesx.Filter(stores, func(s api.Store) bool { return s.IsFarBehind() })
 	if len(behind) == 0 {
 		return ""
 	}

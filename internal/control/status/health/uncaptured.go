@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // maxUncapturedCauses is how many problems the uncaptured tables of one pipeline can make. The last
@@ -84,10 +85,7 @@ func mergeUncaptured(group []*api.UncapturedTable) (one Problem, tables []string
 
 // storesThatRead returns the names of the pipeline's stores whose queries read any of the tables.
 func storesThatRead(pipeline string, tables []string, stores []api.Store) (names []string) {
-	listed := make(map[string]bool, len(tables))
-	for _, table := range tables {
-		listed[table] = true
-	}
+	listed := slicesx.Set(tables)
 
 	for i := range stores {
 		s := &stores[i]
