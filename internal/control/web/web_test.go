@@ -269,7 +269,8 @@ func TestServe_DrainsRequestsOnShutdown(t *testing.T) {
 // waitRefused returns once the address refuses connections.
 func waitRefused(t *testing.T, addr string) {
 	t.Helper()
-	for t.Context().Err() == nil {
+
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		var d net.Dialer
 		conn, err := d.DialContext(t.Context(), "tcp", addr)
 		if err != nil {
@@ -277,6 +278,7 @@ func waitRefused(t *testing.T, addr string) {
 		}
 		conn.Close()
 	}
+	t.Fatalf("got connections to %s for a minute, want them refused", addr)
 }
 
 func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {

@@ -326,20 +326,25 @@ func TestConsumer_RebalancesToNewMember(t *testing.T) {
 
 func TestConsumer_InterruptEndsPoll(t *testing.T) {
 	c := join(t, startFilledBroker(t, 1), nil)
+	pollsEnd := time.Now().Add(time.Minute)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for deadline := time.Now().Add(time.Minute); c.Poll(time.Minute) != nil && time.Now().Before(deadline); {
+		for c.Poll(time.Until(pollsEnd)) != nil && time.Now().Before(pollsEnd) {
 		}
 	}()
 
-	for {
+	for isPolling := true; isPolling; {
 		select {
 		case <-done:
-			return
+			isPolling = false
 		default:
 			c.Interrupt()
 		}
+	}
+
+	if !time.Now().Before(pollsEnd) {
+		t.Error("got a poll that lasted until its timeout, want it interrupted")
 	}
 }
 

@@ -115,11 +115,19 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 // Unclosed parentheses must not take more than linear time.
 func TestParse_HandlesDeepNesting(t *testing.T) {
 	tier.Set(t, tier.MySQL)
-	for _, sql := range []string{
-		"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t ",
-		"ALTER TABLE t ADD ", "ALTER TABLE t ADD a int AS ",
+
+	for start, want := range map[string]Verb{
+		"UPDATE ":                     Rows,
+		"DELETE a FROM ":              Rows,
+		"INSERT INTO t SELECT ":       Rows,
+		"CREATE TABLE t ":             Create,
+		"ALTER TABLE t ADD ":          Alter,
+		"ALTER TABLE t ADD a int AS ": Alter,
 	} {
-		Parse(sql+strings.Repeat("(", 1_000_000), "shop", Dialect{})
+		nested := start + strings.Repeat("(", 1_000_000)
+		if got := Parse(nested, "shop", Dialect{}).Verb; got != want {
+			t.Errorf("%q and a million parentheses: got the verb %d, want %d", start, got, want)
+		}
 	}
 }
 

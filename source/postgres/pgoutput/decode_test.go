@@ -222,6 +222,9 @@ func TestDecode_MixesTextAndBinaryValues(t *testing.T) {
 		}
 	}
 
+	if len(b.Changes) != 2 {
+		t.Fatalf("got %d changes, want 2", len(b.Changes))
+	}
 	for _, c := range b.Changes {
 		if got, want := formatValues(c.New), "3:42 6:a 6:1.5"; got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -309,7 +312,7 @@ func TestDecode_DoesNotAllocatePerRow(t *testing.T) {
 		rows() // grows the batch's memory before the measurement
 		rows()
 		if got := testing.AllocsPerRun(10, rows); got > 2 {
-			t.Errorf("binary %v: got %v allocations for 1000 rows, want none", inBinary, got)
+			t.Errorf("binary %v: got %v allocations for 1000 rows, want at most 2", inBinary, got)
 		}
 	}
 }

@@ -274,7 +274,7 @@ func TestLargeUncommittedTransaction_SpillsToFileToStayWithinMemoryLimit(t *test
 		replay() // grows the batch's memory before the measurement
 	}
 	if allocs := testing.AllocsPerRun(100, replay); allocs > 2 {
-		t.Errorf("got %v allocations for 1000 rows, want none", allocs)
+		t.Errorf("got %v allocations for 1000 rows, want at most 2", allocs)
 	}
 
 	for d.IsDecodingBufferedTx() {
