@@ -104,10 +104,11 @@ func TestStorage_ReportsDamage(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+
 			err = n.Run(ctx)
 			if kafkasync.ClassOf(err) != kafkasync.Stop ||
 				!strings.Contains(err.Error(), "the data directory "+dir+" is damaged") {
-				t.Errorf("got %v, want a fault that names the folder", err)
+				t.Errorf("got %v, want a fault that names the directory", err)
 			}
 		})
 	}
@@ -145,10 +146,14 @@ func TestStorage_NewerFormatIsNotReportedAsDamage(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := n.Run(ctx); kafkasync.ClassOf(err) != kafkasync.Stop ||
-		!strings.Contains(err.Error(),
-			"upgrade this node to the newest kafkasync version that has run in this cluster") ||
-		strings.Contains(err.Error(), "damaged") {
+
+	err = n.Run(ctx)
+	if kafkasync.ClassOf(err) != kafkasync.Stop {
+		t.Fatalf("got %v, want a fault that stops the node", err)
+	}
+
+	const fix = "upgrade this node to the newest kafkasync version that has run in this cluster"
+	if !strings.Contains(err.Error(), fix) || strings.Contains(err.Error(), "damaged") {
 		t.Errorf("got %v, want the fault to ask for the newer version", err)
 	}
 }
@@ -179,11 +184,12 @@ func fillDir(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	runAsLeader(t, n, func(ctx context.Context, l *Lease, n *Node) error {
-		err := errors.Join(n.RegisterDelayRules(ctx, []DelayRule{{
-			Topics: "t", Delay: time.Second,
-		}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
-		if err != nil {
+		if err := n.RegisterDelayRules(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}); err != nil {
+			return err
+		}
+		if err := l.RegisterDelayedTopic(ctx, testPair("t", time.Second)); err != nil {
 			return err
 		}
 
@@ -203,7 +209,9 @@ func runAsLeader(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) 
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	if err := n.HoldLease(ctx, "shop", func(ctx context.Context, l *Lease) error { return fn(ctx, l, n) }); err != nil {
+
+	hold := func(ctx context.Context, l *Lease) error { return fn(ctx, l, n) }
+	if err := n.HoldLease(ctx, "shop", hold); err != nil {
 		t.Errorf("holding: %v", err)
 	}
 
@@ -245,7 +253,7 @@ func TestStorage_CloseDuringWriteUnlocksDir(t *testing.T) {
 		s, err = openStorage(cfg)
 	}
 	if err != nil {
-		t.Fatalf("got %v, want the folder closed and opened again", err)
+		t.Fatalf("got %v, want the directory closed and opened again", err)
 	}
 	if err := s.close(); err != nil {
 		t.Error(err)

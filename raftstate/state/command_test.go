@@ -148,9 +148,9 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 	ends := Encode(RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)})
 	delayRules := Encode(SetDelayRules{Member: "a"})
 	tests["one end too few"] = ends[:len(ends)-8]
-	tests["a newer use"] = append([]byte{byte(kindRegisterTopic), 2}, ends[2:]...)
-	tests["namings beyond it"] = append(delayRules[:len(delayRules)-1], 1)
-	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2},
+	tests["a newer registration"] = append([]byte{byte(kindRegisterTopic), 2}, ends[2:]...)
+	tests["a count of rules beyond it"] = append(delayRules[:len(delayRules)-1], 1)
+	tests["a newer unregistration"] = append([]byte{byte(kindUnregisterTopic), 2},
 		Encode(UnregisterDelayedTopic{Topic: "t"})[2:]...)
 
 	for i := range whole {
