@@ -31,7 +31,7 @@ func Without[T comparable](all []T, unwanted ...T) []T {
 }
 
 // WithoutFunc returns a copy without the elements that match.
-func WithoutFunc[T any](all []T, matches func(T) bool) []T {
+func WithoutFunc[S ~[]T, T any](all S, matches func(T) bool) S {
 	return slices.DeleteFunc(slices.Clone(all), matches)
 }
 
