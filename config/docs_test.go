@@ -33,7 +33,6 @@ func exampleFiles(t *testing.T) map[string]string {
 			}
 			if !strings.Contains(file, "kafka:") {
 				file = "kafka: {brokers: [127.0.0.1:9092]}\n" + file
-
 			}
 			name := fmt.Sprintf("%s, block %d", page, i+1)
 			files[name] = file

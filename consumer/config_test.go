@@ -20,15 +20,18 @@ func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 		{"nothing", consumer.Config{}, []string{"Name is empty", "Topics is []"}},
 		{"no brokers", consumer.Config{Name: "a", Topics: []string{"b"}}, []string{`addresses such as "kafka1:9092"`}},
 		{
-			"a pattern", consumer.Config{Name: "a", Topics: []string{"^b.*"}},
+			"a pattern",
+			consumer.Config{Name: "a", Topics: []string{"^b.*"}},
 			[]string{`regular expression "^b.*", but only literal topic names`},
 		},
 		{
-			"sizes", consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5},
+			"sizes",
+			consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5},
 			[]string{"BatchSize is -1", "Memory is 5 bytes, but must be at least 1048576"},
 		},
 		{
-			"times", consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1},
+			"times",
+			consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1},
 			[]string{"RetryMin is 2ns and RetryMax is 1ns", "Drain is -1ns"},
 		},
 		{

@@ -33,7 +33,8 @@ func TestFailedMessages_ExtractsPerMessageErrors(t *testing.T) {
 		},
 		{
 			"the same offset of another partition",
-			Failed(kafkasync.Message{Topic: "a", Partition: 1, Offset: 4}, other), []int64{3, 4, 5},
+			Failed(kafkasync.Message{Topic: "a", Partition: 1, Offset: 4}, other),
+			[]int64{3, 4, 5},
 		},
 	}
 

@@ -169,7 +169,8 @@ func TestReplicaCatchUpQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 
 	const file = "binlog.000003:1234"
 	batch := []kafkasync.Message{
-		{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:7"}, {Pos: file},
+		{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:7"},
+		{Pos: file},
 		{Pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:8"},
 	}
 	if err := consumer.AwaitReplica(t.Context(), batch, nil); err == nil ||

@@ -94,7 +94,8 @@ func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 		},
 		{
 			"a delay message's version is above its message's",
-			[]kafkasync.Message{delayMessage(change('u', 1, 10))}, "load [1], upsert 1 one 21",
+			[]kafkasync.Message{delayMessage(change('u', 1, 10))},
+			"load [1], upsert 1 one 21",
 		},
 		{
 			"one row with other columns",

@@ -247,13 +247,16 @@ func TestBatch_SendsOneMessageFirstToLearnBrokerTime(t *testing.T) {
 	}{
 		{"one of one", []*partition{partitionOf("a 1", "b 2")}, []int64{1}, true},
 		{
-			"the others wait", []*partition{partitionOf("a 1"), partitionOf("b 2"), partitionOf("c 3 created")},
-			[]int64{1}, true,
+			"the others wait",
+			[]*partition{partitionOf("a 1"), partitionOf("b 2"), partitionOf("c 3 created")},
+			[]int64{1},
+			true,
 		},
 		{
 			"those that the broker does not stamp show nothing",
 			[]*partition{partitionOf("a 1 created", "b 2 created"), partitionOf("c 3", "d 4")},
-			[]int64{1, 2, 3}, true,
+			[]int64{1, 2, 3},
+			true,
 		},
 		{"only such", []*partition{partitionOf("a 1 created", "b 2 created")}, []int64{1, 2}, false},
 	}

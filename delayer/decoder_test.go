@@ -197,38 +197,48 @@ func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 	}{
 		{"not yet", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
 		{
-			"by the brokers' clock", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_300},
+			"by the brokers' clock", time.UnixMilli(9_000), true,
+			clockReading{node: 10_000, broker: 9_300},
 			9_300, true, 9_000,
 		},
 		{
 			"by the node's clock, which is later", time.UnixMilli(9_000), false,
-			clockReading{node: 9_299, broker: 20_000}, 9_300, false, 9_000,
+			clockReading{node: 9_299, broker: 20_000},
+			9_300, false, 9_000,
 		},
 		{
 			"by the brokers' clock, which is later", time.UnixMilli(9_000), false,
-			clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000,
+			clockReading{node: 10_000, broker: 9_299},
+			9_300, false, 9_000,
 		},
 		{"by both clocks", time.UnixMilli(9_000), false, clockReading{node: 9_300, broker: 9_300}, 9_300, true, 9_000},
 		{
 			"in the future, not seen for so long", time.UnixMilli(99_000), false,
-			clockReading{node: 10_299, broker: 10_299}, 10_300, false, 99_000,
+			clockReading{node: 10_299, broker: 10_299},
+			10_300, false, 99_000,
 		},
 		{
 			"in the future, seen for long", time.UnixMilli(99_000), false,
-			clockReading{node: 10_300, broker: 10_300}, 10_300, true, 99_000,
+			clockReading{node: 10_300, broker: 10_300},
+			10_300, true, 99_000,
 		},
 		{
 			"at the end of time", time.UnixMilli(math.MaxInt64), false,
-			clockReading{node: 10_299, broker: 10_299}, 10_300, false, farFutureTimestamp,
+			clockReading{node: 10_299, broker: 10_299},
+			10_300, false, farFutureTimestamp,
 		},
 		{
 			"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true,
-			clockReading{node: 10_299, broker: 10_299}, farFutureTimestamp + delay, false, farFutureTimestamp,
+			clockReading{node: 10_299, broker: 10_299},
+			farFutureTimestamp + delay, false, farFutureTimestamp,
 		},
 		{"without a timestamp", time.Time{}, false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 0},
 		{
-			"without a timestamp, seen for long", time.Time{}, false,
-			clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0,
+			"without a timestamp, seen for long",
+			time.Time{},
+			false,
+			clockReading{node: 10_300, broker: 10_300},
+			10_300, true, 0,
 		},
 	}
 

@@ -364,7 +364,8 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		{"a delay message comes again", again, nil, "AGAIN"},
 		{
 			"a delay message comes again because a process was lost", again,
-			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, "",
+			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}},
+			"",
 		},
 		{"a delay message that came late comes again because a process was lost", func(all []entry) []entry {
 			for i := 6; i <= 8; i++ {
@@ -374,23 +375,28 @@ func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *
 		}, []outage{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
 		{
 			"a delay message comes again because a process was lost, but later", again,
-			[]outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN",
+			[]outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}},
+			"AGAIN",
 		},
 		{
 			"a delay message comes again because a process was lost, but of another partition", again,
-			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN",
+			[]outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}},
+			"AGAIN",
 		},
 		{
 			"a delay message comes again that was long not committed", again,
-			[]outage{{begin.Add(19 * time.Second), []int32{0}, offsetMap{0: 1}}}, "",
+			[]outage{{begin.Add(19 * time.Second), []int32{0}, offsetMap{0: 1}}},
+			"",
 		},
 		{
 			"a delay message comes again that was committed", again,
-			[]outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}}, "AGAIN",
+			[]outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}},
+			"AGAIN",
 		},
 		{
 			"a delay message comes again that was not due at the loss", again,
-			[]outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}}, "AGAIN",
+			[]outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}},
+			"AGAIN",
 		},
 	}
 

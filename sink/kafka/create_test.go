@@ -171,11 +171,13 @@ func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 		{"the bytes", invalid, []string{"retention.bytes"}, "retention.bytes=-1", 2},
 		{"the time", invalid, []string{"retention.ms"}, "retention.ms=605100000", 3},
 		{
-			"clock and time", policy, []string{"message.timestamp.type", "retention.ms"},
+			"clock and time", policy,
+			[]string{"message.timestamp.type", "retention.ms"},
 			"message.timestamp.type=LogAppendTime retention.ms=605100000", 5,
 		},
 		{
-			"all", policy, []string{"message.timestamp.type", "retention.ms", "retention.bytes"},
+			"all", policy,
+			[]string{"message.timestamp.type", "retention.ms", "retention.bytes"},
 			"message.timestamp.type=LogAppendTime retention.bytes=-1 retention.ms=605100000", 7,
 		},
 	}

@@ -245,15 +245,18 @@ func TestPublish_SuggestsCommandToGrantMissingACL(t *testing.T) {
 		fix   string
 	}{
 		{
-			"to write", "products", []kfake.ACL{describe, idempotent},
+			"to write", "products",
+			[]kfake.ACL{describe, idempotent},
 			"--add --allow-principal 'User:cdc' --topic products --operation",
 		},
 		{
-			"to create", "new", []kfake.ACL{describe, idempotent},
+			"to create", "new",
+			[]kfake.ACL{describe, idempotent},
 			"--add --allow-principal 'User:cdc' --topic new --operation",
 		},
 		{
-			"to be idempotent", "products", []kfake.ACL{describe},
+			"to be idempotent", "products",
+			[]kfake.ACL{describe},
 			"--add --allow-principal 'User:cdc' --cluster --operation IdempotentWrite",
 		},
 	}

@@ -50,11 +50,15 @@ func TestCheckBrokersReachable_ReportsConnectivity(t *testing.T) {
 	}{
 		{"a broker answers", answers, time.Minute, "", false},
 		{
-			"nobody listens", kafka.Config{Brokers: []string{"127.0.0.1:1"}}, time.Second,
+			"nobody listens",
+			kafka.Config{Brokers: []string{"127.0.0.1:1"}},
+			time.Second,
 			"Kafka at 127.0.0.1:1 is unreachable", true,
 		},
 		{
-			"a broker is silent", kafka.Config{Brokers: []string{silent}}, time.Second,
+			"a broker is silent",
+			kafka.Config{Brokers: []string{silent}},
+			time.Second,
 			"Kafka at " + silent + " is unreachable", true,
 		},
 		{
@@ -62,7 +66,9 @@ func TestCheckBrokersReachable_ReportsConnectivity(t *testing.T) {
 			"rejects the credentials", false,
 		},
 		{
-			"there are no brokers", kafka.Config{}, time.Second,
+			"there are no brokers",
+			kafka.Config{},
+			time.Second,
 			"correct the settings under kafka in the config file", false,
 		},
 	}

@@ -83,12 +83,13 @@ func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // query. It waits until those stores are loaded.
 func (s *simStoreCluster) reloadWith(queries ...string) {
 	s.t.Helper()
-	text := s.plain + "\nstores:\n"
+	var text strings.Builder
+	text.WriteString(s.plain + "\nstores:\n")
 	others := map[string]*simTarget{}
 	const entry = "  - {name: %s, table: public.items, query: %q, opensearch: {url: \"http://search\", index: %s}}\n"
 	for i, query := range queries { // before search, whose query thus moves in the file
 		name := fmt.Sprint("store", i)
-		text += fmt.Sprintf(entry, name, query, name)
+		text.WriteString(fmt.Sprintf(entry, name, query, name))
 		if s.others[name] == nil {
 			others[name] = newSimTarget(index)
 		}
@@ -97,7 +98,7 @@ func (s *simStoreCluster) reloadWith(queries ...string) {
 	maps.Copy(others, s.others)
 	s.others = others
 	cfg, err := config.Parse("kafkasync.yaml",
-		[]byte("data_dir: "+s.dir+text+fmt.Sprintf(entry, "search", allItems, "items")), os.LookupEnv)
+		[]byte("data_dir: "+s.dir+text.String()+fmt.Sprintf(entry, "search", allItems, "items")), os.LookupEnv)
 	if err == nil {
 		err = s.processes[0].Reload(s.t.Context(), cfg.Stores)
 	}

@@ -150,7 +150,8 @@ func (s *simStoreCluster) startProcess(query string) {
 	p.Process = process
 	process.Parts = worker.ExternalSystems{
 		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (
-			database.Loader, error) {
+			database.Loader, error,
+		) {
 			return database.Loader{Loader: linkedLoader{s.db, &p.toDatabase}, Tracer: s.db}, nil
 		},
 		OpenTarget: func(kind targets.Kind, _ targets.Config, name string) (targets.Opened, error) {

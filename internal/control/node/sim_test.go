@@ -133,7 +133,8 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 
 	parts := node.ProductionDependencies(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source,
-		error) {
+		error,
+	) {
 		if path := s.paths[cfg.NodeID]; path != nil {
 			return linkedSource{s.db, path}, nil
 		}

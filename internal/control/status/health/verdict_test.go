@@ -85,15 +85,18 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				"if the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
 		},
 		{
-			"a backlog that shrinks", api.Status{Pipelines: with(func(p *api.Pipeline) {
+			"a backlog that shrinks",
+			api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.CatchUpSeconds = 7200, &soon
 			})},
 			"Pipeline shop is 2.0 h behind its database | wait: the pipeline will catch up in about 5.0 min", 1, false,
 		},
 		{
-			"a lagging replica", api.Status{Pipelines: with(func(p *api.Pipeline) {
+			"a lagging replica",
+			api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.ReplicaLagSeconds = 7201, 7200
-			})}, "Pipeline shop reads from a replica that is 2.0 h behind its primary | " +
+			})},
+			"Pipeline shop reads from a replica that is 2.0 h behind its primary | " +
 				"find out why the replica lags (see SHOW REPLICA STATUS), or point the source URL at the primary",
 			1, false,
 		},
@@ -126,7 +129,8 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				"ADD c; -- as a superuser", 2, false,
 		},
 		{
-			"many tables that need different statements", api.Status{Pipelines: with(func(p *api.Pipeline) {
+			"many tables that need different statements",
+			api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncaptured = []api.UncapturedTable{
 					api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"}),
 				}
@@ -136,7 +140,8 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 							api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
-			})}, "43 tables of pipeline shop are not fully published: for example: a: no right | " +
+			})},
+			"43 tables of pipeline shop are not fully published: for example: a: no right | " +
 				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n" +
 				"-- and 2 more, which will be listed once you have run the statements above",
 			1, false,
@@ -232,7 +237,8 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 					LastError: lastError("a column is missing", "", ""),
 					Ended:     &now,
 				},
-			}}, "Backfill 4 of v has failed: a column is missing | to acknowledge the failure: " +
+			}},
+			"Backfill 4 of v has failed: a column is missing | to acknowledge the failure: " +
 				"kafkasync backfill cancel 4", 1, false,
 		},
 		{
