@@ -46,9 +46,12 @@ func TestTenants_CheckJudgesEachGroupAndAdvisesEveryTenant(t *testing.T) {
 
 			s := newQuietTenantFixture(t, db, newTenantCache(t, db))
 			out, passed := s.check(pricedQuery)
-			problem := missingText("check", out, "in the tenant t_f, the query scans all rows", "in 6 tenants")
+			problem := missingText("check", out, "in the tenant t_f, the query scans all rows")
 			if problem != "" || passed {
 				t.Fatalf("got passed = %t, want an error: %s", passed, problem)
+			}
+			if got := len(regexp.MustCompile(`product_id.\);`).FindAllString(out, -1)); got != 6 {
+				t.Fatalf("got %d indexes advised, want one for each of the 6 tenants that lack it:\n%s", got, out)
 			}
 
 			db.runAdvice(out, "CREATE INDEX|ALTER TABLE")
