@@ -89,7 +89,7 @@ func (s *simStoreCluster) reloadWith(queries ...string) {
 	const entry = "  - {name: %s, table: public.items, query: %q, opensearch: {url: \"http://search\", index: %s}}\n"
 	for i, query := range queries { // before search, whose query thus moves in the file
 		name := fmt.Sprint("store", i)
-		text.WriteString(fmt.Sprintf(entry, name, query, name))
+		fmt.Fprintf(&text, entry, name, query, name)
 		if s.others[name] == nil {
 			others[name] = newSimTarget(index)
 		}
