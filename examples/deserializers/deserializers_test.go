@@ -128,13 +128,13 @@ func startNode(t *testing.T, brokers, registry, topic string, formats []string) 
 	url := devtest.Database(t)
 	bin := t.TempDir()
 
-	var rules string
+	var rules strings.Builder
 	conn, err := pgx.Connect(t.Context(), url)
 	must(t, err)
 	for _, format := range formats {
 		_, err := conn.Exec(t.Context(), fmt.Sprintf(table, format))
 		must(t, err)
-		rules += fmt.Sprintf(rule, format, topic+"-"+format)
+		fmt.Fprintf(&rules, rule, format, topic+"-"+format)
 	}
 	must(t, conn.Close(t.Context()))
 
@@ -149,7 +149,7 @@ func startNode(t *testing.T, brokers, registry, topic string, formats []string) 
 		Ready: func(context.Context, []int) bool { return true },
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
 			path := filepath.Join(dir, "kafkasync.yaml")
-			text := fmt.Sprintf(file, filepath.Join(dir, "data"), ports[0][0], brokers, registry, url) + rules
+			text := fmt.Sprintf(file, filepath.Join(dir, "data"), ports[0][0], brokers, registry, url) + rules.String()
 			line := []string{filepath.Join(bin, "kafkasync"), "run", "-c", path}
 			return [][]string{line}, os.WriteFile(path, []byte(text), 0o600)
 		},
