@@ -110,8 +110,10 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 
 	found := m.node.caller.pollNodesWithTimeout(ctx, StallTimeout, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
-		// If it is this node that was cut off, the next leader has to decide.
-		if err := m.node.ConfirmLeadership(ctx); err != nil {
+		// If it is this node that was cut off, the next leader has to decide. ConfirmLeadership could
+		// miss that: a follower answers a heartbeat, the node is cut off, the poll fails at once, and
+		// only then does Raft count that answer as a confirmation.
+		if err := m.node.Barrier(ctx); err != nil {
 			return err
 		}
 		return fmt.Errorf("the cluster would lose its quorum, because only %d of the %d remaining voting nodes can be reached: "+
