@@ -9,7 +9,7 @@ CACHE         := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
 export CGO_ENABLED := 1
 
 .PHONY: help build demo servers search-servers package try-packages docs darwin
-.PHONY: short test slow stall lint fmt compile test-servers
+.PHONY: short test slow stall lint fmt compile test-servers postgres-tools
 .PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page fuzz vulncheck bench
 
 help: ## Lists the targets
@@ -107,6 +107,11 @@ slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects
 slow-%: compile test-servers
 	@internal/dev/tier/area.sh $* $(CURDIR)/bin/servers -share kafka,opensearch,registry \
 		env TEST_TIERS=$* DEVTEST_LIMIT=30m $(GO_TEST) -timeout 45m
+
+# These packages can upgrade Postgres, which breaks the servers that other tests have started.
+slow-migrations: postgres-tools
+postgres-tools: test-servers
+	@bin/servers -install postgresql-tools
 
 stall: ## The tests of CI, while their processes are frozen for 2 s at a time; SEED=... repeats the moments
 	$(MAKE) compile test-servers RACE=-race

@@ -41,14 +41,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
 	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
 	search := flags.Bool("search", false, "start OpenSearch instead of Kafka and Redis, and write only servers.env")
-	install := flags.Bool("install", false, "only install the servers of the tests")
+	install := flags.Bool("install", false, "only install the servers of the tests, and the components after the flags")
 	share := flags.String("share", "", "run the command after the flags; its test processes share these `servers`: kafka,opensearch,registry")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 
 	if *install {
-		return installTestServers(ctx, out)
+		return installTestServers(ctx, flags.Args(), out)
 	}
 	if *share != "" {
 		return runWithSharedServers(ctx, *share, flags.Args(), out)

@@ -12,10 +12,16 @@ import (
 )
 
 // installTestServers installs the servers that most tests need, in the order in which they need
-// them.
-func installTestServers(ctx context.Context, out io.Writer) error {
-	return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka,
-		devstack.ComponentMySQL, devstack.ComponentMariaDB, devstack.ComponentRedis, devstack.ComponentOpenSearch)
+// them, and then the named components.
+func installTestServers(ctx context.Context, names []string, out io.Writer) error {
+	components := []devstack.Component{
+		devstack.ComponentPostgres, devstack.ComponentKafka, devstack.ComponentMySQL,
+		devstack.ComponentMariaDB, devstack.ComponentRedis, devstack.ComponentOpenSearch,
+	}
+	for _, name := range names {
+		components = append(components, devstack.Component(name))
+	}
+	return devstack.Install(ctx, out, components...)
 }
 
 // runWithSharedServers runs a command, such as go test, whose processes share the listed servers.
