@@ -39,9 +39,13 @@ func mayImport() map[string][]string {
 		// Glob patterns.
 		"internal/lib/glob": nil,
 
+		// The functions on slices and times that the standard library lacks.
+		"internal/lib/slicesx": nil,
+		"internal/lib/timex":   nil,
+
 		// The core types and interfaces.
 		".":      nil,
-		"source": {".", "internal/lib/glob"},
+		"source": {".", "internal/lib/glob", "internal/lib/timex"},
 		"sink":   {"."},
 
 		// Cancelable sleeps, and backoff for retries.
@@ -58,9 +62,6 @@ func mayImport() map[string][]string {
 
 		// AWS IAM authentication. No other package imports the SDK.
 		"internal/lib/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
-
-		// The functions on slices that the standard library lacks.
-		"internal/lib/slicesx": nil,
 
 		// Limits on the rate and the size of requests.
 		"internal/lib/pace": nil,
@@ -126,20 +127,20 @@ func mayImport() map[string][]string {
 
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {"internal/lib/findingid", "internal/lib/slicesx", ".", "source", "internal/lib/glob"},
-		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
-		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "source/tenant"},
+		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/timex", "internal/lib/wait"},
+		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "internal/lib/timex", "source/tenant"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
-		"internal/datapath/dependency": {".", "internal/lib/human", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/scratch", "source/tenant"},
+		"internal/datapath/dependency": {".", "internal/lib/human", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "internal/lib/timex", "source/scratch", "source/tenant"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api": {
-			".", "internal/lib/histogram", "internal/lib/human", "internal/lib/slicesx", "internal/store/condition",
+			".", "internal/lib/histogram", "internal/lib/human", "internal/lib/slicesx", "internal/lib/timex", "internal/store/condition",
 			"internal/store/record", "source",
 		},
 		"internal/control/status/diagnosis": {"internal/control/api", "internal/lib/human", "internal/store/condition", "internal/store/record", "internal/store/targets"},
 		"internal/control/status/health": {
-			"internal/lib/slicesx", "internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/human",
+			"internal/lib/slicesx", "internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/timex", "internal/lib/human",
 			"internal/store/condition", "internal/store/record",
 		},
 		"internal/control/api/client": {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
@@ -199,7 +200,7 @@ func mayImport() map[string][]string {
 
 		// The parts of the MySQL source.
 		"source/mysql/shadow":    {"internal/lib/slicesx", "source", "source/mysql/ddl"},
-		"source/mysql/binlog":    {"internal/lib/gtid", "source"},
+		"source/mysql/binlog":    {"internal/lib/gtid", "internal/lib/timex", "source"},
 		"source/mysql/server":    {".", "internal/lib/awsiam", "internal/lib/gtid", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/mysql/binlog", "source/peer", gomysql},
 		"source/mysql/dump":      {".", "internal/lib/redial", "source", "source/mysql/binlog", "source/mysql/events", "source/mysql/server", gomysql},
 		"source/mysql/catalog":   {".", "internal/lib/slicesx", "source", "source/faults", "source/mysql/binlog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", "source/sqltree", gomysql},
@@ -212,17 +213,17 @@ func mayImport() map[string][]string {
 		"source/mysql/check":     {"internal/lib/slicesx", "internal/lib/findingid", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
-		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "internal/lib/timex", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
+		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/lib/timex", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
-		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
+		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
-		"delayer": {"internal/lib/slicesx", ".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
+		"delayer": {"internal/lib/slicesx", ".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", "internal/lib/timex", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/lib/proxy", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/lib/proxy", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "internal/lib/timex", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
@@ -247,7 +248,7 @@ func mayImport() map[string][]string {
 			"internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/condition",
 			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
 		},
-		"internal/store/embedding":  {"internal/lib/slicesx", ".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/embedding":  {"internal/lib/slicesx", ".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/lib/timex", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -306,7 +307,7 @@ func mayImport() map[string][]string {
 		"internal/control/status": {"internal/lib/slicesx", ".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/events": {
 			"internal/lib/slicesx", "internal/control/api", "internal/control/cluster", "internal/control/status/diagnosis",
-			"internal/control/status/health", "internal/lib/human", "internal/lib/wait", "internal/store/condition",
+			"internal/control/status/health", "internal/lib/human", "internal/lib/wait", "internal/lib/timex", "internal/store/condition",
 			"internal/store/record", "raftstate",
 		},
 		"internal/control/admin": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
@@ -320,12 +321,12 @@ func mayImport() map[string][]string {
 		},
 		"internal/control/leader/registry": {
 			".", "config", "internal/control/api", "internal/control/cluster", "internal/control/supervisor",
-			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/store/record",
+			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/lib/timex", "internal/store/record",
 			"internal/store/targets", "source",
 		},
 		"internal/control/leader/staleness": {
 			"internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
-			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/store/record",
+			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/lib/timex", "internal/store/record",
 			"sink/kafka", "source",
 		},
 		"internal/control/leader/reporting": {
@@ -337,7 +338,7 @@ func mayImport() map[string][]string {
 			".", "internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
 			"internal/control/leader/reporting", "internal/control/supervisor", "internal/datapath/backfill",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/slicesx", "internal/lib/human", "internal/lib/redial",
-			"internal/lib/typo", "internal/lib/wait", "internal/store/condition", "internal/store/record", "source",
+			"internal/lib/typo", "internal/lib/wait", "internal/lib/timex", "internal/store/condition", "internal/store/record", "source",
 		},
 		"internal/control/leader/leadertest": {
 			"internal/control/supervisor", "internal/datapath/backfill", "internal/datapath/backfill/raftstore",
@@ -359,7 +360,7 @@ func mayImport() map[string][]string {
 		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
-		"internal/dev/devstack/devaws":     {pgx, embedded},
+		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},
 		"internal/dev/devstack/devfake":    {embedded},
 		"internal/dev/devstack/devembed":   nil,
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},

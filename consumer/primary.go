@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 )
 
@@ -45,9 +46,7 @@ func commitsOf(messages []kafkasync.Message) *commits {
 			gtids = append(gtids, m.Pos)
 		}
 
-		if m.Committed.After(c.newest) {
-			c.newest = m.Committed
-		}
+		c.newest = timex.Later(c.newest, m.Committed)
 	}
 
 	if len(xids) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -72,9 +73,7 @@ func (o *offsetPoller) pollOffsets(ctx context.Context) {
 			b.Waiting += max(0, p.End-chooseStartOffset(p, pairs[p.Topic], false).offset)
 		}
 		if n, ok := parseCommitMeta(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
-			if at := time.UnixMilli(n.next); b.NextDue.IsZero() || at.Before(b.NextDue) {
-				b.NextDue = at
-			}
+			b.NextDue = timex.EarlierKnown(b.NextDue, time.UnixMilli(n.next))
 		}
 		backlogs[p.Topic] = b
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // bulkChecker checks transactions that update every row of one large table, with the keys 1 to
@@ -50,7 +51,7 @@ func (b *bulkChecker) take(m *message, lsn uint64) {
 	if s.seen[id/64]&(1<<(id%64)) == 0 {
 		s.seen[id/64] |= 1 << (id % 64)
 		s.left--
-		s.done = later(s.done, m.appended)
+		s.done = timex.Later(s.done, m.appended)
 	}
 	if s.first.After(m.appended) {
 		s.first = m.appended
@@ -104,11 +105,4 @@ func (b *bulkChecker) activeAt(at time.Time) *bulkProgress {
 		}
 	}
 	return nil
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // PipelineState gives a source access to its state in Raft (other than its position) and to the
@@ -166,9 +168,7 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	oldest := now.Add(-kept)
 	if len(times) > maxEntries {
 		slices.SortFunc(times, time.Time.Compare)
-		if at := times[len(times)-maxEntries]; at.After(oldest) {
-			oldest = at
-		}
+		oldest = timex.Later(oldest, times[len(times)-maxEntries])
 	}
 
 	return slices.DeleteFunc(covered, func(c Coverage) bool {

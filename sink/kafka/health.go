@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 const (
@@ -116,9 +118,7 @@ func (h *Health) isFallingBack() bool {
 func (h *Health) throttle(pause time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if until := time.Now().Add(pause); until.After(h.throttledUntil) {
-		h.throttledUntil = until
-	}
+	h.throttledUntil = timex.Later(h.throttledUntil, time.Now().Add(pause))
 }
 
 // isThrottled reports whether a quota explains why a broker is silent.

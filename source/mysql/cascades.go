@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/cascade"
@@ -190,8 +191,5 @@ func (c *cascades) earlierDeadline(other time.Time) time.Time {
 		own = time.Now()
 	}
 
-	if own.IsZero() || !other.IsZero() && other.Before(own) {
-		return other
-	}
-	return own
+	return timex.EarlierKnown(own, other)
 }

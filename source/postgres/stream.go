@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -269,9 +270,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	if s.unanswered >= 2 {
 		deadline = time.Now().Add(s.feedbackEvery)
 	}
-	if !until.IsZero() && until.Before(deadline) {
-		deadline = until
-	}
+	deadline = timex.EarlierKnown(deadline, until)
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -232,12 +233,8 @@ func summarizeRepairs(repairs []Repair) []Repair {
 
 		for _, r := range group[1:] {
 			sum.Rows += r.Rows
-			if r.Began.Before(sum.Began) {
-				sum.Began = r.Began
-			}
-			if r.Ended.After(sum.Ended) {
-				sum.Ended = r.Ended
-			}
+			sum.Began = timex.Earlier(sum.Began, r.Began)
+			sum.Ended = timex.Later(sum.Ended, r.Ended)
 		}
 		return sum
 	})

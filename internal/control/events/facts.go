@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -173,12 +174,8 @@ func lossesOf(status *api.Status) (all []*loss) {
 		r := &status.Repairs[i]
 		l := add(r.Pipeline, r.From, r.Cause, r.Table)
 
-		if l.began = cmp.Or(l.began, r.Began); r.Began.Before(l.began) {
-			l.began = r.Began
-		}
-		if r.Ended.After(l.repaired) {
-			l.repaired = r.Ended
-		}
+		l.began = timex.Earlier(cmp.Or(l.began, r.Began), r.Began)
+		l.repaired = timex.Later(l.repaired, r.Ended)
 	}
 	return all
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -107,7 +108,7 @@ func (w *worker) runTurnInBatch(ctx context.Context, b *activeBackfill) {
 // awaitNextPage waits until the rate limits allow a backfill's next page. It first flushes the
 // batch, if that cannot wait as long.
 func (w *worker) awaitNextPage(ctx context.Context, b *activeBackfill) {
-	at := laterTime(time.Now(), w.schedule.nextPageAllowedAt(b))
+	at := timex.Later(time.Now(), w.schedule.nextPageAllowedAt(b))
 	if w.batch.isDueAt(at) || w.copier.out.ReplicationLag() > maxStreamLag {
 		w.flushBatch(ctx)
 	}

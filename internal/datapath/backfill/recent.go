@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -187,7 +188,7 @@ func (w *worker) sendRecentRows(ctx context.Context, b *activeBackfill) error {
 			if err := w.sendRecentPage(ctx, b, turn); err != nil {
 				return err
 			}
-			nextPageAt := laterTime(time.Now(), w.schedule.nextPageAllowedAt(b))
+			nextPageAt := timex.Later(time.Now(), w.schedule.nextPageAllowedAt(b))
 			if !turn.stage.IsUnfinished() || nextPageAt.After(until) || w.isHeld(&b.Backfill) {
 				break
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -122,7 +123,7 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 
 	delete(s.backoffs, b.Table)
 	if busy := page.Took - maxRoundTrip; busy > 0 {
-		s.next = laterTime(s.next, now.Add(min(busy, turnTime)))
+		s.next = timex.Later(s.next, now.Add(min(busy, turnTime)))
 		s.backoffs[b.Table] = backoff{until: now.Add(busy)}
 	}
 }
@@ -130,14 +131,14 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 // nextPageAllowedAt returns when the next page of a backfill may be read.
 func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
 	const burst = time.Second / pagesPerSecond
-	at := laterTime(s.next, s.backoffs[b.Table].until)
+	at := timex.Later(s.next, s.backoffs[b.Table].until)
 	pause := max(s.rate.Pause(burst), b.rate.Pause(burst))
 	if b.Recent.IsUnfinished() {
 		pause = max(pause, s.recentScans.Pause(0))
 	}
 
 	if pause > 0 {
-		return laterTime(at, time.Now().Add(pause))
+		return timex.Later(at, time.Now().Add(pause))
 	}
 	return at
 }
@@ -149,13 +150,6 @@ func (c *copier) waitWhileStreamLags(ctx context.Context) {
 	for waited := time.Duration(0); waited < maxStreamLagWait && ctx.Err() == nil && c.out.ReplicationLag() > maxStreamLag; waited += step {
 		wait.For(ctx, step)
 	}
-}
-
-func laterTime(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -226,7 +227,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 
 		before, after = p, p.progress.Last
 		w.copier.startPublish(ctx, b, p)
-		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
+		if p.full && timex.Later(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
 			continue
 		}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -140,9 +141,9 @@ func (d *deferredRows) addRow(id setID, row deferredRow, column string) bool {
 
 	if known := s.waiting[row.values]; known != nil {
 		known.repeats++
-		known.changed = earlier(known.changed, row.changed)
-		known.deferred = earlier(known.deferred, row.deferred)
-		known.committed = earlier(known.committed, row.committed)
+		known.changed = timex.Earlier(known.changed, row.changed)
+		known.deferred = timex.Earlier(known.deferred, row.deferred)
+		known.committed = timex.Earlier(known.committed, row.committed)
 		return true
 	}
 	if d.bytes+len(row.values) > maxDeferredBytes {
@@ -160,13 +161,6 @@ func (d *deferredRows) addRow(id setID, row deferredRow, column string) bool {
 	d.bytes += len(row.values)
 	d.dirty = true
 	return true
-}
-
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // take starts the lookup of a set's n oldest rows. The caller holds d.mu, and then calls finish or

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -82,7 +83,7 @@ func (j *job) readyAt() time.Time {
 	if j.group.open == j && j.group.collectUntil.After(at) {
 		at = j.group.collectUntil
 	}
-	return earlier(at, j.deadline())
+	return timex.Earlier(at, j.deadline())
 }
 
 // addRow adds an encoded row and its commit, and returns by how many bytes the job has grown.

@@ -3,6 +3,8 @@ package dependency
 import (
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // Waiting describes the oldest commit whose documents a stage has not published yet.
@@ -15,10 +17,8 @@ type Waiting struct {
 func addWaiting(byGroup map[string]Waiting, group string, w Waiting) {
 	if other, known := byGroup[group]; known {
 		w.Postponed = max(w.Postponed, other.Postponed)
-		w.Committed = earlier(w.Committed, other.Committed)
-		if other.NextStep.After(w.NextStep) {
-			w.NextStep = other.NextStep
-		}
+		w.Committed = timex.Earlier(w.Committed, other.Committed)
+		w.NextStep = timex.Later(w.NextStep, other.NextStep)
 	}
 	byGroup[group] = w
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -29,9 +30,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 			bulkRuns = true
 		default:
 			busy = append(busy, j.owner())
-			if at := j.started.Add(stuckAfter); at.After(smallStuck) {
-				smallStuck = at
-			}
+			smallStuck = timex.Later(smallStuck, j.started.Add(stuckAfter))
 		}
 	}
 
@@ -49,9 +48,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 			return j, time.Time{}
 		}
 
-		if next.IsZero() || at.Before(next) {
-			next = at
-		}
+		next = timex.EarlierKnown(next, at)
 	}
 	return nil, next
 }

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -52,8 +53,8 @@ func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
 			l.caughtUpAt = now
 			l.caughtUp = true
-		} else if since.After(l.caughtUpAt) {
-			l.caughtUpAt = since
+		} else {
+			l.caughtUpAt = timex.Later(l.caughtUpAt, since)
 		}
 	}
 
@@ -124,9 +125,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 			return 0
 		}
 		since = l.caughtUpAt
-		if first.After(since) {
-			since = first
-		}
+		since = timex.Later(since, first)
 	}
 
 	// The offset of the database's clock is only an estimate.

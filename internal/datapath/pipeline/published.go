@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
@@ -59,7 +60,7 @@ func (s *Status) OldestUnpublished(now time.Time) time.Time {
 func (s *Status) oldestUnread(now time.Time) time.Time {
 	behind, caughtUp := s.lag.unreadLogBytes()
 	if behind != 0 {
-		return latest(caughtUp, s.run.before)
+		return timex.Later(caughtUp, s.run.before)
 	}
 
 	// A server that is cut off cannot say that it has more.
@@ -67,13 +68,6 @@ func (s *Status) oldestUnread(now time.Time) time.Time {
 		return now.Add(-stream.Silence())
 	}
 	return now
-}
-
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }
 
 // PublishedPosition returns the position up to which Kafka has the messages and Raft the touches,

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -71,9 +72,7 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader target.Leader, 
 		l.mu.Lock()
 		now := time.Now()
 		turn := now.Add(l.tokens.Pause(burst))
-		if turn.Before(l.pausedUntil) {
-			turn = l.pausedUntil
-		}
+		turn = timex.Later(turn, l.pausedUntil)
 		refused := l.whyCannotEmbedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
 		admitted := !refused && !turn.After(now)
 		if admitted {
@@ -158,9 +157,7 @@ func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 	if retryAfter <= 0 {
 		retryAfter = l.backoff
 	}
-	if until := now.Add(retryAfter); until.After(l.pausedUntil) {
-		l.pausedUntil = until
-	}
+	l.pausedUntil = timex.Later(l.pausedUntil, now.Add(retryAfter))
 	return l.pausedUntil
 }
 

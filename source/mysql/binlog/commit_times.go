@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // maxSightings bounds CommitTimes while the stream lags.
@@ -62,8 +63,5 @@ func (c *CommitTimes) Estimate(id gtid.MariaID, logged time.Time) time.Time {
 		c.ahead = c.ahead[1:]
 	}
 
-	if logged.Before(c.notBefore) {
-		return c.notBefore
-	}
-	return logged
+	return timex.Later(logged, c.notBefore)
 }

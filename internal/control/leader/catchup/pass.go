@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -122,16 +123,9 @@ func (cl *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) 
 func (cl *call) needOfDamage(gen *record.Generation) (_ record.Need, damaged bool) {
 	d := &gen.Damage
 	if d.IsOpen() && d.Growing && cl.request.Strict {
-		return record.Need{OnlyMissing: true, Since: later(d.Found, cl.called)}, true
+		return record.Need{OnlyMissing: true, Since: timex.Later(d.Found, cl.called)}, true
 	}
 	return d.Need(), d.IsOpen() && !d.IsConfirming()
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }
 
 // expectsQuickPass reports whether a pass is expected to take at most maxQuickPass.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -67,9 +68,7 @@ func (r *Registry) LastSeen(name string) (last time.Time) {
 	r.forgetDeadLocked(e)
 
 	for _, report := range e.reports {
-		if report.lastSeen.After(last) {
-			last = report.lastSeen
-		}
+		last = timex.Later(last, report.lastSeen)
 	}
 	return last
 }

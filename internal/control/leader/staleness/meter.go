@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -261,7 +262,7 @@ func (m *measurement) addUpstream(name string, g *generationStaleness) staleness
 
 	written := g.upstream.arrived
 	written.Stage = g.own.Stage
-	written.Due = later(written.Due, g.own.Due)
+	written.Due = timex.Later(written.Due, g.own.Due)
 	return staleness{waiting: oldestOf(m.now, upstream, g.own, written)}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -118,8 +119,8 @@ func (r *stageReader) hold(stage api.StaleStage, notBefore time.Time, postponed 
 		r.held[stage] = start
 	}
 
-	w := waitingSince(stage, later(start.Since, notBefore), postponed)
-	w.Due = later(w.Due, start.Due.Add(postponed))
+	w := waitingSince(stage, timex.Later(start.Since, notBefore), postponed)
+	w.Due = timex.Later(w.Due, start.Due.Add(postponed))
 	return []waiting{w}
 }
 
@@ -150,7 +151,7 @@ func (r *stageReader) inLookups(stage api.StaleStage, byGroup map[string]depende
 	}
 
 	found := r.dated(stage, w.Committed, w.Postponed)
-	found[0].Due = later(found[0].Due, w.NextStep.Add(usualBound))
+	found[0].Due = timex.Later(found[0].Due, w.NextStep.Add(usualBound))
 	return found
 }
 
@@ -241,7 +242,7 @@ func (r *stageReader) inPass() []waiting {
 		compared = p.Last.Began
 	}
 	if p.Partial != nil && !p.Partial.OnlyMissing && p.NeedsOnlySomeTenants() && !r.gen.HasUnhandledSchemaChange() {
-		compared = later(compared, p.Partial.Began)
+		compared = timex.Later(compared, p.Partial.Began)
 	}
 	return r.hold(api.StagePass, compared, r.passBound())
 }
@@ -295,7 +296,7 @@ func (r *stageReader) inEmbedding() []waiting {
 	}
 
 	found := r.hold(api.StageEmbedding, time.Time{}, 0)
-	found[0].Due = later(found[0].Due, r.embeddedAt.Add(embeddingPause))
+	found[0].Due = timex.Later(found[0].Due, r.embeddedAt.Add(embeddingPause))
 	return found
 }
 
@@ -341,9 +342,7 @@ func (r *stageReader) inKafka(published bool) []waiting {
 	}
 
 	// Work that has left a postponed stage has no further reason to wait.
-	if due := sent.Add(usualBound); due.Before(w.Due) {
-		w.Due = due
-	}
+	w.Due = timex.Earlier(w.Due, sent.Add(usualBound))
 
 	var behind time.Duration
 	live := r.reports[r.name]
@@ -351,7 +350,7 @@ func (r *stageReader) inKafka(published bool) []waiting {
 		p, runs := live[i].Generations[r.gen.Name]
 		behind = max(behind, p.Lag)
 		if runs && p.Done == nil {
-			w.Due = later(w.Due, sent.Add(polledTransit))
+			w.Due = timex.Later(w.Due, sent.Add(polledTransit))
 		}
 	}
 

@@ -39,13 +39,6 @@ func oldestOf(now time.Time, all ...waiting) waiting {
 	return oldest
 }
 
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
-
 // maxHandOffs limits the memory of a relay whose reader is stuck.
 const maxHandOffs = 128
 

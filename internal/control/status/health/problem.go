@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // Problem describes a fault for an operator.
@@ -67,7 +68,7 @@ func mergeByCause(all []Problem) (joined []Problem) {
 
 		first := &joined[at]
 		first.IDs = slices.Concat(first.IDs, p.IDs)
-		first.Since = earlier(first.Since, p.Since)
+		first.Since = timex.EarlierKnown(first.Since, p.Since)
 		for _, other := range slices.Concat([]string{p.who}, p.Also) {
 			if other != first.who && !slices.Contains(first.Also, other) {
 				first.Also = append(first.Also, other)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // RepairSum aggregates a pipeline's repairs (backfills after missed changes) that have the same
@@ -26,9 +27,7 @@ func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
 		for _, r := range slices.CompactFunc(group, func(a, b *api.Repair) bool { return a.Table == b.Table }) {
 			s.Tables = append(s.Tables, api.TableLabel(r.Table, r.Count))
 			s.Rows += r.Rows
-			if r.Ended.After(s.Ended) {
-				s.Ended = r.Ended
-			}
+			s.Ended = timex.Later(s.Ended, r.Ended)
 		}
 		sums = append(sums, s)
 	}

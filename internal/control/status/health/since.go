@@ -4,9 +4,9 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -24,18 +24,10 @@ func AddSince(problems []Problem, s *api.Status) {
 
 		for _, known := range s.Problems {
 			if slices.Contains(ids, known.ID) {
-				p.Since = earlier(p.Since, known.Since)
+				p.Since = timex.EarlierKnown(p.Since, known.Since)
 			}
 		}
 	}
-}
-
-// earlier returns the earlier of two times. The zero time is unknown.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // StoreID returns the ID of a store's problem.

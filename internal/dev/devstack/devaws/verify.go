@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // signedRequest is a request with its Signature Version 4.
@@ -62,9 +64,7 @@ func (a *Account) verify(service string, s *signedRequest) (expires time.Time, e
 
 	k.used = true
 	expires = at.Add(s.validFor)
-	if k.expires.Before(expires) {
-		expires = k.expires
-	}
+	expires = timex.Earlier(expires, k.expires)
 	return expires, nil
 }
 
