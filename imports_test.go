@@ -277,8 +277,11 @@ func mayImport() map[string][]string {
 		// Which tests a run selects.
 		"internal/dev/tier": nil,
 
+		// Finds processes in /proc.
+		"internal/dev/proctree": {"github.com/prometheus/procfs"},
+
 		// Freezes the processes of a test run.
-		"internal/dev/stall": {"internal/lib/wait"},
+		"internal/dev/stall": {"internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", "github.com/prometheus/procfs"},
 
 		// Hand-built Postgres logical replication messages.
 		"source/postgres/internal/pgoutputtest": nil,
@@ -358,14 +361,14 @@ func mayImport() map[string][]string {
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
-		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
-		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
+		"internal/dev/devstack":            {"internal/lib/wait", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
+		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka, "github.com/prometheus/procfs"},
 		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},
 		"internal/dev/devstack/devfake":    {embedded},
 		"internal/dev/devstack/devembed":   nil,
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/site":                {"internal/dev/devstack"},
-		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
+		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/proctree", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term", "github.com/prometheus/procfs"},
 		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/systemd", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
@@ -373,7 +376,7 @@ func mayImport() map[string][]string {
 
 		// The benchmarks: what they share, their parts, and the command.
 		"bench/poll":     {"internal/lib/wait"},
-		"bench/machine":  nil,
+		"bench/machine":  {"internal/dev/proctree", "github.com/prometheus/procfs"},
 		"bench/report":   nil,
 		"bench/program":  {"bench/poll", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx"},
 		"bench/database": {"bench/poll", "bench/program", "internal/dev/devstack", gomysql, pglogrepl, pgx},

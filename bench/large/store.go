@@ -141,9 +141,7 @@ func (s *store) measure(ctx context.Context, e event) (c cost, err error) {
 
 // usage returns the CPU times and the peak memory so far.
 func (s *store) usage() (used cost, err error) {
-	if used.database, err = machine.FamilyCPUTime(s.server.PID()); err != nil {
-		return used, err
-	}
+	used.database = machine.FamilyCPUTime(s.server.PID())
 	if used.engine, err = machine.CPUTime(s.enginePID); err != nil {
 		return used, err
 	}

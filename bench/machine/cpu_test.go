@@ -2,30 +2,33 @@ package machine
 
 import (
 	"os"
+	"runtime"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
-func TestParseCPUTime_HandlesParenthesesInName(t *testing.T) {
-	text := "4711 (post) gres: x) S 1 4711 4711 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 100 1000 10\n"
-	got, err := parseCPUTime(text)
-	if want := 3 * time.Second; got != want || err != nil {
-		t.Errorf("got %v, %v, want %v", got, err, want)
+func TestThreadCPUTime_HandlesParenthesesInName(t *testing.T) {
+	// The thread stays locked, so it ends with the test, and no other test gets its name.
+	runtime.LockOSThread()
+	if err := os.WriteFile("/proc/thread-self/comm", []byte("post) gres: x"), 0); err != nil {
+		t.Fatal(err)
 	}
 
-	if _, err := parseCPUTime("4711 (x) S 1\n"); err == nil {
-		t.Error("got no error for a line that is cut short, want one")
+	for deadline := time.Now().Add(time.Minute); ThreadCPUTime(syscall.Gettid()) == 0; {
+		if time.Now().After(deadline) {
+			t.Fatal("got no CPU time after a minute of work, want some")
+		}
 	}
 }
 
-func TestParseBusyTime_ExcludesIdleTime(t *testing.T) {
-	got, err := parseBusyTime("cpu  100 10 30 9000 500 5 5 7 0 0\ncpu0 50 5 15 4500 250 2 3 4 0 0\n")
-	if want := 1500 * time.Millisecond; got != want || err != nil {
-		t.Errorf("got %v, %v, want %v", got, err, want)
-	}
+func TestBusyTime_ExcludesIdleTime(t *testing.T) {
+	got := busyTime(procfs.CPUStat{User: 100, Nice: 10, System: 30, Idle: 9000, Iowait: 500, IRQ: 5, SoftIRQ: 5, Steal: 7})
 
-	if _, err := parseBusyTime("intr 1 2 3 4 5 6 7 8\n"); err == nil {
-		t.Error("got no error for another line, want one")
+	if want := 150 * time.Second; got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

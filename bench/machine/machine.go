@@ -2,13 +2,12 @@
 package machine
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/proctree"
 )
 
 // Processor returns the model of the CPU.
@@ -46,33 +45,28 @@ type Resources struct {
 }
 
 // ReadResources sums the resources of processes and of their running descendants.
-func ReadResources(pids ...int) (sum Resources, err error) {
-	for ; len(pids) > 0; pids = pids[1:] {
-		cpu, cpuErr := CPUTime(pids[0])
-		peak, peakErr := PeakMemory(pids[0])
-		if err := errors.Join(cpuErr, peakErr); err != nil {
-			return sum, err
+func ReadResources(pids ...int) (sum Resources, _ error) {
+	for _, pid := range pids {
+		tree := proctree.Read(pid)
+		if tree == nil {
+			return sum, fmt.Errorf("reading the resources of process %d: it has ended", pid)
 		}
-		sum.CPU += cpu
-		sum.Peak += peak
 
-		for _, thread := range threads(pids[0]) {
-			sum.Threads++
+		for _, p := range tree {
+			peak, err := PeakMemory(p.PID)
+			if err != nil {
+				return sum, err
+			}
 
-			children, _ := os.ReadFile(thread + "/children") // the thread may have exited
-			for child := range strings.FieldsSeq(string(children)) {
-				sum.Child, _ = strconv.Atoi(child) // the kernel writes only numbers
-				pids = append(pids, sum.Child)
+			sum.CPU += seconds(p.CPUTime())
+			sum.Threads += p.NumThreads
+			sum.Peak += peak
+			if p.PID != pid {
+				sum.Child = p.PID
 			}
 		}
 	}
 	return sum, nil
-}
-
-// threads returns the folders of the threads of a process.
-func threads(pid int) []string {
-	folders, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*", pid)) // the pattern is valid
-	return folders
 }
 
 func firstWords(path string, n int) string {

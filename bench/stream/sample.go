@@ -52,9 +52,7 @@ func (m meter) read() (r reading, err error) {
 	if r.cpu, err = machine.CPUTime(m.pid); err != nil {
 		return r, err
 	}
-	if r.librdkafka, err = machine.LibrdkafkaCPUTime(m.pid); err != nil {
-		return r, err
-	}
+	r.librdkafka = machine.LibrdkafkaCPUTime(m.pid)
 
 	r.sender = machine.ThreadCPUTime(m.sender)
 	r.machine, err = machine.BusyTime()

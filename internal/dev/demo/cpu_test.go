@@ -1,23 +1,21 @@
 package demo
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"testing"
-	"testing/fstest"
+
+	"github.com/prometheus/procfs"
 )
 
 func TestCPUUsage_SeparatesDemoProcessesFromOtherPrograms(t *testing.T) {
-	// The demo is process 10. It has started 11, which has started 12. Process 20 is unrelated.
-	machine := func(busy, idle, each int) cpuUsage {
-		const stat = "cpu  1 1 1 1 1 1 1 1 0 0\ncpu0 %d 0 0 %d 0 0 0 0 0 0\ncpu1 0 0 %[1]d 0 %[2]d 0 0 0 0 0\nctxt 5\n"
-		proc := fstest.MapFS{"stat": {Data: fmt.Appendf(nil, stat, busy, idle)}}
-		for id, parent := range map[int]int{10: 1, 11: 10, 12: 11, 20: 1} {
-			line := fmt.Appendf(nil, "%d (a (b) c) S %d 0 0 0 0 0 9 9 9 9 %d 0 0 %[3]d 20 0\n", id, parent, each)
-			proc[fmt.Sprint(id, "/stat")] = &fstest.MapFile{Data: line}
+	// The machine has two cores, and the demo has three processes. Each argument counts twice.
+	machine := func(busy, idle float64, each int) cpuUsage {
+		stat := procfs.Stat{
+			CPU:      map[int64]procfs.CPUStat{0: {}, 1: {}},
+			CPUTotal: procfs.CPUStat{User: busy, System: busy, Idle: idle, Iowait: idle},
 		}
-		return readCPUUsage(proc, 10)
+		process := procfs.ProcStat{UTime: uint(100 * each), CSTime: 100 * each}
+		return newCPUUsage(stat, []procfs.ProcStat{process, process, process})
 	}
 
 	before := machine(1000, 1000, 50)
@@ -37,7 +35,7 @@ func TestCPUUsage_SeparatesDemoProcessesFromOtherPrograms(t *testing.T) {
 		}
 	}
 
-	if u := readCPUUsage(os.DirFS("/proc"), os.Getpid()); u.cores == 0 || u.busy == 0 {
+	if u := readCPUUsage(); u.cores == 0 || u.busy == 0 {
 		t.Errorf("got %+v of this machine, want its cores and their time", u)
 	}
 }

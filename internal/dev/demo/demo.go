@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
 
@@ -93,7 +92,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
 
-	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
+	d.began = readCPUUsage()
 	shown := d.runDemoStepsWithConsumer(ctx)
 	if shown == nil {
 		// Change the joined tables only now that the demo's consumer has stopped. That consumer can

@@ -3,7 +3,6 @@ package demo
 import (
 	"cmp"
 	"fmt"
-	"os"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
@@ -57,7 +56,7 @@ func (d *demo) printSummary() error {
 		d.printSummaryRow("bulk update", formatDuration(last), plain, meaning)
 	}
 
-	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).describeBackgroundLoad(d.began); figure != "" {
+	if figure, meaning := readCPUUsage().describeBackgroundLoad(d.began); figure != "" {
 		d.printSummaryRow("other load", figure, plain, meaning)
 	}
 	d.screen.printLine("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]),

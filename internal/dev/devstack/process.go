@@ -1,20 +1,18 @@
 package devstack
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/proctree"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -178,41 +176,13 @@ func (p *Process) SignalAndWait(sig syscall.Signal) error {
 
 // childrenOf lists the children of a process from /proc. On systems without /proc the list is
 // empty, and the children exit by themselves once they notice that the parent is gone.
-func childrenOf(parent int) []int {
-	stats, err := filepath.Glob("/proc/[0-9]*/stat")
-	if err != nil {
-		return nil
-	}
-
-	var children []int
-	for _, path := range stats {
-		if ppid, state := readParentPIDAndState(path); ppid == parent && state != 'Z' {
-			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
-				children = append(children, pid)
-			}
+func childrenOf(parent int) (children []int) {
+	for _, p := range proctree.Read(parent) {
+		if p.PPID == parent && p.State != "Z" {
+			children = append(children, p.PID)
 		}
 	}
 	return children
-}
-
-// readParentPIDAndState reads a file /proc/PID/stat. It returns 0 if the process has ended.
-func readParentPIDAndState(path string) (ppid int, state byte) {
-	stat, err := os.ReadFile(path)
-	if err != nil {
-		return 0, 0
-	}
-
-	// The program's name is in parentheses, and may contain parentheses and spaces.
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 2 {
-		return 0, 0
-	}
-
-	ppid, err = strconv.Atoi(string(fields[1]))
-	if err != nil {
-		return 0, 0
-	}
-	return ppid, fields[0][0]
 }
 
 // killAll kills processes and waits until they have exited. It polls, because they are not children
@@ -235,8 +205,8 @@ func killAll(pids []int) error {
 }
 
 func isProcessAlive(pid int) bool {
-	_, state := readParentPIDAndState(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
-	return state != 0 && state != 'Z'
+	p, err := proctree.Stat(pid)
+	return err == nil && p.State != "Z"
 }
 
 // sleep waits for d. If ctx ends earlier, it returns the cause.

@@ -19,6 +19,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
+
+	"github.com/kafkasync/kafkasync/internal/dev/proctree"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -82,11 +85,12 @@ func (s schedule) freezeRepeatedly(ctx context.Context, root int, log io.Writer)
 			return freezes
 		}
 
-		victims := processTree(root)
+		// A signal to a process group would miss the servers, which have sessions of their own.
+		victims := proctree.Read(root)
 		what := "all processes"
 		if program := oneProgram(victims, choices); freezes%2 == 1 && len(program) > 0 {
 			victims = program
-			what = fmt.Sprintf("%s (%d)", program[0].name, program[0].pid)
+			what = fmt.Sprintf("%s (%d)", program[0].Comm, program[0].PID)
 		}
 
 		_, _ = fmt.Fprintf(log, "stall: %s freezing %s\n", time.Now().Format("15:04:05.000"), what)
@@ -95,14 +99,14 @@ func (s schedule) freezeRepeatedly(ctx context.Context, root int, log io.Writer)
 }
 
 // freeze stops processes for a time, or until ctx ends.
-func freeze(ctx context.Context, processes []process, d time.Duration) {
+func freeze(ctx context.Context, processes []procfs.ProcStat, d time.Duration) {
 	for _, p := range processes {
 		// A test has frozen this one, and decides when it continues.
-		if p.stopped {
+		if p.State == "T" {
 			continue
 		}
-		if syscall.Kill(p.pid, syscall.SIGSTOP) == nil {
-			defer syscall.Kill(p.pid, syscall.SIGCONT) //nolint:errcheck // it may have been killed meanwhile
+		if syscall.Kill(p.PID, syscall.SIGSTOP) == nil {
+			defer syscall.Kill(p.PID, syscall.SIGCONT) //nolint:errcheck // it may have been killed meanwhile
 		}
 	}
 

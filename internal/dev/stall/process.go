@@ -2,76 +2,24 @@ package main
 
 import (
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
-
-// process is an entry of /proc.
-type process struct {
-	pid     int
-	parent  int
-	name    string
-	stopped bool
-}
-
-// processTree returns a process and its descendants, parents first. A signal to a process group
-// would miss the servers, which have sessions of their own.
-func processTree(root int) []process {
-	var tree []process
-	children := map[int][]process{}
-
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
-	for _, path := range stats {
-		p, ok := readProcess(path)
-		switch {
-		case ok && p.pid == root:
-			tree = append(tree, p)
-		case ok:
-			children[p.parent] = append(children[p.parent], p)
-		}
-	}
-
-	for i := 0; i < len(tree); i++ {
-		tree = append(tree, children[tree[i].pid]...)
-	}
-	return tree
-}
-
-// readProcess reads a file /proc/PID/stat. It returns false if the process has ended.
-func readProcess(path string) (process, bool) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return process{}, false
-	}
-
-	// The name is in parentheses, and may contain parentheses and spaces.
-	pid, rest, _ := strings.Cut(string(text), " (")
-	end := strings.LastIndexByte(rest, ')')
-	fields := strings.Fields(rest[end+1:])
-	if len(fields) < 2 {
-		return process{}, false
-	}
-
-	p := process{name: rest[:end], stopped: fields[0] == "T"}
-	p.pid, _ = strconv.Atoi(pid) // the kernel prints numbers
-	p.parent, _ = strconv.Atoi(fields[1])
-	return p, true
-}
 
 // oneProgram picks a test, a node or a server from a tree. It returns the program's process, and
 // its children of the same name, such as the backends of Postgres.
-func oneProgram(tree []process, random *rand.Rand) []process {
+func oneProgram(tree []procfs.ProcStat, random *rand.Rand) []procfs.ProcStat {
 	// Freezing one of these only makes the run longer.
 	tools := []string{"make", "sh", "bash", "go", "compile", "link", "gcc", "collect2", "ld", "servers"}
 
 	names := map[int]string{}
-	var programs []process
+	var programs []procfs.ProcStat
 	for _, p := range tree {
-		names[p.pid] = p.name
-		if p.name != names[p.parent] && !slices.Contains(tools, p.name) {
+		names[p.PID] = p.Comm
+		if p.Comm != names[p.PPID] && !slices.Contains(tools, p.Comm) {
 			programs = append(programs, p)
 		}
 	}
@@ -80,11 +28,5 @@ func oneProgram(tree []process, random *rand.Rand) []process {
 	}
 
 	main := programs[random.IntN(len(programs))]
-	program := []process{main}
-	for _, p := range tree {
-		if p.parent == main.pid && p.name == main.name {
-			program = append(program, p)
-		}
-	}
-	return program
+	return slicesx.Filter(tree, func(p procfs.ProcStat) bool { return p.PID == main.PID || p.PPID == main.PID && p.Comm == main.Comm })
 }

@@ -14,7 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/proctree"
 )
 
 // The shell ends only when it is continued after a freeze.
@@ -53,12 +56,12 @@ func startSleeper(t *testing.T) (pid int) {
 func TestProcessTree_FindsChildInAnotherSession(t *testing.T) {
 	child := startSleeper(t)
 
-	tree := processTree(syscall.Getpid())
+	tree := proctree.Read(syscall.Getpid())
 
-	if !slices.ContainsFunc(tree, func(p process) bool { return p.pid == child }) {
+	if !slices.ContainsFunc(tree, func(p procfs.ProcStat) bool { return p.PID == child }) {
 		t.Errorf("got %v, want process %d in it", tree, child)
 	}
-	if slices.ContainsFunc(tree, func(p process) bool { return p.pid == syscall.Getppid() }) {
+	if slices.ContainsFunc(tree, func(p procfs.ProcStat) bool { return p.PID == syscall.Getppid() }) {
 		t.Errorf("got %v, want no parent in it", tree)
 	}
 }
@@ -66,12 +69,12 @@ func TestProcessTree_FindsChildInAnotherSession(t *testing.T) {
 func TestFreeze_ContinuesProcessesWhenInterrupted(t *testing.T) {
 	pid := startSleeper(t)
 	isStopped := func() bool {
-		p, _ := readProcess(fmt.Sprintf("/proc/%d/stat", pid))
-		return p.stopped
+		p, _ := proctree.Stat(pid)
+		return p.State == "T"
 	}
 
 	ctx, interrupt := context.WithCancel(t.Context())
-	go freeze(ctx, []process{{pid: pid}}, time.Hour)
+	go freeze(ctx, []procfs.ProcStat{{PID: pid}}, time.Hour)
 	devtest.Until(t, time.Minute, "the process is stopped", isStopped)
 
 	interrupt()
@@ -79,19 +82,19 @@ func TestFreeze_ContinuesProcessesWhenInterrupted(t *testing.T) {
 }
 
 func TestOneProgram_TakesServerWithItsBackends(t *testing.T) {
-	tree := []process{
-		{pid: 1, name: "make"},
-		{pid: 2, parent: 1, name: "go"},
-		{pid: 3, parent: 2, name: "e2e.test"},
-		{pid: 4, parent: 3, name: "postgres"},
-		{pid: 5, parent: 4, name: "postgres"},
+	tree := []procfs.ProcStat{
+		{PID: 1, Comm: "make"},
+		{PID: 2, PPID: 1, Comm: "go"},
+		{PID: 3, PPID: 2, Comm: "e2e.test"},
+		{PID: 4, PPID: 3, Comm: "postgres"},
+		{PID: 5, PPID: 4, Comm: "postgres"},
 	}
 
 	var got []string
 	for seed := range uint64(50) {
 		var pids []int
 		for _, p := range oneProgram(tree, rand.New(rand.NewPCG(seed, 0))) {
-			pids = append(pids, p.pid)
+			pids = append(pids, p.PID)
 		}
 		got = append(got, fmt.Sprint(pids))
 	}

@@ -1,19 +1,18 @@
 package devtest
 
 import (
-	"fmt"
-	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // Memory is the memory that a process has allocated, in Go or in C. The kernel's own peak, VmHWM,
 // also counts the pages of the executable, which depend on the build and on the page cache.
 type Memory struct {
-	peak atomic.Int64
+	peak atomic.Uint64
 }
 
 // WatchMemory samples the memory of a process, until the process or the test ends.
@@ -22,14 +21,18 @@ func WatchMemory(t testing.TB, pid int) *Memory {
 	const interval = 10 * time.Millisecond // allocators keep freed memory for much longer
 
 	m := new(Memory)
-	if err := m.sample(pid); err != nil {
-		t.Fatal(err)
+	process, err := procfs.NewProc(pid)
+	if err == nil {
+		err = m.sample(process)
+	}
+	if err != nil {
+		t.Fatalf("reading the memory of process %d: %v", pid, err)
 	}
 
 	var sampler sync.WaitGroup
 	t.Cleanup(sampler.Wait)
 	sampler.Go(func() {
-		for tick := time.Tick(interval); t.Context().Err() == nil && m.sample(pid) == nil; {
+		for tick := time.Tick(interval); t.Context().Err() == nil && m.sample(process) == nil; {
 			<-tick
 		}
 	})
@@ -39,22 +42,8 @@ func WatchMemory(t testing.TB, pid int) *Memory {
 // PeakMB returns the highest sample so far.
 func (m *Memory) PeakMB() int { return int(m.peak.Load() / 1e6) }
 
-func (m *Memory) sample(pid int) error {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return fmt.Errorf("reading the memory of process %d: %w", pid, err)
-	}
-
-	var bytes int64
-	for _, field := range []string{"RssAnon:", "RssShmem:", "VmSwap:"} {
-		var kB int64
-		_, value, _ := strings.Cut(string(status), field)
-		if _, err := fmt.Sscan(value, &kB); err != nil {
-			return fmt.Errorf("reading %s of process %d: %w", field, pid, err)
-		}
-		bytes += kB << 10
-	}
-
-	m.peak.Store(max(m.peak.Load(), bytes))
-	return nil
+func (m *Memory) sample(process procfs.Proc) error {
+	status, err := process.NewStatus()
+	m.peak.Store(max(m.peak.Load(), status.RssAnon+status.RssShmem+status.VmSwap))
+	return err
 }
