@@ -66,7 +66,8 @@ func mayImport() map[string][]string {
 		// Limits on the rate and the size of requests.
 		"internal/lib/pace": nil,
 
-		// The ids of the findings of kafkasync check.
+		// The findings of kafkasync check, and their ids.
+		"internal/lib/finding":   {"."},
 		"internal/lib/findingid": nil,
 
 		// "Did you mean" suggestions.
@@ -147,7 +148,7 @@ func mayImport() map[string][]string {
 		"internal/control/web":        {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/diagnosis", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/store/targets", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
-		"internal/datapath/schema": {"internal/lib/findingid", "internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {"internal/lib/findingid", "internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "internal/lib/finding", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/kafka/rdkafka": {".", "internal/lib/wait", kafka},
@@ -216,7 +217,7 @@ func mayImport() map[string][]string {
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "internal/lib/timex", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/lib/timex", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
-		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", kafka},
+		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", "internal/lib/finding", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
@@ -240,16 +241,16 @@ func mayImport() map[string][]string {
 		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query": {"internal/lib/findingid", ".", "internal/lib/human", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
+		"internal/store/query": {"internal/lib/findingid", ".", "internal/lib/human", "internal/lib/finding", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store": {
 			"internal/lib/findingid",
 			".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka",
 			"internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx",
-			"internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/condition",
+			"internal/lib/wait", "internal/lib/finding", "internal/store/apply", "internal/store/compare", "internal/store/condition",
 			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
 		},
 		"internal/store/embedding":  {"internal/lib/slicesx", ".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/lib/timex", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
+		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/finding", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
@@ -304,7 +305,7 @@ func mayImport() map[string][]string {
 		"internal/control/database": {
 			"internal/lib/findingid",
 			".", "config", "internal/control/api", "internal/datapath/backfill", "internal/datapath/route",
-			"internal/datapath/schema", "internal/lib/slicesx", "source", "source/mysql", "source/postgres",
+			"internal/datapath/schema", "internal/lib/slicesx", "internal/lib/finding", "source", "source/mysql", "source/postgres",
 			"source/sqltree", "source/tenant",
 		},
 		"internal/control/status": {"internal/lib/slicesx", ".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
@@ -354,13 +355,13 @@ func mayImport() map[string][]string {
 		"internal/store/worker": {
 			"internal/lib/findingid",
 			".", "config", "internal/control/api", "internal/control/api/client", "internal/control/database",
-			"internal/datapath/route", "internal/lib/human", "internal/lib/wait", "internal/store",
+			"internal/datapath/route", "internal/lib/human", "internal/lib/wait", "internal/lib/finding", "internal/store",
 			"internal/store/condition", "internal/store/embedding", "internal/store/query", "internal/store/record",
 			"internal/store/target", "internal/store/targets", "internal/store/write", "source",
 		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
+		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka, "github.com/prometheus/procfs"},
 		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -40,8 +41,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
-		found = []kafkasync.Finding{kafkasync.FindingOf(findingid.Dependencies, err)}
-		found[0].Severity = kafkasync.SeverityWarning
+		found = []kafkasync.Finding{finding.WarningOf(findingid.Dependencies, err)}
 	}
 
 	before := s.queryWarnings

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -73,11 +74,8 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 		return 0, []kafkasync.Finding{kafkasync.FindingOf(findingid.Brokers, err)}
 	}
 
-	return brokers, []kafkasync.Finding{{
-		ID:       findingid.Brokers,
-		Severity: kafkasync.SeverityOK,
-		What:     fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")),
-	}}
+	return brokers, []kafkasync.Finding{finding.OK(findingid.Brokers,
+		fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")))}
 }
 
 // allBrokersRefuseConnections reports whether every address refuses the connection or has an
@@ -124,14 +122,11 @@ func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 		return nil
 	}
 
-	return []kafkasync.Finding{{
-		ID:       findingid.WideBatches,
-		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("%s: %v", whatFallback, err),
-		Why:      "with many busy tables, messages can take seconds instead of milliseconds; none are lost",
-		Fix: "under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, " +
-			"and remove the properties that only librdkafka supports; the brokers' certificates need subject alternative names",
-	}}
+	return []kafkasync.Finding{finding.Warning(findingid.WideBatches,
+		fmt.Sprintf("%s: %v", whatFallback, err),
+		"with many busy tables, messages can take seconds instead of milliseconds; none are lost",
+		"under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, "+
+			"and remove the properties that only librdkafka supports; the brokers' certificates need subject alternative names")}
 }
 
 // checkTopics needs three requests for all topics.
@@ -176,31 +171,22 @@ func (a *topicAdmin) checkTopic(
 	defer cancel()
 
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
-		return []kafkasync.Finding{{
-			ID:       findingid.TopicAccess,
-			Severity: kafkasync.SeverityError,
-			What:     fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why:      why,
-			Fix:      a.commandToGrantTopicAccess(t.Name),
-		}}
+		return []kafkasync.Finding{finding.Error(findingid.TopicAccess,
+			fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
+			why,
+			a.commandToGrantTopicAccess(t.Name))}
 	}
 
-	findings := []kafkasync.Finding{{
-		ID:       findingid.TopicAccess,
-		Severity: kafkasync.SeverityOK,
-		What:     fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
-	}}
+	findings := []kafkasync.Finding{finding.OK(findingid.TopicAccess,
+		fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")))}
 
 	settings := fetched.values
 	err := fetched.err
 	if err != nil {
-		return append(findings, kafkasync.Finding{
-			ID:       findingid.TopicDurability,
-			Severity: kafkasync.SeverityWarning,
-			What:     fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
-			Why:      "the topic's durability and retention settings cannot be checked",
-			Fix:      a.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
-		})
+		return append(findings, finding.Warning(findingid.TopicDurability,
+			fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
+			"the topic's durability and retention settings cannot be checked",
+			a.cfg.formatGrantACLCommand("--topic "+t.Name+" --operation DescribeConfigs")))
 	}
 
 	findings = append(findings, a.checkUncleanElection(t, settings)...)
@@ -235,12 +221,9 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 		return []kafkasync.Finding{kafkasync.FindingOf(findingid.TopicAccess, a.missingTopicFault(t.Name, missing))}
 	}
 
-	findings := []kafkasync.Finding{{
-		ID:       findingid.TopicAccess,
-		Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
-			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")),
-	}}
+	findings := []kafkasync.Finding{finding.OK(findingid.TopicAccess,
+		fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
+			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")))}
 
 	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
@@ -251,15 +234,12 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 	}
 
 	if t.Truncates && strings.Contains(a.cfg.Topics.Config[cleanupPolicy], "compact") {
-		findings = append(findings, kafkasync.Finding{
-			ID:       findingid.TopicCompaction,
-			Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
+		findings = append(findings, finding.Warning(findingid.TopicCompaction,
+			fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
 				"but a table rule sends truncate messages to the topic",
 				t.Name, cleanupPolicy),
-			Why: whyTruncateWouldStop,
-			Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
-		})
+			whyTruncateWouldStop,
+			"set truncate: skip in the table rule, or remove "+cleanupPolicy+" from kafka.topics.config"))
 	}
 	return findings
 }
@@ -281,13 +261,10 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 		replicas = min(3, brokers) // the usual default of brokers
 	}
 
-	found := kafkasync.Finding{
-		ID:       findingid.TopicPartitions,
-		Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
+	found := finding.OK(findingid.TopicPartitions,
+		fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
-			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers),
-	}
+			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))
 
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning

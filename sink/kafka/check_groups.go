@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
@@ -46,13 +47,10 @@ func (s *Sink) checkGroups(ctx context.Context, groups []GroupFamily) (findings 
 			findings = append(findings, s.checkJoin(ctx, g)...)
 			continue
 		}
-		findings = append(findings, kafkasync.Finding{
-			ID:       findingid.GroupACLs,
-			Severity: kafkasync.SeverityWarning,
-			What:     "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
-			Why:      g.Risk,
-			Fix:      s.cfg.formatGrantGroupsCommand(g),
-		})
+		findings = append(findings, finding.Warning(findingid.GroupACLs,
+			"Kafka does not allow kafkasync to use the consumer groups "+g.Prefix+"*",
+			g.Risk,
+			s.cfg.formatGrantGroupsCommand(g)))
 	}
 	return findings
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
@@ -26,7 +27,7 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 
 	replicaCount := human.PluralizeWithoutCommas(replicas, "replica")
 	warn := func(what, why, fix string) []kafkasync.Finding {
-		return []kafkasync.Finding{{ID: findingid.TopicDurability, Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
+		return []kafkasync.Finding{finding.Warning(findingid.TopicDurability, what, why, fix)}
 	}
 
 	switch {
@@ -60,13 +61,10 @@ func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) [
 	if settings[unclean] != "true" {
 		return nil
 	}
-	return []kafkasync.Finding{{
-		ID:       findingid.TopicDurability,
-		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
-		Why:      "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
-		Fix:      a.formatAlterTopicCommand(t.Name, unclean+"=false"),
-	}}
+	return []kafkasync.Finding{finding.Warning(findingid.TopicDurability,
+		fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
+		"if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
+		a.formatAlterTopicCommand(t.Name, unclean+"=false"))}
 }
 
 // whyTruncateWouldStop explains the effect of a TRUNCATE on a compacted topic.
@@ -122,14 +120,11 @@ func (a *topicAdmin) checkTimestampType(t Topic, settings map[string]string) []k
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
 	}
-	return []kafkasync.Finding{{
-		ID:       findingid.TopicTimestamps,
-		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
-		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
+	return []kafkasync.Finding{finding.Warning(findingid.TopicTimestamps,
+		fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
+		"the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, "+
 			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
-		Fix: a.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
-	}}
+		a.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"))}
 }
 
 // checkPartitions compares the topic's partition count with kafka.topics.partitions. A difference
@@ -139,12 +134,9 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 	if wanted == 0 || wanted == partitions {
 		return nil
 	}
-	found := kafkasync.Finding{
-		ID:       findingid.TopicPartitions,
-		Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
-			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted),
-	}
+	found := finding.OK(findingid.TopicPartitions,
+		fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
+			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted))
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
 			"so a row's messages may briefly arrive out of order (the seq header gives the correct order)"
@@ -159,15 +151,12 @@ func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []
 	if err != nil || limit >= batch {
 		return nil
 	}
-	return []kafkasync.Finding{{
-		ID:       findingid.TopicBatchSize,
-		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
-		Why: "when a large transaction fills a batch beyond the topic's limit, " +
+	return []kafkasync.Finding{finding.Warning(findingid.TopicBatchSize,
+		fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
+		"when a large transaction fills a batch beyond the topic's limit, "+
 			"the pipeline restarts with smaller batches, and repeats some messages",
-		Fix: fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s",
-			limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
-	}}
+		fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s",
+			limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")))}
 }
 
 func (a *topicAdmin) formatAlterTopicCommand(name, setting string) string {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -48,18 +49,15 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 			listed += ", ..."
 		}
 
-		findings = append(findings, kafkasync.Finding{
-			ID:       findingid.SharedTopic,
-			Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
+		findings = append(findings, finding.Warning(findingid.SharedTopic,
+			fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),
-			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
+			"a consumer could confuse the rows of the two pipelines' databases. "+
 				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
-			Fix: `set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, ` +
-				`and switch that pipeline's consumers to the new topics; ` +
-				`or, if every consumer keeps the pipelines apart, set shared: true in the rules. ` +
-				`No action is needed if the other pipeline was removed or renamed`,
-		})
+			`set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, `+
+				`and switch that pipeline's consumers to the new topics; `+
+				`or, if every consumer keeps the pipelines apart, set shared: true in the rules. `+
+				`No action is needed if the other pipeline was removed or renamed`))
 	}
 	return findings
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -24,8 +25,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	}
 
 	if err := probeReadReplica(ctx, cfg, p); err != nil {
-		found := kafkasync.FindingOf(findingid.ReadReplica, err)
-		found.Severity = kafkasync.SeverityWarning
+		found := finding.WarningOf(findingid.ReadReplica, err)
 		found.Why = "background passes wait for the replica, and other passes read the primary"
 		if errors.Is(err, errors.ErrUnsupported) {
 			found.Severity = kafkasync.SeverityError
@@ -34,11 +34,8 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 		return []kafkasync.Finding{found}
 	}
 
-	return []kafkasync.Finding{{
-		ID:       findingid.ReadReplica,
-		Severity: kafkasync.SeverityOK,
-		What:     "the replica at read_url follows the primary, and runs the stores' queries",
-	}}
+	return []kafkasync.Finding{finding.OK(findingid.ReadReplica,
+		"the replica at read_url follows the primary, and runs the stores' queries")}
 }
 
 func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {

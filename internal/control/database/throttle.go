@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -109,19 +110,12 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 	}
 
 	if err != nil {
-		return []kafkasync.Finding{{
-			ID:       findingid.Throttle,
-			Severity: kafkasync.SeverityError,
-			What:     "the throttle query fails: " + summaryOf(err),
-			Why:      "backfills and passes wait while it fails",
-			Fix:      "set throttle.query to one SELECT that returns a boolean or a number",
-		}}
+		return []kafkasync.Finding{finding.Error(findingid.Throttle,
+			"the throttle query fails: "+summaryOf(err),
+			"backfills and passes wait while it fails",
+			"set throttle.query to one SELECT that returns a boolean or a number")}
 	}
-	return []kafkasync.Finding{{
-		ID:       findingid.Throttle,
-		Severity: kafkasync.SeverityOK,
-		What:     fmt.Sprintf("the throttle query runs, and is now %t", holds),
-	}}
+	return []kafkasync.Finding{finding.OK(findingid.Throttle, fmt.Sprintf("the throttle query runs, and is now %t", holds))}
 }
 
 // newCheckLoader returns a loader that accepts any primary.

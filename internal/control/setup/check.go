@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -69,7 +70,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 		return kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
 	}
 
-	f := okFinding(findingid.Brokers, "the node uses the embedded broker, which only the stores of this node can read")
+	f := finding.OK(findingid.Brokers, "the node uses the embedded broker, which only the stores of this node can read")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity = kafkasync.SeverityWarning
 		f.What = "the node uses the embedded broker, but the config file defines no stores"
@@ -112,13 +113,10 @@ func delayerFindings(running *api.Status) (found []Finding) {
 		}
 
 		fault := d.AsFault()
-		f := Finding{Finding: kafkasync.Finding{
-			ID:       findingid.DelayerGroup,
-			Severity: kafkasync.SeverityWarning,
-			What:     "delay messages are blocked: " + fault.Summary(),
-			Why:      fault.Risk,
-			Fix:      fault.Fix,
-		}}
+		f := Finding{Finding: finding.Warning(findingid.DelayerGroup,
+			"delay messages are blocked: "+fault.Summary(),
+			fault.Risk,
+			fault.Fix)}
 		if !slices.ContainsFunc(found, func(other Finding) bool { return other.What == f.What }) {
 			found = append(found, f)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
@@ -34,7 +35,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	}
 	for i, v := range sampleDoc.Vectors {
 		e := &one.Embed[i]
-		found = append(found, okFinding(findingid.EmbeddingModel,
+		found = append(found, finding.OK(findingid.EmbeddingModel,
 			fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
 
@@ -64,13 +65,10 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		found = append(found, checkTextToEmbedIsStable(e, keys, texts)...)
 		found = append(found, estimateEmbeddingTokens(e, texts[0], cut, rows))
 		if one.Document != "" && cmp.Or(texts[0]...) == "" { // no column list reveals a typo
-			found = append(found, kafkasync.Finding{
-				ID:       findingid.EmbeddingText,
-				Severity: kafkasync.SeverityWarning,
-				What:     fmt.Sprintf("no sample document has text in the field %q", e.From),
-				Why:      "such documents get no vector",
-				Fix:      "set from to a field of the object in the column " + one.Document,
-			})
+			found = append(found, finding.Warning(findingid.EmbeddingText,
+				fmt.Sprintf("no sample document has text in the field %q", e.From),
+				"such documents get no vector",
+				"set from to a field of the object in the column "+one.Document))
 		}
 		found = append(found, checkVectorsAreReusable(ctx, one.Target, e, keys, loads[0], rows)...)
 	}
@@ -112,7 +110,7 @@ func checkVectorsAreReusable(
 	var cost target.EmbedCost
 	err := dest.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
 	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
-		return []kafkasync.Finding{warningOf(findingid.EmbeddingTokens, w)}
+		return []kafkasync.Finding{finding.WarningOf(findingid.EmbeddingTokens, w)}
 	}
 	return nil
 }
@@ -122,13 +120,10 @@ func checkVectorsAreReusable(
 func checkTextToEmbedIsStable(e embedding.Config, keys []string, texts [3][]string) []kafkasync.Finding {
 	for i, key := range keys {
 		if texts[0][i] != texts[1][i] && texts[1][i] != texts[2][i] {
-			return []kafkasync.Finding{{
-				ID:       findingid.EmbeddingText,
-				Severity: kafkasync.SeverityError,
-				What:     fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
-				Why:      "every write would send the text to the embedding provider again",
-				Fix:      "remove the current time and random values from the text, and add an ORDER BY to its aggregates",
-			}}
+			return []kafkasync.Finding{finding.Error(findingid.EmbeddingText,
+				fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
+				"every write would send the text to the embedding provider again",
+				"remove the current time and random values from the text, and add an ORDER BY to its aggregates")}
 		}
 	}
 	return nil
@@ -143,7 +138,7 @@ func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows 
 	}
 
 	perRow := float64(tokens) / float64(max(len(sample), 1))
-	f := okFinding(findingid.EmbeddingTokens,
+	f := finding.OK(findingid.EmbeddingTokens,
 		fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
 	if rows > 0 {
 		total := int(perRow * float64(rows))

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -22,13 +23,10 @@ import (
 // checkDataDir checks whether the node could keep its state in dir. It writes nothing.
 func checkDataDir(dir string) kafkasync.Finding {
 	bad := func(what string, err error) kafkasync.Finding {
-		return kafkasync.Finding{
-			ID:       findingid.DataDir,
-			Severity: kafkasync.SeverityError,
-			What:     fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
-			Why:      "the node would fail to start",
-			Fix:      "set data_dir to a directory that is writable by the user who runs the node",
-		}
+		return finding.Error(findingid.DataDir,
+			fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
+			"the node would fail to start",
+			"set data_dir to a directory that is writable by the user who runs the node")
 	}
 
 	const readWriteEnter = 4 | 2 | 1
@@ -46,7 +44,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			if at != filepath.Clean(dir) {
 				what = "data_dir " + dir + " does not exist yet and can be created"
 			}
-			return okFinding(findingid.DataDir, what)
+			return finding.OK(findingid.DataDir, what)
 		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 			return bad("the directory cannot be accessed", err)
 		}
@@ -56,13 +54,10 @@ func checkDataDir(dir string) kafkasync.Finding {
 
 func checkPasswordsForLineBreaks(cfg *config.Config) []kafkasync.Finding {
 	return slicesx.Map(cfg.Inputs.WithLineBreak, func(name string) kafkasync.Finding {
-		return kafkasync.Finding{
-			ID:       findingid.PasswordLineBreak,
-			Severity: kafkasync.SeverityWarning,
-			What:     "the environment variable " + name + " ends with a line break",
-			Why:      "the line break is sent as a part of the password, so the server probably rejects it",
-			Fix:      "remove the line break; for a Kubernetes Secret, use --from-literal, or printf instead of echo",
-		}
+		return finding.Warning(findingid.PasswordLineBreak,
+			"the environment variable "+name+" ends with a line break",
+			"the line break is sent as a part of the password, so the server probably rejects it",
+			"remove the line break; for a Kubernetes Secret, use --from-literal, or printf instead of echo")
 	})
 }
 
@@ -79,13 +74,10 @@ func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafk
 
 	dirFinding := checkDataDir(dir)
 	if isDirLocked(dir) && !nodeRunning {
-		dirFinding = kafkasync.Finding{
-			ID:       findingid.DataDir,
-			Severity: kafkasync.SeverityError,
-			What:     fmt.Sprintf("data_dir %s: another process is using the directory", dir),
-			Why:      "the node would fail to start",
-			Fix:      "stop that process, or set data_dir to an unused directory",
-		}
+		dirFinding = finding.Error(findingid.DataDir,
+			fmt.Sprintf("data_dir %s: another process is using the directory", dir),
+			"the node would fail to start",
+			"stop that process, or set data_dir to an unused directory")
 	}
 	return append([]kafkasync.Finding{dirFinding, address}, checkClusterNetwork(ctx, cfg, nodeRunning)...), nodeRunning
 }
@@ -139,9 +131,9 @@ func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked 
 
 	switch {
 	case err == nil:
-		return okFinding(findingid.HTTPAddress, fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
+		return finding.OK(findingid.HTTPAddress, fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
 	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && isNodeResponding(ctx, cfg):
-		return okFinding(findingid.HTTPAddress, "the node is running at "+cfg.Listen), true
+		return finding.OK(findingid.HTTPAddress, "the node is running at "+cfg.Listen), true
 	default:
 		return httpAddressFinding(err), false
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -52,16 +53,13 @@ func correctSlotFinding(
 			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == findingid.Publication })
 		}
 	case !exists && used && !hasFinding(found, findingid.SlotPosition): // P18 is reported only if a running node was queried
-		found[at] = kafkasync.Finding{
-			ID:       findingid.SlotOwner,
-			Severity: kafkasync.SeverityWarning,
-			What:     fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
-			Why: "if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; " +
+		found[at] = finding.Warning(findingid.SlotOwner,
+			fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
+			"if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; "+
 				"if the pipeline is new, 'kafkasync run' creates the slot",
-			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
+			fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
 				"otherwise start kafkasync; if the pipeline does not recover automatically, run 'kafkasync recover %s --new-slot'; "+
-				"the missed changes are recorded as gaps", p.Name),
-		}
+				"the missed changes are recorded as gaps", p.Name))
 	}
 	return found
 }
@@ -88,7 +86,7 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 	}
 
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		return okFinding(findingid.SlotOwner,
+		return finding.OK(findingid.SlotOwner,
 			fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's state when it starts", slot))
 	}
 
@@ -159,7 +157,7 @@ func (t *topicCollector) sharedTopicWarnings(cfg *config.Config) (found []kafkas
 	}
 
 	for _, mixed := range route.FindMixedTopics(t.by) {
-		found = append(found, warningOf(findingid.SharedTopic, api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
+		found = append(found, finding.WarningOf(findingid.SharedTopic, api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
 	}
 	return found
 }

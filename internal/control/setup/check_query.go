@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/query"
@@ -29,7 +30,7 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, diagnoseDeniedQuery(err, one.Router, one.SourceQuery())...)
 	} else {
-		found = append(checkQueryDependencies(ctx, one), okFinding(findingid.StoreQuery, "the database accepts the query"))
+		found = append(checkQueryDependencies(ctx, one), finding.OK(findingid.StoreQuery, "the database accepts the query"))
 		found = append(found, checkTenants(ctx, one)...)
 	}
 	if slices.ContainsFunc(found, isError) {
@@ -73,13 +74,10 @@ func checkUnusedColumns(ctx context.Context, one *worker.Store) []kafkasync.Find
 	if len(unused) == 0 {
 		return nil
 	}
-	return []kafkasync.Finding{{
-		ID:       findingid.StoreQuery,
-		Severity: kafkasync.SeverityWarning,
-		What:     "the documents lack these columns of the query: " + joinFirstFewNames(unused),
-		Why:      "the column " + one.Document + " is the whole document",
-		Fix:      "remove the columns from the query, or merge them into the JSON object",
-	}}
+	return []kafkasync.Finding{finding.Warning(findingid.StoreQuery,
+		"the documents lack these columns of the query: "+joinFirstFewNames(unused),
+		"the column "+one.Document+" is the whole document",
+		"remove the columns from the query, or merge them into the JSON object")}
 }
 
 // diagnoseDeniedQuery analyzes a query that the database user is not yet allowed to run,
@@ -120,7 +118,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.DiagnoseTablesReadByQuery(ctx, false)
 	if err != nil {
-		f := warningOf(findingid.Dependencies, err)
+		f := finding.WarningOf(findingid.Dependencies, err)
 		f.Why = "the store picks up changes to the query's joined tables only by periodic reconciliation"
 		return []kafkasync.Finding{f}
 	}
@@ -166,9 +164,9 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 		f.Why = "rows that the query does not return will be missing from the store"
 		f.Fix = "check the WHERE clause and the joins of the query"
 	case len(keys) == 0:
-		f = okFinding(findingid.SampleDocuments, one.Table+" has no rows yet, so the query's documents were not tested")
+		f = finding.OK(findingid.SampleDocuments, one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
-		f = okFinding(findingid.SampleDocuments,
+		f = finding.OK(findingid.SampleDocuments,
 			fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
 				human.Pluralize(documents, "document"), human.Pluralize(len(keys), "row")))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/systemd"
@@ -73,16 +74,11 @@ func checkUnit(unit systemd.Unit, cfg *config.Config) []kafkasync.Finding {
 	return append(checkUnitFiles(unit, cfg), checkUnitVariables(unit, cfg)...)
 }
 
-// serviceWarning is no error, because ACLs or other settings of the unit may prove it wrong.
-func serviceWarning(id, what, why, fix string) kafkasync.Finding {
-	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}
-}
-
 const serviceWouldFail = "the service would fail, although this command works"
 
 func checkUnitFiles(unit systemd.Unit, cfg *config.Config) (found []kafkasync.Finding) {
 	if unit.Name == nodeUnit && filepath.IsAbs(cfg.DataDir) && !unit.MayWrite(cfg.DataDir) {
-		found = append(found, serviceWarning(findingid.ServiceFiles,
+		found = append(found, finding.Warning(findingid.ServiceFiles,
 			fmt.Sprintf("%s cannot write to data_dir %s", unit.Name, cfg.DataDir),
 			serviceWouldFail, "set data_dir to /var/lib/kafkasync, and move any state there"))
 	}
@@ -95,12 +91,12 @@ func checkUnitFiles(unit systemd.Unit, cfg *config.Config) (found []kafkasync.Fi
 
 		if why, fix := whyUnitCannotRead(unit, file.Path); why != "" {
 			what := fmt.Sprintf("%s cannot read %s (%s): %s", unit.Name, file.Path, file.Key, why)
-			found = append(found, serviceWarning(findingid.ServiceFiles, what, serviceWouldFail, fix))
+			found = append(found, finding.Warning(findingid.ServiceFiles, what, serviceWouldFail, fix))
 		}
 	}
 
 	if len(found) == 0 {
-		return []kafkasync.Finding{okFinding(findingid.ServiceFiles,
+		return []kafkasync.Finding{finding.OK(findingid.ServiceFiles,
 			unit.Name+" has access to the files that the config file names")}
 	}
 	return found
@@ -138,7 +134,7 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 	for _, path := range unit.EnvironmentFiles() {
 		text, err := os.ReadFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return []kafkasync.Finding{serviceWarning(findingid.ServiceVariables,
+			return []kafkasync.Finding{finding.Warning(findingid.ServiceVariables,
 				"the variables of the service cannot be checked: "+err.Error(),
 				"the service may lack a variable that this command has", "run the command as root")}
 		}
@@ -158,17 +154,17 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 		own, inProcess := os.LookupEnv(name)
 		switch {
 		case !inFile && !unit.Sets(name):
-			found = append(found, serviceWarning(findingid.ServiceVariables, "the service lacks the environment variable "+name,
+			found = append(found, finding.Warning(findingid.ServiceVariables, "the service lacks the environment variable "+name,
 				serviceWouldFail, fmt.Sprintf("add the line %s='...' to %s", name, environmentFile)))
 		case inFile && inProcess && value != own:
-			found = append(found, serviceWarning(findingid.ServiceVariables,
+			found = append(found, finding.Warning(findingid.ServiceVariables,
 				"the service has another value for "+name+" than this command",
 				"the value of the service was not checked", fmt.Sprintf("unset %s, and run the command again", name)))
 		}
 	}
 
 	if len(found) == 0 {
-		return []kafkasync.Finding{okFinding(findingid.ServiceVariables,
+		return []kafkasync.Finding{finding.OK(findingid.ServiceVariables,
 			unit.Name+" has the environment variables that the config file needs")}
 	}
 	return found
@@ -177,13 +173,13 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 // checkEnvironmentSyntax finds the lines that work in a shell, but not in systemd.
 func checkEnvironmentSyntax(path string, env systemd.Environment) (found []kafkasync.Finding) {
 	for _, line := range env.Ignored {
-		found = append(found, serviceWarning(findingid.ServiceVariables,
+		found = append(found, finding.Warning(findingid.ServiceVariables,
 			fmt.Sprintf("systemd ignores line %d of %s", line, path),
 			"the line sets no variable, and systemd may copy it to the journal", "write NAME='value', without export"))
 	}
 
 	for _, name := range env.Commented {
-		found = append(found, serviceWarning(findingid.ServiceVariables,
+		found = append(found, finding.Warning(findingid.ServiceVariables,
 			fmt.Sprintf("in %s, a # follows the value of %s", path, name),
 			"systemd takes a comment there for a part of the value", "move the comment to a line of its own, or quote the whole value"))
 	}

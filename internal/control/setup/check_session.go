@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
@@ -25,7 +26,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 		differences, err = one.Loader.DiffSessionFromDefaults(ctx, one.SourceQuery(), keys)
 	}
 	if err != nil {
-		f := warningOf(findingid.SessionSettings, err)
+		f := finding.WarningOf(findingid.SessionSettings, err)
 		f.Why = "check could not test whether the query returns the same results in kafkasync's session (UTC) as in a SQL client"
 		return []kafkasync.Finding{f}
 	}
@@ -38,18 +39,15 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 			continue
 		}
 
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.SessionSettings,
-			Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
+		found = append(found, finding.Warning(findingid.SessionSettings,
+			fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
 				d.Setting, d.Value, d.Default, d.Effect),
-			Why: "documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
-			Fix: d.Fix,
-		})
+			"documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
+			d.Fix))
 	}
 
 	if len(harmless) > 0 {
-		found = append(found, okFinding(findingid.SessionSettings, fmt.Sprintf("kafkasync runs the query in UTC, "+
+		found = append(found, finding.OK(findingid.SessionSettings, fmt.Sprintf("kafkasync runs the query in UTC, "+
 			"with different session settings than a SQL client (%s); this made no difference in the first %s",
 			strings.Join(harmless, ", "), human.Pluralize(len(keys), "row"))))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
@@ -23,20 +24,17 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	var problems config.Problems
 	errors.As(cfg.StoresProblem, &problems)
 	for _, p := range problems {
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.StoreConfig,
-			Severity: kafkasync.SeverityError,
-			What:     fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
-			Why:      "no store runs until this is fixed",
-			Fix:      p.Fix,
-		})
+		found = append(found, finding.Error(findingid.StoreConfig,
+			fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
+			"no store runs until this is fixed",
+			p.Fix))
 	}
 
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
 		found = append(found, kafkasync.FindingOf(findingid.StoreConfig, worker.MissingHTTPTokenFault()))
 	}
 	if many := api.TooManyStoresWarning(len(cfg.Stores)); many != nil {
-		found = append(found, warningOf(findingid.StoreConfig, many))
+		found = append(found, finding.WarningOf(findingid.StoreConfig, many))
 	}
 
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
@@ -68,7 +66,7 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 		}
 
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: okFinding(findingid.Dependencies,
+			found = append(found, Finding{Finding: finding.OK(findingid.Dependencies,
 				"store "+s.Name+": measured lag from a table change to the store: "+
 					strings.Join(tables, ", "))})
 		}
@@ -94,9 +92,9 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	case err != nil:
 		return append(found, kafkasync.FindingOf(findingid.StoreTarget, err))
 	case trial.Body == nil:
-		return append(found, okFinding(findingid.StoreTarget, "the "+one.Store.Target.Kind+" target responds"))
+		return append(found, finding.OK(findingid.StoreTarget, "the "+one.Store.Target.Kind+" target responds"))
 	}
-	return append(found, okFinding(findingid.StoreTarget,
+	return append(found, finding.OK(findingid.StoreTarget,
 		"the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
@@ -116,5 +114,5 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 	if fit.Hazard == nil {
 		return nil
 	}
-	return []kafkasync.Finding{warningOf(findingid.StoreTarget, fit.Hazard)}
+	return []kafkasync.Finding{finding.WarningOf(findingid.StoreTarget, fit.Hazard)}
 }

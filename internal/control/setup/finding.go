@@ -19,17 +19,6 @@ func inPipeline(pipeline string, found []kafkasync.Finding) []Finding {
 	return slicesx.Map(found, func(f kafkasync.Finding) Finding { return Finding{f, pipeline} })
 }
 
-func okFinding(id, what string) kafkasync.Finding {
-	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
-}
-
-// warningOf is kafkasync.FindingOf for an error that is only a warning.
-func warningOf(id string, err error) kafkasync.Finding {
-	f := kafkasync.FindingOf(id, err)
-	f.Severity = kafkasync.SeverityWarning
-	return f
-}
-
 func isError(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
 
 func hasFinding(found []kafkasync.Finding, id string) bool {

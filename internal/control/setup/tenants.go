@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -31,31 +32,25 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Tenants, err)}
 	}
 
-	found := []kafkasync.Finding{okFinding(findingid.Tenants, fmt.Sprintf("%s matches %s: %s",
+	found := []kafkasync.Finding{finding.OK(findingid.Tenants, fmt.Sprintf("%s matches %s: %s",
 		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, maxListedTenants)))}
 
 	if slices.Contains(names, "public") {
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.Tenants,
-			Severity: kafkasync.SeverityWarning,
-			What:     "the schema public counts as a tenant",
-			Why:      "its rows become documents",
-			Fix:      "unless public is a tenant's schema, add it to tenants.except",
-		})
+		found = append(found, finding.Warning(findingid.Tenants,
+			"the schema public counts as a tenant",
+			"its rows become documents",
+			"unless public is a tenant's schema, add it to tenants.except"))
 	}
 
 	if lenders := slicesx.Without(reader.Lenders(), "public"); len(lenders) > 0 {
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.Tenants,
-			Severity: kafkasync.SeverityWarning,
-			What:     "the query uses a function or a type of " + human.DescribeTenants(lenders) + " for all tenants",
-			Why:      "dropping that schema would make the query fail for all tenants",
-			Fix:      "move the function or the type to a schema that all tenants share",
-		})
+		found = append(found, finding.Warning(findingid.Tenants,
+			"the query uses a function or a type of "+human.DescribeTenants(lenders)+" for all tenants",
+			"dropping that schema would make the query fail for all tenants",
+			"move the function or the type to a schema that all tenants share"))
 	}
 
 	for _, refusal := range reader.Refusals() {
-		f := warningOf(findingid.Tenants, refusal.Err)
+		f := finding.WarningOf(findingid.Tenants, refusal.Err)
 		f.What = "the query fails for " + human.DescribeTenants(refusal.Tenants) + ": " + f.What
 		f.Why = "those documents are not updated until this is fixed"
 		found = append(found, f)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
@@ -19,11 +20,7 @@ func (r *Registry) Check(ctx context.Context, payloads []route.PayloadLayout) []
 			r.client.wrapRequestError("querying supported formats", err))}
 	}
 
-	found := []kafkasync.Finding{{
-		ID:       findingid.Registry,
-		Severity: kafkasync.SeverityOK,
-		What:     "the schema registry at " + r.client.url + " responds",
-	}}
+	found := []kafkasync.Finding{finding.OK(findingid.Registry, "the schema registry at "+r.client.url+" responds")}
 	for i := range payloads {
 		found = append(found, r.checkPayloadSchema(ctx, &payloads[i]))
 	}
@@ -56,14 +53,11 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 			continue
 		}
 
-		f := kafkasync.Finding{
-			ID:       findingid.Schemas,
-			Severity: kafkasync.SeverityWarning,
-			What:     fmt.Sprintf("%s shares the subject %s with a table that needs a different schema (%s)", p.Table, subject, changes),
-			Why: "the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, " +
+		f := finding.Warning(findingid.Schemas,
+			fmt.Sprintf("%s shares the subject %s with a table that needs a different schema (%s)", p.Table, subject, changes),
+			"the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, "+
 				"the first row that does not fit the registered schema blocks the whole pipeline",
-			Fix: "in the table rule, set a different topic, or set subject: topic_record",
-		}
+			"in the table rule, set a different topic, or set subject: topic_record")
 		if p.Format.Bare {
 			f.Fix = "in the table rule's key_format, change the event name (the part before the #), for example to {table}"
 		}
@@ -101,16 +95,13 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 		names := made.schema.fieldNames()
 		for i, name := range names {
 			if at := slices.IndexFunc(names[:i], func(other string) bool { return protobufNamesCollide(other, name) }); at >= 0 {
-				return kafkasync.Finding{
-					ID:       findingid.Schemas,
-					Severity: kafkasync.SeverityWarning,
-					What:     fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
-					Why:      "protoc rejects the schema, and so do consumers that use protoc to load it",
-					Fix: "if both fields are columns of the table, rename one under payload: in the table rule; " +
-						"if the subject already has both fields, set a different topic",
-				}
+				return finding.Warning(findingid.Schemas,
+					fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
+					"protoc rejects the schema, and so do consumers that use protoc to load it",
+					"if both fields are columns of the table, rename one under payload: in the table rule; "+
+						"if the subject already has both fields, set a different topic")
 			}
 		}
 	}
-	return kafkasync.Finding{ID: findingid.Schemas, Severity: kafkasync.SeverityOK, What: what}
+	return finding.OK(findingid.Schemas, what)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -64,15 +65,12 @@ func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[strin
 		}
 
 		if isInteger(field.Type) {
-			found = append(found, kafkasync.Finding{
-				ID:       findingid.TruncatedFractions,
-				Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
+			found = append(found, finding.Warning(findingid.TruncatedFractions,
+				fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
 					subject, path, field.Type, fields[path].fraction),
-				Why: "filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
-				Fix: fmt.Sprintf(`add %s: {"type": "double"} to mappings.properties in the settings file; `+
-					"if the node is running, run 'kafkasync reload'", quoteJSON(path)),
-			})
+				"filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
+				fmt.Sprintf(`add %s: {"type": "double"} to mappings.properties in the settings file; `+
+					"if the node is running, run 'kafkasync reload'", quoteJSON(path))))
 		}
 	}
 	return found

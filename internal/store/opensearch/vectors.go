@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -147,13 +148,10 @@ const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vect
 func (ix *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range ix.client.cfg.Vectors {
 		if ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
-			found = append(found, kafkasync.Finding{
-				ID:       findingid.IndexMappings,
-				Severity: kafkasync.SeverityWarning,
-				What:     fmt.Sprintf("the settings file does not map the vector %q", field),
-				Why:      "vector searches may fail on this field, unless an index template maps it",
-				Fix:      fixVectorMapping,
-			})
+			found = append(found, finding.Warning(findingid.IndexMappings,
+				fmt.Sprintf("the settings file does not map the vector %q", field),
+				"vector searches may fail on this field, unless an index template maps it",
+				fixVectorMapping))
 		}
 	}
 	return found
@@ -169,13 +167,10 @@ func (ix *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync
 		}
 
 		if mapped := info.Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
-			found = append(found, kafkasync.Finding{
-				ID:       findingid.IndexMappings,
-				Severity: kafkasync.SeverityWarning,
-				What:     fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped),
-				Why:      "vector searches fail on this field",
-				Fix:      fixVectorMapping + ", and run 'kafkasync reload'",
-			})
+			found = append(found, finding.Warning(findingid.IndexMappings,
+				fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped),
+				"vector searches fail on this field",
+				fixVectorMapping+", and run 'kafkasync reload'"))
 		}
 	}
 	return found

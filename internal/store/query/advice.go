@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -15,14 +16,11 @@ func DiagnoseAggregates(sql, flavour string) (found []kafkasync.Finding) {
 	syntax := sqltree.Syntax{MySQL: flavour != ""}
 	tokens, _ := sqltree.Lex(sql, syntax) // the analysis of the dependencies reports such a query
 	for _, name := range sqltree.UnorderedAggregates(tokens, syntax) {
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.SampleDocuments,
-			Severity: kafkasync.SeverityWarning,
-			What:     "the query uses " + strings.ToUpper(name) + " without ORDER BY",
-			Why: "the order of its values can change from one load to the next, so 'kafkasync store verify' reports differences, " +
+		found = append(found, finding.Warning(findingid.SampleDocuments,
+			"the query uses "+strings.ToUpper(name)+" without ORDER BY",
+			"the order of its values can change from one load to the next, so 'kafkasync store verify' reports differences, "+
 				"and reconciliation rewrites correct documents",
-			Fix: "order the values by a unique column, as in " + OrderedAggregate(name, flavour),
-		})
+			"order the values by a unique column, as in "+OrderedAggregate(name, flavour)))
 	}
 	return found
 }

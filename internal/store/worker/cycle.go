@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -19,13 +20,10 @@ func (s *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 		return nil
 	}
 
-	return []kafkasync.Finding{{
-		ID:       findingid.StoreTarget,
-		Severity: kafkasync.SeverityError,
-		What:     "the store depends on its own target: its query reads " + strings.Join(path, ", whose query reads "),
-		Why:      "the store is blocked, because each write could cause another write",
-		Fix:      "set the store's postgres.table to a table that the query does not depend on, or remove the table from a query",
-	}}
+	return []kafkasync.Finding{finding.Error(findingid.StoreTarget,
+		"the store depends on its own target: its query reads "+strings.Join(path, ", whose query reads "),
+		"the store is blocked, because each write could cause another write",
+		"set the store's postgres.table to a table that the query does not depend on, or remove the table from a query")}
 }
 
 // findStoreDependencyChain searches for a chain of stores that leads from s to the store named

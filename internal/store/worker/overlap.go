@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -18,13 +19,7 @@ func (s *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Fi
 	s.learnKeyColumns(ctx)
 
 	for _, w := range s.overlapWarnings() {
-		found = append(found, kafkasync.Finding{
-			ID:       findingid.TargetOverlap,
-			Severity: kafkasync.SeverityWarning,
-			What:     w.What,
-			Why:      w.Risk,
-			Fix:      w.Fix,
-		})
+		found = append(found, finding.Warning(findingid.TargetOverlap, w.What, w.Risk, w.Fix))
 	}
 	return found
 }
