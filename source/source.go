@@ -1,7 +1,9 @@
 package source
 
 import (
+	"bytes"
 	"context"
+	"encoding/hex"
 	"slices"
 	"time"
 
@@ -59,6 +61,22 @@ const (
 type Value struct {
 	Kind  Kind
 	Bytes []byte
+}
+
+// Equal reports whether two values have the same kind and bytes.
+func (v Value) Equal(other Value) bool {
+	return v.Kind == other.Kind && bytes.Equal(v.Bytes, other.Bytes)
+}
+
+// UUIDText formats 16 bytes as a UUID, without allocating.
+func UUIDText(u []byte) (text [36]byte) {
+	copy(text[:], "00000000-0000-0000-0000-000000000000")
+	hex.Encode(text[0:], u[0:4])
+	hex.Encode(text[9:], u[4:6])
+	hex.Encode(text[14:], u[6:8])
+	hex.Encode(text[19:], u[8:10])
+	hex.Encode(text[24:], u[10:16])
+	return text
 }
 
 // Change is one row that a committed transaction has changed, or a truncated table.

@@ -1,7 +1,6 @@
 package cascade
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -112,7 +111,7 @@ func (t *table) compare(candidates []candidate, current []row) []source.Change {
 		case compared[encoded]:
 		case now == nil:
 			deletes = append(deletes, t.change(kafkasync.Deleted, c.row, nil))
-		case !slices.EqualFunc(c.row, now, isSameValue):
+		case !slices.EqualFunc(c.row, now, source.Value.Equal):
 			others = append(others, t.change(kafkasync.Updated, c.row, now))
 		}
 		compared[encoded] = true
@@ -132,5 +131,3 @@ func (t *table) change(op kafkasync.Op, old, now row) source.Change {
 	published := func(r row) row { return r[:min(len(r), len(t.published.Columns))] }
 	return source.Change{Table: t.published, Op: op, Old: published(old), New: published(now)}
 }
-
-func isSameValue(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }

@@ -154,7 +154,7 @@ func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCa
 	if err := t.complete(old, now); err != nil {
 		return err
 	}
-	if old != nil && now != nil && slices.EqualFunc(old, now, isSameValue) {
+	if old != nil && now != nil && slices.EqualFunc(old, now, source.Value.Equal) {
 		return nil
 	}
 	f.number++

@@ -86,7 +86,7 @@ func (p *pool) take(needed uint64, before binlog.Position) *view {
 
 	for i, v := range p.views {
 		if v.seen >= needed && time.Now().Before(v.expires) && before.HasReached(v.end) {
-			// The stream gets a copy, so that the pool can go on reading the original.
+			// The stream gets a copy, so that the pool can continue reading the original.
 			v.taken = true
 			p.views[i] = new(*v)
 			return v

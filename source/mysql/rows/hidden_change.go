@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // DecodedValuesHideChange reports whether the update that DecodeRows is currently passing to its
@@ -25,15 +23,13 @@ func (l *Layout) hasChangeLostInDecoding() bool {
 			continue
 		}
 
-		if c.isMaxRowEndValue(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
+		if c.isMaxRowEndValue(before) || l.old[c.slot].Equal(l.new[c.slot]) {
 			return true
 		}
 	}
 
 	return false
 }
-
-func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
 // isMaxRowEndValue reports whether raw is the maximum value of BIGINT UNSIGNED or of
 // TIMESTAMP(6). MariaDB 11.5 raised the maximum TIMESTAMP, so there are two to compare with.

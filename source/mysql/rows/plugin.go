@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"encoding/hex"
 	"fmt"
 	"net/netip"
 	"strconv"
@@ -45,15 +44,8 @@ func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 }
 
 func (a *arena) appendUUID(u [16]byte) {
-	at := len(a.bytes)
-	a.bytes = append(a.bytes, "00000000-0000-0000-0000-000000000000"...)
-
-	out := a.bytes[at:]
-	hex.Encode(out[0:], u[0:4])
-	hex.Encode(out[9:], u[4:6])
-	hex.Encode(out[14:], u[6:8])
-	hex.Encode(out[19:], u[8:10])
-	hex.Encode(out[24:], u[10:16])
+	text := source.UUIDText(u[:])
+	a.bytes = append(a.bytes, text[:]...)
 }
 
 func (a *arena) appendIPv4(whole []byte) {

@@ -41,15 +41,15 @@ func builtinTypes() []builtin {
 	text := verbatimDecoder(source.Text)
 
 	return []builtin{
-		{pgtype.Int2OID, "int2", source.TypeInt, source.Int, codec{number, decodeInt2}},
-		{pgtype.Int4OID, "int4", source.TypeInt, source.Int, codec{number, decodeInt4}},
-		{pgtype.Int8OID, "int8", source.TypeBigInt, source.BigInt, codec{bigNumber, decodeInt8}},
-		{pgtype.OIDOID, "oid", source.TypeInt, source.Int, codec{number, decodeUint4}},
-		{pgtype.XIDOID, "xid", source.TypeInt, source.Int, codec{number, decodeUint4}},
-		{pgtype.CIDOID, "cid", source.TypeInt, source.Int, codec{number, decodeUint4}},
-		{xid8OID, "xid8", source.TypeUnsigned, source.BigInt, codec{bigNumber, decodeUint8}},
-		{pgtype.Float4OID, "float4", source.TypeFloat, source.Float, codec{floatTextDecoder(32), decodeFloat4}},
-		{pgtype.Float8OID, "float8", source.TypeFloat, source.Float, codec{floatTextDecoder(64), decodeFloat8}},
+		{pgtype.Int2OID, "int2", source.TypeInt, source.Int, codec{number, sized(2, decodeInt2)}},
+		{pgtype.Int4OID, "int4", source.TypeInt, source.Int, codec{number, sized(4, decodeInt4)}},
+		{pgtype.Int8OID, "int8", source.TypeBigInt, source.BigInt, codec{bigNumber, sized(8, decodeInt8)}},
+		{pgtype.OIDOID, "oid", source.TypeInt, source.Int, codec{number, sized(4, decodeUint4)}},
+		{pgtype.XIDOID, "xid", source.TypeInt, source.Int, codec{number, sized(4, decodeUint4)}},
+		{pgtype.CIDOID, "cid", source.TypeInt, source.Int, codec{number, sized(4, decodeUint4)}},
+		{xid8OID, "xid8", source.TypeUnsigned, source.BigInt, codec{bigNumber, sized(8, decodeUint8)}},
+		{pgtype.Float4OID, "float4", source.TypeFloat, source.Float, codec{floatTextDecoder(32), sized(4, decodeFloat4)}},
+		{pgtype.Float8OID, "float8", source.TypeFloat, source.Float, codec{floatTextDecoder(64), sized(8, decodeFloat8)}},
 		{pgtype.NumericOID, "numeric", source.TypeDecimal, source.Text, codec{text, decodeNumeric}},
 		{pgtype.BoolOID, "bool", source.TypeBool, source.Bool, codec{decodeBoolText, decodeBool}},
 		{pgtype.TextOID, "text", source.TypeText, source.Text, codec{text, text}},
@@ -58,13 +58,13 @@ func builtinTypes() []builtin {
 		{pgtype.NameOID, "name", source.TypeText, source.Text, codec{text, text}},
 		// No binary decoder: only the server can convert a non-ASCII byte from its encoding.
 		{pgtype.QCharOID, "char", source.TypeText, source.Text, codec{decodeCharText, nil}},
-		{pgtype.UUIDOID, "uuid", source.TypeText, source.Text, codec{text, decodeUUID}},
+		{pgtype.UUIDOID, "uuid", source.TypeText, source.Text, codec{text, sized(16, decodeUUID)}},
 		{pgtype.ByteaOID, "bytea", source.TypeBinary, source.Binary, codec{decodeByteaText, verbatimDecoder(source.Binary)}},
-		{pgtype.DateOID, "date", source.TypeDate, source.Text, codec{text, decodeDate}},
-		{pgtype.TimeOID, "time", source.TypeTime, source.Text, codec{text, decodeTime}},
-		{pgtype.TimetzOID, "timetz", source.TypeText, source.Text, codec{text, decodeTimetz}},
-		{pgtype.TimestampOID, "timestamp", source.TypeLocalTimestamp, source.Text, codec{decodeTimestampText, decodeTimestamp}},
-		{pgtype.TimestamptzOID, "timestamptz", source.TypeTimestamp, source.Text, codec{decodeTimestampText, decodeTimestamptz}},
+		{pgtype.DateOID, "date", source.TypeDate, source.Text, codec{text, sized(4, decodeDate)}},
+		{pgtype.TimeOID, "time", source.TypeTime, source.Text, codec{text, sized(8, decodeTime)}},
+		{pgtype.TimetzOID, "timetz", source.TypeText, source.Text, codec{text, sized(12, decodeTimetz)}},
+		{pgtype.TimestampOID, "timestamp", source.TypeLocalTimestamp, source.Text, codec{decodeTimestampText, sized(8, decodeTimestamp)}},
+		{pgtype.TimestamptzOID, "timestamptz", source.TypeTimestamp, source.Text, codec{decodeTimestampText, sized(8, decodeTimestamptz)}},
 		{pgtype.JSONOID, "json", source.TypeText, source.Text, codec{text, text}},
 		{pgtype.JSONBOID, "jsonb", source.TypeText, source.Text, codec{text, decodeJSONB}},
 	}
@@ -107,7 +107,12 @@ func textValue(b *source.Batch, text []byte) source.Value {
 	return source.Value{Kind: source.Text, Bytes: b.CopyToArena(text)}
 }
 
-// wrongSizeError returns the error for a binary value whose length does not fit its type.
-func wrongSizeError(typeName string, wire []byte, want int) error {
-	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", typeName, len(wire), want)
+// sized returns the decoder of a type whose binary values have a fixed size. decode may rely on it.
+func sized(size int, decode ValueDecoder) ValueDecoder {
+	return func(b *source.Batch, wire []byte) (source.Value, error) {
+		if len(wire) != size {
+			return source.Value{}, fmt.Errorf("decoding a binary value: it has %d bytes instead of %d", len(wire), size)
+		}
+		return decode(b, wire)
+	}
 }

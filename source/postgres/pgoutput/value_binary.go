@@ -2,7 +2,6 @@ package pgoutput
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"math"
 	"strconv"
@@ -11,38 +10,23 @@ import (
 )
 
 func decodeInt2(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 2 {
-		return source.Value{}, wrongSizeError("smallint", wire, 2)
-	}
 	return intValue(b, source.Int, int64(int16(binary.BigEndian.Uint16(wire)))), nil
 }
 
 func decodeInt4(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 4 {
-		return source.Value{}, wrongSizeError("integer", wire, 4)
-	}
 	return intValue(b, source.Int, int64(int32(binary.BigEndian.Uint32(wire)))), nil
 }
 
 func decodeInt8(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 8 {
-		return source.Value{}, wrongSizeError("bigint", wire, 8)
-	}
 	return intValue(b, source.BigInt, int64(binary.BigEndian.Uint64(wire))), nil
 }
 
 // decodeUint4 decodes OID, xid and cid.
 func decodeUint4(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 4 {
-		return source.Value{}, wrongSizeError("oid", wire, 4)
-	}
 	return intValue(b, source.Int, int64(binary.BigEndian.Uint32(wire))), nil
 }
 
 func decodeUint8(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 8 {
-		return source.Value{}, wrongSizeError("xid8", wire, 8)
-	}
 	var buf [20]byte
 	digits := strconv.AppendUint(buf[:0], binary.BigEndian.Uint64(wire), 10)
 	return source.Value{Kind: source.BigInt, Bytes: b.CopyToArena(digits)}, nil
@@ -54,16 +38,10 @@ func intValue(b *source.Batch, kind source.Kind, n int64) source.Value {
 }
 
 func decodeFloat4(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 4 {
-		return source.Value{}, wrongSizeError("real", wire, 4)
-	}
 	return floatValue(b, float64(math.Float32frombits(binary.BigEndian.Uint32(wire))), 32), nil
 }
 
 func decodeFloat8(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 8 {
-		return source.Value{}, wrongSizeError("double precision", wire, 8)
-	}
 	return floatValue(b, math.Float64frombits(binary.BigEndian.Uint64(wire)), 64), nil
 }
 
@@ -85,17 +63,7 @@ func boolValue(b *source.Batch, is bool) source.Value {
 }
 
 func decodeUUID(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 16 {
-		return source.Value{}, wrongSizeError("uuid", wire, 16)
-	}
-
-	var out [36]byte
-	hex.Encode(out[0:], wire[0:4])
-	hex.Encode(out[9:], wire[4:6])
-	hex.Encode(out[14:], wire[6:8])
-	hex.Encode(out[19:], wire[8:10])
-	hex.Encode(out[24:], wire[10:16])
-	out[8], out[13], out[18], out[23] = '-', '-', '-', '-'
+	out := source.UUIDText(wire)
 	return textValue(b, out[:]), nil
 }
 

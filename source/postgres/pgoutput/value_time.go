@@ -16,10 +16,6 @@ const (
 
 // decodeDate decodes days since 2000-01-01.
 func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 4 {
-		return source.Value{}, wrongSizeError("date", wire, 4)
-	}
-
 	days := int32(binary.BigEndian.Uint32(wire))
 	var buf [32]byte
 	out := buf[:0]
@@ -40,10 +36,6 @@ func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
 
 // decodeTime decodes microseconds since midnight, up to 24:00:00.
 func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 8 {
-		return source.Value{}, wrongSizeError("time", wire, 8)
-	}
-
 	micros := int64(binary.BigEndian.Uint64(wire))
 	if micros < 0 || micros > microsPerDay {
 		return source.Value{}, timeOutOfRangeError(micros)
@@ -55,10 +47,6 @@ func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
 
 // decodeTimetz decodes a time, then the offset of its zone in seconds west of Greenwich.
 func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
-	if len(wire) != 12 {
-		return source.Value{}, wrongSizeError("time with time zone", wire, 12)
-	}
-
 	micros := int64(binary.BigEndian.Uint64(wire))
 	west := int32(binary.BigEndian.Uint32(wire[8:]))
 	if micros < 0 || micros > microsPerDay || west <= -86_400 || west >= 86_400 {
@@ -101,10 +89,6 @@ func decodeTimestamptz(b *source.Batch, wire []byte) (source.Value, error) {
 // gives for the text form. The result is normally ISO 8601, and ends in isoZoneSuffix, such as "Z".
 // A date before Christ keeps Postgres's own format, and uses bcZoneSuffix instead, such as "+00".
 func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix string) (source.Value, error) {
-	if len(wire) != 8 {
-		return source.Value{}, wrongSizeError("timestamp", wire, 8)
-	}
-
 	micros := int64(binary.BigEndian.Uint64(wire))
 	var buf [48]byte
 	out := buf[:0]
