@@ -187,9 +187,9 @@ func targetKey(key targets.Key) keySpec {
 		spec = number(key.Name, 1, key.Max)
 	case key.Type == targets.List:
 		spec.kind = kindList
-	case key.Type == targets.File, key.Name == "cert", key.Name == "key":
+	case key.Type == targets.File, key.Path:
 		spec.kind = kindPath
-	case key.Name == "token", key.Name == "api_key":
+	case key.Header:
 		spec.kind = kindHeader
 	}
 

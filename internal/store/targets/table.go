@@ -76,7 +76,7 @@ var tlsParameter = regexp.MustCompile(`(?i)[?&]([a-z_]*(?:ssl|tls|cert|verify)[a
 // tlsKeys returns the keys for a connection with TLS. cert and key are no Files, because their
 // renewal needs no reload.
 func tlsKeys() []Key {
-	return []Key{{Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}}
+	return []Key{{Name: "ca", Type: File}, {Name: "cert", Path: true}, {Name: "key", Path: true}}
 }
 
 // checkWith returns a Key.Check that refuses the values that are not valid.
@@ -116,7 +116,7 @@ func searchEngineTargetKind(name string) Kind {
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
-			{Name: "api_key", Type: Secret},
+			{Name: "api_key", Type: Secret, Header: true},
 			awsRegionKey(),
 		}, tlsKeys()...),
 		Namespace: []string{"index"},
@@ -352,7 +352,7 @@ func httpTargetKind() Kind {
 		Purpose: "an HTTP endpoint of your application",
 		Keys: append([]Key{
 			urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress, nil),
-			{Name: "token", Type: Secret},
+			{Name: "token", Type: Secret, Header: true},
 		}, tlsKeys()...),
 		Destination: "at your receiver",
 

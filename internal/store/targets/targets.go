@@ -98,6 +98,8 @@ type Key struct {
 	Fix      string // advice if the key is missing, or a List is malformed
 	ListFix  string // advice if a Text is given as a list; optional
 	Max      int    // of a Number; 0: no limit
+	Path     bool   // a Text is the path of a file that the target reads again when it is renewed
+	Header   bool   // a Secret is sent in an HTTP header, so it can hold no line break
 	// Translate turns another program's spelling of a Text value into the target's own, before
 	// Check. It may be nil. Its error follows the key's path in a sentence, and holds no secret.
 	Translate func(value string) (string, error)
