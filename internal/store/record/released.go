@@ -21,6 +21,8 @@ const (
 	TenantsSince = 9
 	// SpotChecksSince has samples and damage.
 	SpotChecksSince = 9
+	// OffsetsSince has Progress.Done.
+	OffsetsSince = 9
 	// WholeTracesSince stores all fields of a trace: see ReleasedTrace.
 	WholeTracesSince = 10
 )

@@ -130,7 +130,7 @@ type Progress struct {
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
 
 	// Done holds, for each partition that the process reads, the offset below which all messages
-	// are applied. It is nil only from a process of an earlier release.
+	// are applied. It is nil before OffsetsSince.
 	Done map[int32]int64 `json:"done"`
 
 	Alias *AliasConflict `json:"alias,omitempty"`

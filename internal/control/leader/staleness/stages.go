@@ -349,7 +349,7 @@ func (r *stageReader) inKafka(published bool) []waiting {
 	for i := range live {
 		p, runs := live[i].Generations[r.gen.Name]
 		behind = max(behind, p.Lag)
-		if runs && p.Done == nil {
+		if runs && live[i].Release() < record.OffsetsSince {
 			w.Due = timex.Later(w.Due, sent.Add(polledTransit))
 		}
 	}
