@@ -89,7 +89,12 @@ linters:
         core:
           list-mode: strict
           files: ["${config-path}/*.go", "${config-path}/source/*.go", "!$test"]
-          allow: ["$gostd", "github.com/kafkasync/kafkasync$", "github.com/kafkasync/kafkasync/internal/lib/glob$"]
+          allow:
+            - $gostd
+            - github.com/kafkasync/kafkasync$
+            - github.com/kafkasync/kafkasync/internal/lib/glob$
+            - github.com/kafkasync/kafkasync/internal/lib/slicesx$
+            - github.com/kafkasync/kafkasync/internal/lib/timex$
         inner:
           list-mode: strict
           files: ["${config-path}/sink/*.go", "${config-path}/internal/datapath/route/*.go", "${config-path}/internal/datapath/pipeline/*.go", "!$test"]
@@ -103,6 +108,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/lib/histogram$
             - github.com/kafkasync/kafkasync/internal/lib/glob$
             - github.com/kafkasync/kafkasync/internal/lib/slicesx$
+            - github.com/kafkasync/kafkasync/internal/lib/timex$
             - github.com/kafkasync/kafkasync/internal/lib/wait$
         source-adapters:
           files: ["${config-path}/source/*/**", "!$test", "!${config-path}/source/postgres/internal/pgtest/*"]
@@ -116,6 +122,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/lib/redial
             - github.com/kafkasync/kafkasync/internal/lib/renewed
             - github.com/kafkasync/kafkasync/internal/lib/slicesx
+            - github.com/kafkasync/kafkasync/internal/lib/timex
             - github.com/kafkasync/kafkasync/internal/lib/typo
             - github.com/kafkasync/kafkasync/internal/lib/visibility
             - github.com/kafkasync/kafkasync/internal/lib/wait

@@ -45,7 +45,7 @@ func mayImport() map[string][]string {
 
 		// The core types and interfaces.
 		".":      nil,
-		"source": {".", "internal/lib/glob", "internal/lib/timex"},
+		"source": {".", "internal/lib/glob", "internal/lib/slicesx", "internal/lib/timex"},
 		"sink":   {"."},
 
 		// Cancelable sleeps, and backoff for retries.
@@ -70,6 +70,9 @@ func mayImport() map[string][]string {
 		"internal/lib/finding":   {"."},
 		"internal/lib/findingid": nil,
 
+		// Tells whether a file is locked.
+		"internal/lib/flock": nil,
+
 		// "Did you mean" suggestions.
 		"internal/lib/typo": nil,
 
@@ -80,7 +83,7 @@ func mayImport() map[string][]string {
 		"internal/lib/proxy": {"."},
 
 		// Translates the database URLs of other programs.
-		"internal/lib/dburl": nil,
+		"internal/lib/dburl": {"internal/lib/slicesx"},
 
 		// Keeps a blocked log from blocking the program.
 		"internal/lib/logqueue": nil,
@@ -169,7 +172,7 @@ func mayImport() map[string][]string {
 		"internal/kafka/group/broker": {".", "internal/kafka/group", "internal/kafka/tail"},
 
 		// An in-memory Kafka for tests of consumer group members.
-		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka},
+		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka, "internal/lib/wait"},
 
 		// Sets of GTIDs, the positions of MySQL and MariaDB.
 		"internal/lib/gtid": {"internal/lib/slicesx"},
@@ -214,11 +217,11 @@ func mayImport() map[string][]string {
 		"source/mysql/check":     {"internal/lib/slicesx", "internal/lib/findingid", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "internal/lib/timex", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "internal/lib/timex", "internal/lib/slicesx", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/lib/timex", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", "internal/lib/finding", kafka},
-		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
+		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", "internal/lib/slicesx", raft, "go.etcd.io/bbolt", "github.com/google/uuid"},
 
 		// The delayer, which publishes messages again after their delay.
 		"delayer": {"internal/lib/slicesx", ".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", "internal/lib/timex", kafka},
@@ -253,11 +256,11 @@ func mayImport() map[string][]string {
 		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/finding", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/slicesx", "internal/lib/renewed"},
 		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
 		"internal/store/webhook":   {".", "internal/lib/proxy", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres/server", "source/postgres/pgoutput", "source/tenant", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
-		"internal/store/storetest": {"internal/store/target"},
+		"internal/store/storetest": {"internal/store/target", "internal/lib/slicesx"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store/target", "internal/store/pgtable", pgx},
@@ -320,7 +323,7 @@ func mayImport() map[string][]string {
 			"internal/control/leader/catchup", "internal/control/leader/registry", "internal/control/leader/reporting",
 			"internal/control/leader/staleness", "internal/control/supervisor", "internal/datapath/backfill",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/kafka/group",
-			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/store/condition",
+			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/lib/slicesx", "internal/store/condition",
 			"internal/store/record", "internal/store/targets", "raftstate", "sink/kafka", "source",
 		},
 		"internal/control/leader/registry": {
@@ -359,17 +362,17 @@ func mayImport() map[string][]string {
 			"internal/store/condition", "internal/store/embedding", "internal/store/query", "internal/store/record",
 			"internal/store/target", "internal/store/targets", "internal/store/write", "source",
 		},
-		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
-		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "source/tenant"},
-		"internal/dev/devstack":            {"internal/lib/wait", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
+		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", "internal/lib/flock", embedded},
+		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait", "internal/lib/slicesx"},
+		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "internal/lib/flock", "source/tenant"},
+		"internal/dev/devstack":            {"internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka, "github.com/prometheus/procfs"},
 		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},
 		"internal/dev/devstack/devfake":    {embedded},
 		"internal/dev/devstack/devembed":   nil,
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/site":                {"internal/dev/devstack"},
-		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/proctree", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term", "github.com/prometheus/procfs"},
+		"internal/dev/demo":                {".", "internal/lib/human", "internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term", "github.com/prometheus/procfs"},
 		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/systemd", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
@@ -380,18 +383,18 @@ func mayImport() map[string][]string {
 		"bench/machine":  {"internal/dev/proctree", "github.com/prometheus/procfs"},
 		"bench/report":   nil,
 		"bench/program":  {"bench/poll", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx"},
-		"bench/database": {"bench/poll", "bench/program", "internal/dev/devstack", gomysql, pglogrepl, pgx},
+		"bench/database": {"bench/poll", "bench/program", "internal/dev/devstack", gomysql, pglogrepl, pgx, "internal/lib/wait"},
 		"bench/rig":      {"bench/database", "bench/machine", "bench/poll", "bench/program", "consumer", "internal/dev/devstack", "internal/lib/slicesx", "internal/lib/wait", embedded},
-		"bench/search":   {"bench/poll"},
+		"bench/search":   {"bench/poll", "internal/lib/wait"},
 		"bench/shop":     {"bench/database", "bench/program", "bench/rig", "bench/search", "internal/dev/devstack", pgx},
 		"bench/stream":   {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "internal/control/api", "internal/dev/devstack", "internal/kafka/tail", "internal/lib/slicesx", "internal/lib/wait", kafka},
 		"bench/cluster":  {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "consumer", "internal/dev/devstack", "internal/lib/slicesx", "internal/lib/wait", embedded},
-		"bench/stores":   {"bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/control/api", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/lib/slicesx", pgx},
-		"bench/busy":     {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/dev/devstack", pgx},
-		"bench/large":    {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx", gomysql, pgx},
-		"bench/gap":      {"bench/database", "bench/poll", "bench/program", "bench/rig", "bench/shop", "bench/stream", "internal/control/api", embedded},
-		"bench/cascades": {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "consumer", "internal/control/api"},
-		"bench/overtake": {".", "bench/database", "bench/poll", "bench/report", "bench/rig", "consumer", embedded},
+		"bench/stores":   {"bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/control/api", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/lib/slicesx", "internal/lib/wait", pgx},
+		"bench/busy":     {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/dev/devstack", pgx, "internal/lib/wait"},
+		"bench/large":    {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx", "internal/lib/wait", gomysql, pgx},
+		"bench/gap":      {"bench/database", "bench/poll", "bench/program", "bench/rig", "bench/shop", "bench/stream", "internal/control/api", embedded, "internal/lib/wait"},
+		"bench/cascades": {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "consumer", "internal/control/api", "internal/lib/wait"},
+		"bench/overtake": {".", "bench/database", "bench/poll", "bench/report", "bench/rig", "consumer", embedded, "internal/lib/wait"},
 		"bench":          {"bench/busy", "bench/cascades", "bench/cluster", "bench/gap", "bench/large", "bench/machine", "bench/overtake", "bench/program", "bench/report", "bench/rig", "bench/stores", "bench/stream", "internal/dev/devstack", "internal/lib/slicesx", kafka},
 	}
 }
@@ -477,6 +480,7 @@ func TestCheckImports_DetectsViolations(t *testing.T) {
 func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	table := mayImport()
 	adapters := []string{"source/postgres", "source/mysql", "sink/kafka", "raftstate"}
+	leaves := []string{".", "internal/lib/glob", "internal/lib/slicesx", "internal/lib/timex"}
 	parts := []string{"internal/store/write", "internal/store/apply", "internal/store/compare"}
 	isTarget := func(pkg string) bool { // all that the list of targets opens
 		return strings.HasPrefix(pkg, "internal/store/") && pkg != "internal/store/target" &&
@@ -492,8 +496,8 @@ func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	for pkg, allowed := range table {
 		for _, a := range allowed {
 			switch {
-			case pkg == "." || pkg == "source" && a != "." && a != "internal/lib/glob":
-				t.Errorf("%s may import %s, want the standard library and, from source, the root and glob", pkg, a)
+			case pkg == "." || pkg == "source" && (!slices.Contains(leaves, a) || table[a] != nil):
+				t.Errorf("%s may import %s, want the standard library and, from source, %q without imports", pkg, a, leaves)
 			case slices.Contains(adapters, pkg) && slices.Contains(adapters, a):
 				t.Errorf("the adapter %s may import the adapter %s, want none to know another", pkg, a)
 			case a == "internal/control/node" && !slices.Contains([]string{"cmd/kafkasync", "e2e"}, pkg):

@@ -127,15 +127,15 @@ func load(path, name string, isNeeded func(key string) bool) (*Config, error) {
 	data, err := readFile(path, maxFileBytes)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("reading the configuration: there is no file %s: create it with kafkasync init, "+
+		return nil, fmt.Errorf("reading the config file: there is no file %s: create it with kafkasync init, "+
 			"or specify another config file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; %s",
+		return nil, fmt.Errorf("reading the config file: %w: access to the config file is restricted because it may contain a token; %s",
 			err, howToGainAccess(path))
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFileBytes:
-		return nil, fmt.Errorf("reading the configuration: %s is a directory, or is larger than 1 MiB", path)
+		return nil, fmt.Errorf("reading the config file: %s is a directory, or is larger than 1 MiB", path)
 	case err != nil:
-		return nil, fmt.Errorf("reading the configuration: %w", err)
+		return nil, fmt.Errorf("reading the config file: %w", err)
 	}
 
 	r := &reader{file: name, env: os.LookupEnv, isKeyNeeded: isNeeded}

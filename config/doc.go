@@ -22,7 +22,7 @@
 //     known one (reader.go).
 //  3. It reads each value as text, a number or a duration (scalar.go), after expanding ${NAME} and
 //     ${file:PATH} (references.go). It notes the files and variables that it meets (inputs.go).
-//  4. A wrong value becomes a Problem, and reading goes on (problem.go). A problem in the stores
+//  4. A wrong value becomes a Problem, and reading continues (problem.go). A problem in the stores
 //     section is set aside in Config.StoresProblem, so that the node still runs its pipelines.
 //
 // # Secrets

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -72,7 +73,7 @@ func urlHoldsNoSecret(s string) bool {
 		"target_session_attrs", "connect_timeout", "application_name", "host", "port", "user", "dbname",
 	}
 	return db.Password() == "" && strings.Count(s, "@") == 1 &&
-		!slices.ContainsFunc(db.Params, func(p dburl.Param) bool { return !slices.Contains(known, p.Name) })
+		slicesx.All(db.Params, func(p dburl.Param) bool { return slices.Contains(known, p.Name) })
 }
 
 func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {

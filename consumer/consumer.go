@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -195,8 +196,7 @@ func (r *run) stopTracking() error {
 		return nil
 	}
 
-	slices.Sort(late)
-	return fmt.Errorf("%w: %v", ErrDrain, slices.Compact(late))
+	return fmt.Errorf("%w: %v", ErrDrain, slicesx.SortedSet(late))
 }
 
 // consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.

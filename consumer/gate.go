@@ -69,12 +69,3 @@ func (g *gate) enter(ctx context.Context, stop <-chan struct{}, c *commits, isEd
 
 	return wait.Acquire(ctx, g.slots, spare)
 }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}

@@ -88,7 +88,7 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 	eventually(t, "the batch is retried", func() bool { return tries.Load() >= 3 })
 
 	s.publish(t, 1, 0, 100)
-	eventually(t, "the other partition goes on", func() bool {
+	eventually(t, "the other partition continues", func() bool {
 		return len(r.offsets(1)) == 100 && s.committed(t, 2)[1] == 100
 	})
 	eventually(t, "the status shows the failure", func() bool {
@@ -139,7 +139,7 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 
 	for n := 1; time.Since(began) < session+2*time.Second; n++ {
 		s.publish(t, 1, 0, 1)
-		eventually(t, "the other partition goes on", func() bool { return len(r.offsets(1)) == n })
+		eventually(t, "the other partition continues", func() bool { return len(r.offsets(1)) == n })
 	}
 
 	eventually(t, "the slow batch is committed", func() bool { return s.committed(t, 2)[0] == 1 })

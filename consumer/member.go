@@ -192,7 +192,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, gone []rdkafka.Position, _ error) {
 	limit = wait.ClockAlignedPause(idleEvery)
 	for at, p := range m.Partitions {
-		if p.busy || isClosed(p.stop) || m.lingering[at] != nil {
+		if p.busy || wait.IsClosed(p.stop) || m.lingering[at] != nil {
 			limit = min(limit, commitEvery)
 			continue
 		}

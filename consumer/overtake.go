@@ -69,7 +69,7 @@ func (w *worker) startOvertaking(ctx context.Context, p *partition, b overtake.B
 		b.Busy = append(b.Busy, string(busy[i].Key))
 	}
 
-	b.Held = func(string) bool { return isClosed(p.stop) }
+	b.Held = func(string) bool { return wait.IsClosed(p.stop) }
 	b.OnLag = end.lagging.Broadcast
 	b.Handle = func(waiting context.Context, take func() []kafkasync.Message) error {
 		release, err := wait.Acquire(waiting, w.gate.early, nil)

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // partition is the state of a Kafka partition that is assigned to this process. While the partition
@@ -100,7 +101,7 @@ func (p *partition) nextBatch() *batch {
 }
 
 func (p *partition) isReadableLocked() bool {
-	return !isClosed(p.stop) && p.reader != nil && p.readErr == nil
+	return !wait.IsClosed(p.stop) && p.reader != nil && p.readErr == nil
 }
 
 // readLocked adds fetched records to b. It returns the partition's end offset if it has read that
@@ -178,7 +179,7 @@ func (p *partition) setBatchLimits(maxRecords, size int) {
 // stopWorker makes the worker exit after the current handler call, and reports whether a worker is
 // running.
 func (p *partition) stopWorker() (busy bool) {
-	if !isClosed(p.stop) {
+	if !wait.IsClosed(p.stop) {
 		close(p.stop)
 	}
 	return p.busy

@@ -98,7 +98,7 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 			continue
 		}
 
-		reads := !p.busy && !isClosed(p.stop) && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
+		reads := !p.busy && !wait.IsClosed(p.stop) && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
 		if err := m.CheckPartitionNotStalled(p.At(p.done.Load()), p.end, reads); err != nil {
 			return &rejoinError{err}
 		}

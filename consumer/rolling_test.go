@@ -57,12 +57,12 @@ func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 		for k, other := range all {
 			if k != i {
 				publish(1, assignedPartitions(other)...)
-				handled(fmt.Sprintf("member %d goes on while %d is away", k, i), assignedPartitions(other)...)
+				handled(fmt.Sprintf("member %d continues while %d is away", k, i), assignedPartitions(other)...)
 			}
 		}
 
 		all[i] = begin(i)
-		handled(fmt.Sprintf("member %d goes on where it ended", i), mine...)
+		handled(fmt.Sprintf("member %d continues where it ended", i), mine...)
 		if again := assignedPartitions(all[i]); !slices.Equal(again, mine) {
 			t.Errorf("member %d: got partitions %d, want %d as before", i, again, mine)
 		}

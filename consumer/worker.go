@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // worker passes batches to the handler. The goroutines of all partitions share one worker.
@@ -28,7 +29,7 @@ type worker struct {
 func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 	for ; b != nil; b = p.nextBatch() {
 		if !w.retryUntilDone(ctx, p, b) {
-			if isClosed(p.stop) {
+			if wait.IsClosed(p.stop) {
 				p.unfinished = b
 			}
 			break

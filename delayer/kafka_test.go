@@ -64,7 +64,7 @@ func (s *stopwatch) now() time.Time {
 	return cmp.Or(s.stopped, time.Now()).Add(-s.behind)
 }
 
-// stop stops the clock. resume lets it go on from the same time.
+// stop stops the clock. resume lets it continue from the same time.
 func (s *stopwatch) stop() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

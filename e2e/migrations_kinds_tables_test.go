@@ -120,7 +120,7 @@ func partitionKinds() []migrationKind {
 			},
 		},
 		{
-			name:     "partition a table anew",
+			name:     "repartition a table",
 			fits:     mysql,
 			resend:   allowed,
 			noWrites: true,

@@ -110,7 +110,7 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 					}
 				}
 				if err := commit(first, 2); err != nil {
-					t.Errorf("got %v, want the others to go on", err)
+					t.Errorf("got %v, want the others to continue", err)
 				}
 			})
 		})
@@ -165,7 +165,7 @@ func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 
 		repair()
 		if err := receive(t, committed); err != nil {
-			t.Errorf("got %v, want the leader to go on once its disk works", err)
+			t.Errorf("got %v, want the leader to continue once its disk works", err)
 		}
 	})
 }

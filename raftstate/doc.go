@@ -49,7 +49,7 @@
 //     returns ErrFenced.
 //   - This node loses leadership during step 4. Commit fails, but the command may still be applied.
 //     That is safe, because Kafka has the batch.
-//   - A write to the disk fails or hangs. The node stops, so that the others can go on (disk.go).
+//   - A write to the disk fails or hangs. The node stops, so that the others continue (disk.go).
 //   - A node returns with an empty data directory. Its member ID includes the directory's own ID,
 //     so it cannot vote as its former self (identity.go), and has to join again (join.go).
 //   - A member's address moves (addresses.go), or its host name now resolves to another machine

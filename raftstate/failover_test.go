@@ -182,9 +182,9 @@ func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 				enter(id)
 			}
 
-			eventually(t, "the others to go on", func() bool {
+			eventually(t, "the others to continue", func() bool {
 				e, n := l.acknowledged()
-				// The same holder goes on if its node was left alone.
+				// The same holder continues if its node was left alone.
 				return e > epoch || n >= commit+20
 			})
 

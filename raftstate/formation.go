@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // clusterFormation decides whether an empty node may bootstrap a new cluster, and explains what the
@@ -149,9 +150,5 @@ func isMember(members []raft.Server, node string) bool {
 }
 
 func nodeInfos(found pollResult) []nodeInfo {
-	all := make([]nodeInfo, len(found.replies))
-	for i, r := range found.replies {
-		all[i] = r.nodeInfo
-	}
-	return all
+	return slicesx.Map(found.replies, func(r reply) nodeInfo { return r.nodeInfo })
 }

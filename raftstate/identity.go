@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
@@ -133,7 +134,7 @@ func (s *storage) loadIdentity() error {
 	}
 
 	if s.cluster == "" { // a single node's directory from an older release has no cluster ID
-		return s.setClusterID(newUUID())
+		return s.setClusterID(uuid.NewString())
 	}
 	return nil
 }

@@ -178,7 +178,7 @@ func (m *stateMachine) status() Status {
 	}
 }
 
-// snapshot is the encoded state at one index of the log; Apply may go on while it is written.
+// snapshot is the encoded state at one index of the log; Apply may continue while it is written.
 type snapshot []byte
 
 // Persist writes the snapshot.

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
@@ -52,7 +53,7 @@ func TestMachine_StopsAtSnapshotFromNewerRelease(t *testing.T) {
 	if !bytes.Equal(state.EncodeSnapshot(m.state), before) {
 		t.Error("got a changed state after an unreadable snapshot, want it unchanged")
 	}
-	if !isClosed(m.broken) {
+	if !wait.IsClosed(m.broken) {
 		t.Error("got no notification, want one")
 	}
 }
@@ -113,7 +114,7 @@ func TestStateMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 	for _, step := range steps {
 		_, changed := m.delayedTopics()
 		applyCommand(t, m, step.command)
-		if got := isClosed(changed); got != step.want {
+		if got := wait.IsClosed(changed); got != step.want {
 			t.Errorf("%s: got a notification: %t, want %t", step.what, got, step.want)
 		}
 	}
@@ -122,7 +123,7 @@ func TestStateMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 	if err := m.Restore(io.NopCloser(bytes.NewReader(state.EncodeSnapshot(state.New())))); err != nil {
 		t.Fatal(err)
 	}
-	if !isClosed(changed) {
+	if !wait.IsClosed(changed) {
 		t.Error("a restore: got no notification, want one")
 	}
 }
@@ -196,7 +197,7 @@ func TestStateMachine_RestoringCorruptSnapshotFailsAndLeavesStateUnchanged(t *te
 		}
 	}
 
-	if isClosed(changed) {
+	if wait.IsClosed(changed) {
 		t.Error("got a notification of changed pairs, want none")
 	}
 }
@@ -263,13 +264,4 @@ func persist(t *testing.T, m *stateMachine) io.ReadCloser {
 		t.Fatal(err)
 	}
 	return from
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -130,7 +130,7 @@ func TestRemoveMember_RefusesToLoseQuorum(t *testing.T) {
 			t.Errorf("got %v, want it refused", err)
 		}
 		if err := first.lease.Commit(t.Context(), "p1"); err != nil {
-			t.Errorf("got %v, want the cluster to go on", err)
+			t.Errorf("got %v, want the cluster to continue", err)
 		}
 
 		if err := c.nodes[left].RemoveMember(t.Context(), down); err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
@@ -149,7 +150,7 @@ func (s *storage) wasClusterFormed() (bool, error) {
 
 // bootstrap writes the initial configuration of a new cluster to an empty directory.
 func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raft.Configuration) error {
-	if err := s.setClusterID(newUUID()); err != nil {
+	if err := s.setClusterID(uuid.NewString()); err != nil {
 		return err
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,7 +48,7 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	}
 	_, changed := n.DelayedTopics()
 	runAsLeader(t, n, func(_ context.Context, l *Lease, n *Node) error {
-		if !isClosed(changed) {
+		if !wait.IsClosed(changed) {
 			t.Error("got restored pairs without a notification, want one")
 		}
 		if l.Position() != "p99" || l.LeaseEpoch() != 2 {

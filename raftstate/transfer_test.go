@@ -66,7 +66,7 @@ func TestTransferLeadership_FailureKeepsCurrentLeader(t *testing.T) {
 		second := receive(t, granted)
 		if second.node != first.node ||
 			second.lease.Commit(t.Context(), underEpoch(second.lease.LeaseEpoch(), 1)) != nil {
-			t.Errorf("got %s after %s, want it to go on", second.node, first.node)
+			t.Errorf("got %s after %s, want it to continue", second.node, first.node)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func TestTransferLeadership_OnShutdownSkipsUnreachableNode(t *testing.T) {
 		next := c.follower()
 
 		c.stop(first.node)
-		c.start(down) // two of three are needed to go on
+		c.start(down) // two of three are needed to continue
 		if second := receive(t, granted); second.node != next {
 			t.Errorf("got the lease on %s, want it on %s", second.node, next)
 		}

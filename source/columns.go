@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Definition holds a table's columns, and its primary key in key order.
@@ -32,11 +33,11 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	if inspectErr != nil {
 		return nil, nil, fmt.Errorf("inspecting the columns of %s: %w", table, inspectErr)
 	}
-	if len(logDefinition.PrimaryKey) == 0 && len(withoutNames(now.PrimaryKey, logDefinition.Columns)) == 0 {
+	if len(logDefinition.PrimaryKey) == 0 && slicesx.ContainsAll(logDefinition.Columns, now.PrimaryKey) {
 		logDefinition.PrimaryKey = now.PrimaryKey
 	}
 
-	added := withoutNames(now.Columns, logDefinition.Columns)
+	added := slicesx.Without(now.Columns, logDefinition.Columns...)
 	wanted, unfit := s.WantedColumns(table, slices.Concat(logDefinition.Columns, added), logDefinition.PrimaryKey)
 	if unfit != nil {
 		// If the rule does not fit the current table either, report that error instead. The user
@@ -61,7 +62,7 @@ func rowsPredateKeyColumnFault(table, column string, logged, now Definition) *ka
 	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
 		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {
-		common := withoutNames(logged.Columns, withoutNames(logged.Columns, now.Columns))
+		common := slicesx.Filter(logged.Columns, func(name string) bool { return slices.Contains(now.Columns, name) })
 		fix = "until the pipeline has published these older changes, set key: and payload: in the rule for " + table +
 			" to columns that exist in both the old and the current table definition: " + strings.Join(common, ", ")
 	}
@@ -71,9 +72,4 @@ func rowsPredateKeyColumnFault(table, column string, logged, now Definition) *ka
 			table, column),
 		Risk: "the changes that were written before the key column was added", Fix: fix,
 	}
-}
-
-// withoutNames returns the elements of the first list that are not in the second.
-func withoutNames(names, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // JSONFormat says how a field of a document becomes JSON.
@@ -54,9 +56,14 @@ type ResultColumn struct {
 	Tenants   []string // all of them; must not be changed
 }
 
+// ColumnNames returns the names of the columns.
+func ColumnNames(columns []ResultColumn) []string {
+	return slicesx.Map(columns, func(c ResultColumn) string { return c.Name })
+}
+
 // KeyColumns returns a copy of the columns that are part of the document's key.
 func KeyColumns(columns []ResultColumn) []ResultColumn {
-	return slices.DeleteFunc(slices.Clone(columns), func(c ResultColumn) bool { return !c.Key })
+	return slicesx.Filter(columns, func(c ResultColumn) bool { return c.Key })
 }
 
 // IsTenantType reports whether a Postgres type, as the server prints it, would be dropped with one

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/glob"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // FullName returns "schema.table", the name used in Table.Name, the message header "table" and the
@@ -182,7 +183,7 @@ func sortedUnion(a, b []string) []string {
 	if !slices.ContainsFunc(b, isNew) {
 		return a
 	}
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+	return slicesx.SortedSet(a, b)
 }
 
 // CanonicalHost returns one form for the equivalent spellings of a host. It resolves no name except

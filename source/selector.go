@@ -3,6 +3,8 @@ package source
 import (
 	"context"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Selector decides which tables and columns are captured. It is implemented by the table rules of
@@ -77,9 +79,9 @@ func ColumnsReadByStores(s Selector, table string, columns []string) []string {
 func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string, identity ...string) (all []string, optional int) {
 	read := ColumnsReadByStores(s, table, logged)
 	if len(read) > 0 {
-		read = slices.Concat(read, withoutNames(identity, read))
+		read = slices.Concat(read, slicesx.Without(identity, read...))
 	}
-	added := withoutNames(read, wanted)
+	added := slicesx.Without(read, wanted...)
 	return append(slices.Clip(wanted), added...), len(added)
 }
 

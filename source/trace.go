@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
@@ -126,7 +128,7 @@ func (t *Trace) MayUse(table, column string) bool {
 
 // VolatileDespiteCascades returns those of Volatile that remain if the pipeline follows cascades.
 func (t *Trace) VolatileDespiteCascades() []string {
-	return slices.DeleteFunc(slices.Clone(t.Volatile), func(why string) bool {
+	return slicesx.WithoutFunc(t.Volatile, func(why string) bool {
 		return slices.ContainsFunc(t.Tables, func(d Dependency) bool { return slices.Contains(d.Cascades, why) })
 	})
 }
@@ -194,7 +196,7 @@ type Dependency struct {
 // Pass Dependency.Reads for the whole query, or Lookup.Reads for one occurrence of the table.
 func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	if !reads.All {
-		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
+		reads.Columns = slicesx.SortedSet(reads.Columns, d.Mentioned)
 	}
 	return reads
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/bench/machine"
 	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/report"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // clients is the number of connections that share the rate of a writer.
@@ -138,7 +139,7 @@ func (t *trial) client(w writer) task {
 	return func(ctx context.Context, conn *pgx.Conn) (err error) {
 		for next := time.Now(); err == nil; t.figures.transactions.Add(1) {
 			next = next.Add(time.Duration(rand.ExpFloat64() * meanPause))
-			if err = poll.Sleep(ctx, time.Until(next)); err == nil {
+			if err = wait.Sleep(ctx, time.Until(next)); err == nil {
 				_, err = conn.Exec(ctx, fmt.Sprintf(w.sql, w.id()))
 			}
 		}
@@ -185,7 +186,7 @@ func (t *trial) editAndWatch(ctx context.Context, conn *pgx.Conn) error {
 		}
 
 		// A read of an unrefreshed document slows the engine down, so many are polled less often.
-		if err := poll.Sleep(ctx, min(200*time.Millisecond, time.Duration(max(1, len(pending)))*10*time.Millisecond)); err != nil {
+		if err := wait.Sleep(ctx, min(200*time.Millisecond, time.Duration(max(1, len(pending)))*10*time.Millisecond)); err != nil {
 			return err
 		}
 		if len(pending) == 0 {

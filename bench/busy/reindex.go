@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/bench/search"
 	"github.com/kafkasync/kafkasync/bench/shop"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -114,7 +115,7 @@ type cost struct {
 }
 
 func (t *trial) readCost(ctx context.Context, servers []*devstack.Postgres) (c cost, err error) {
-	if err := poll.Sleep(ctx, lastReport); err != nil {
+	if err := wait.Sleep(ctx, lastReport); err != nil {
 		return c, err
 	}
 	if c.reported, err = t.reportedSeconds(ctx, ""); err != nil {

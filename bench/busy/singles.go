@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/search"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // measureBacklog pauses the store during 2.5 changes per product, which go to the given number of
@@ -35,7 +36,7 @@ func measureBacklog(documents int) func(*trial, context.Context) (string, error)
 		if err := t.Exec(ctx, fmt.Sprintf(changes, transactions, documents/5)); err != nil {
 			return "", err
 		}
-		if err := poll.Sleep(ctx, 15*time.Second); err != nil {
+		if err := wait.Sleep(ctx, 15*time.Second); err != nil {
 			return "", err
 		}
 
@@ -53,7 +54,7 @@ func measureBacklog(documents int) func(*trial, context.Context) (string, error)
 // measureQuietEdit times one edit after a quiet minute.
 func (t *trial) measureQuietEdit(ctx context.Context) (string, error) {
 	quiet := min(time.Minute, t.options.Lasts)
-	if err := poll.Sleep(ctx, quiet); err != nil {
+	if err := wait.Sleep(ctx, quiet); err != nil {
 		return "", err
 	}
 
@@ -125,7 +126,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	err = cmp.Or(err, json.Unmarshal(text, &body))
 
 	work := time.Duration(r.perRequest.Load() + int64(len(body.Write))*r.perDocument.Load())
-	if err := cmp.Or(err, poll.Sleep(request.Context(), work)); err != nil {
+	if err := cmp.Or(err, wait.Sleep(request.Context(), work)); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}

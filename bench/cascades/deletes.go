@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/rig"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -78,5 +78,5 @@ func (t *trial) deleteParent(ctx context.Context, parent int, arrivals <-chan ti
 		}
 	}
 
-	return last.Sub(began), poll.Sleep(ctx, deleteInterval)
+	return last.Sub(began), wait.Sleep(ctx, deleteInterval)
 }

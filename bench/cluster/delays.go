@@ -113,7 +113,7 @@ func (r *delayRun) measureLateness(ctx context.Context) (string, error) {
 		bounds = append(bounds, r.lastID-r.base)
 	}
 
-	if err := poll.Sleep(ctx, delay); err != nil {
+	if err := wait.Sleep(ctx, delay); err != nil {
 		return "", err
 	}
 	a, err := r.readAll(ctx)

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kafkasync/kafkasync/bench/poll"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // writers is the number of connections that share the transactions of Writes.
@@ -44,7 +44,7 @@ func (w Writes) Run(ctx context.Context, db Server) (committed []int64, took tim
 		for tx := int(next.Add(1)); tx <= w.Count; tx = int(next.Add(1)) {
 			sql := w.SQL(tx)
 			due := began.Add(time.Duration(tx) * time.Second / time.Duration(w.Rate))
-			if err := poll.Sleep(ctx, time.Until(due)); err != nil {
+			if err := wait.Sleep(ctx, time.Until(due)); err != nil {
 				return err
 			}
 

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/bench/database"
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/rig"
 	"github.com/kafkasync/kafkasync/bench/shop"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -113,7 +113,7 @@ func missedSQL(update, insert string, rows, n int) string {
 // statements. It returns when the pipeline has a new slot.
 func loseSlot(ctx context.Context, k *program.Kafkasync, db database.PostgresSession, pipeline, missed string) (time.Time, error) {
 	node := k.Processes[0]
-	if err := errors.Join(poll.Sleep(ctx, horizonWait), node.Signal(syscall.SIGSTOP)); err != nil {
+	if err := errors.Join(wait.Sleep(ctx, horizonWait), node.Signal(syscall.SIGSTOP)); err != nil {
 		return time.Time{}, err
 	}
 

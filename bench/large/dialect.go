@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/bench/database"
-	"github.com/kafkasync/kafkasync/bench/poll"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // dialect holds what differs between the databases.
@@ -130,7 +130,7 @@ func (p postgresReader) streamDocuments(ctx context.Context, sql string, each fu
 // productsRead misses the rows of index-only scans, which Postgres counts only for each index.
 func (p postgresReader) productsRead(ctx context.Context) (rows int64, err error) {
 	// An idle session reports its statistics within 10 s.
-	if err := poll.Sleep(ctx, 11*time.Second); err != nil {
+	if err := wait.Sleep(ctx, 11*time.Second); err != nil {
 		return 0, err
 	}
 

@@ -19,10 +19,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/bench/database"
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/rig"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -69,7 +69,7 @@ type application struct {
 }
 
 func (a *application) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	if err := poll.Sleep(ctx, time.Duration(len(batch))*rowTime); err != nil {
+	if err := wait.Sleep(ctx, time.Duration(len(batch))*rowTime); err != nil {
 		return err
 	}
 
@@ -122,7 +122,7 @@ func (a *application) measureBacklog(ctx context.Context, overtake bool) (time.D
 		if err := a.publish(ctx, kafkasync.Updated, a.Products+1+sent, 1); err != nil {
 			return 0, err
 		}
-		if err := poll.Sleep(ctx, editEvery); err != nil {
+		if err := wait.Sleep(ctx, editEvery); err != nil {
 			return 0, err
 		}
 	}

@@ -4,8 +4,6 @@ package poll
 import (
 	"context"
 	"time"
-
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // StallTimeout is how long a benchmark waits without progress before it fails.
@@ -27,12 +25,4 @@ func Every(ctx context.Context, interval time.Duration, check func() (done bool,
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// Sleep waits for d.
-func Sleep(ctx context.Context, d time.Duration) error {
-	if !wait.For(ctx, d) {
-		return context.Cause(ctx)
-	}
-	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/kafkasync/kafkasync/bench/poll"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Timeout is how long an indexer may take to make a change, or its whole initial load, searchable.
@@ -151,7 +151,7 @@ func (ix Index) Await(ctx context.Context, minPause time.Duration, done func() (
 			return err
 		}
 
-		if err := poll.Sleep(ctx, max(minPause, time.Since(began)/20)); err != nil {
+		if err := wait.Sleep(ctx, max(minPause, time.Since(began)/20)); err != nil {
 			return err
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/rig"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The labels of the rows of Many. Restarts and Tenants use some of them too.
@@ -63,7 +63,7 @@ func (f *fleet) measureSteadyState(ctx context.Context) error {
 }
 
 func (f *fleet) measureIdle(ctx context.Context) (err error) {
-	if err := poll.Sleep(ctx, settleTime); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 
@@ -99,7 +99,7 @@ func (f *fleet) measureEdits(ctx context.Context) (err error) {
 	const shared = "UPDATE users SET name = 'user %s' WHERE id = 2"
 	awaitShared := func(text string) error { return f.awaitTextInAll(ctx, 1, "user "+text) }
 
-	if err := poll.Sleep(ctx, settleTime); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 	took, err := f.TimeChange(ctx, fmt.Sprintf(shared, "first"), func() error { return awaitShared("first") })

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/shop"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 func sample(ctx context.Context, n int, maxPause time.Duration, measure func(i int) (time.Duration, error)) ([]time.Duration, error) {
 	took := make([]time.Duration, n)
 	for i := range took {
-		err := poll.Sleep(ctx, rand.N(maxPause))
+		err := wait.Sleep(ctx, rand.N(maxPause))
 		if err == nil {
 			took[i], err = measure(i)
 		}
@@ -62,7 +62,7 @@ func idlePercent(ctx context.Context, cpuTime func() (time.Duration, error)) (fl
 	if err != nil {
 		return 0, err
 	}
-	if err := poll.Sleep(ctx, span); err != nil {
+	if err := wait.Sleep(ctx, span); err != nil {
 		return 0, err
 	}
 

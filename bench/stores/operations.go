@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/bench/machine"
-	"github.com/kafkasync/kafkasync/bench/poll"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The labels of the rows about kafkasync's commands, and about the work that it causes.
@@ -79,7 +79,7 @@ type engineWork struct {
 
 // engineWorkAfter pauses, waits for the store to catch up, and returns the engine's work so far.
 func (t *trial) engineWorkAfter(ctx context.Context, pause time.Duration) (engineWork, error) {
-	if err := errors.Join(poll.Sleep(ctx, pause), t.command(ctx, "wait")); err != nil {
+	if err := errors.Join(wait.Sleep(ctx, pause), t.command(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
 

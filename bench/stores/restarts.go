@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/rig"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The labels of the rows of Restarts. Each is appended to the name of the signal that stopped the
@@ -49,7 +49,7 @@ func (f *fleet) measureRestarts(ctx context.Context) error {
 	if err := f.awaitAllCurrent(ctx); err != nil {
 		return err
 	}
-	if err := poll.Sleep(ctx, settleTime); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 
@@ -95,7 +95,7 @@ func (f *fleet) measureRestart(ctx context.Context, name string, signal syscall.
 	}
 	f.got[name+restartCurrent] = time.Since(f.Node.Began).Seconds()
 
-	if err := poll.Sleep(ctx, settleTime); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 	after, err := all.Writes(ctx)

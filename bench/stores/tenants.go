@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/bench/machine"
-	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/bench/rig"
 	"github.com/kafkasync/kafkasync/bench/shop"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The labels of the rows that only Tenants has.
@@ -207,7 +207,7 @@ func (t *tenancy) measureLoad(ctx context.Context) error {
 }
 
 func (t *tenancy) measureIdle(ctx context.Context) (err error) {
-	if err := poll.Sleep(ctx, settleTime); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 
@@ -253,7 +253,7 @@ func (t *tenancy) measureNewTenant(ctx context.Context) error {
 		{tenantCreated, schemaSQL("tenant_new", tenantRows), tenantRows},
 		{tenantDropped, "DROP SCHEMA tenant_new CASCADE", 0},
 	} {
-		if err := poll.Sleep(ctx, 10*time.Second); err != nil {
+		if err := wait.Sleep(ctx, 10*time.Second); err != nil {
 			return err
 		}
 

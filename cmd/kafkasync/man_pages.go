@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // newManPagesCmd returns the command that generates the man pages. It is hidden, because only
@@ -44,13 +46,8 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 	return os.WriteFile(filepath.Join(dir, manPageName(cmd)+".1"), []byte(manPage(cmd)), 0o644)
 }
 
-func subcommandsInHelp(cmd *cobra.Command) (shown []*cobra.Command) {
-	for _, sub := range cmd.Commands() {
-		if sub.IsAvailableCommand() {
-			shown = append(shown, sub)
-		}
-	}
-	return shown
+func subcommandsInHelp(cmd *cobra.Command) []*cobra.Command {
+	return slicesx.Filter(cmd.Commands(), (*cobra.Command).IsAvailableCommand)
 }
 
 func manPageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }

@@ -158,7 +158,7 @@ pipelines:
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		if strings.HasPrefix(line, "consume ") {
-			cancel() // it goes on until it is interrupted
+			cancel() // it continues until it is interrupted
 		}
 		if got := runCommand(ctx, append(strings.Fields(line), "-c", unset)...); got.exit != 0 {
 			t.Errorf("%s: got %+v, want success", line, got)

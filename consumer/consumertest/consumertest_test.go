@@ -326,7 +326,7 @@ func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 		k.WantCommitted("products", 0, 1)
 
 		k.WantCommitted("products", 1, 1) // a process that takes over finds the gap too
-		k.DeleteBefore("products", 1, 4)  // the topic's retention goes on
+		k.DeleteBefore("products", 1, 4)  // the topic's retention continues
 		k.Pass(time.Hour)
 		k.WantCommitted("products", 1, 5)
 	})

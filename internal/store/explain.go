@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -185,7 +184,7 @@ func (gen *generation) describeIDs(ctx context.Context) string {
 	}
 
 	slices.SortFunc(key, func(a, b source.ResultColumn) int { return cmp.Compare(a.KeyOrder, b.KeyOrder) })
-	names := slicesx.Map(key, func(c source.ResultColumn) string { return c.Name })
+	names := source.ColumnNames(key)
 	text := "an id is the value of the column " + names[0]
 	if len(names) > 1 {
 		text = "an id is a JSON array of " + human.List(names)

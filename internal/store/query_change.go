@@ -127,10 +127,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 // documentFieldNames returns the sorted field names of a definition's documents.
 func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
 	columns, err := s.cfg.Columns(ctx, d.SourceQuery())
-	names := make([]string, len(columns))
-	for i := range columns {
-		names[i] = columns[i].Name
-	}
+	names := source.ColumnNames(columns)
 	slices.Sort(names)
 	return names, err
 }

@@ -79,8 +79,7 @@ func (s *Sink) PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair)
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 
 	names := slicesx.Map(pairs, func(p kafkasync.Pair) string { return p.Topic })
-	slices.Sort(names)
-	names = slices.Compact(names)
+	names = slicesx.SortedSet(names)
 
 	err := s.openTopics(ctx, names)
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 const (
@@ -48,10 +49,7 @@ type inspection struct {
 
 // plan begins a round, and returns the groups to inspect, the most important first.
 func (s *groupScan) plan(listed []rdkafka.GroupListing, q GroupQuery) []inspection {
-	unlisted := map[string]bool{} // the expected groups, until they are found in the list
-	for _, name := range q.Expected {
-		unlisted[name] = true
-	}
+	unlisted := slicesx.Set(q.Expected) // until they are found in the list
 	for name, g := range s.groups {
 		if g.reads {
 			unlisted[name] = true

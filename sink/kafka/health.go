@@ -2,10 +2,10 @@ package kafka
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
@@ -59,8 +59,7 @@ func (h *Health) Notes() (notes []string) {
 			h.batchBytes, h.batchTopic))
 	}
 
-	slices.Sort(notes)
-	return slices.Compact(notes)
+	return slicesx.SortedSet(notes)
 }
 
 // setCause records why a Sink cannot open franz-go; nil clears that. It reports whether a

@@ -163,7 +163,7 @@ func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
 		t.Fatalf("got %v, want a fault of class retry", err)
 	}
 
-	// As the supervisor does: open a new sink and go on from the last acknowledged position.
+	// As the supervisor does: open a new sink and continue from the last acknowledged position.
 	if err := open(t, sinkConfig(t), kafka.Options{}).Publish(t.Context(), msgs[500:]); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 	notified := make(chan error, 1000)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 
-	// Publishing goes on until the test sets a limit, so the broker dies amid requests at any speed.
+	// Publishing lasts until the test sets a limit, so the broker dies amid requests at any speed.
 	var published, limit atomic.Int64
 	limit.Store(math.MaxInt64)
 	done := inBackground(t, func() error {

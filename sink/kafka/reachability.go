@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // CheckBrokersReachable returns nil if every broker in the cluster accepts a new connection and
@@ -67,18 +67,14 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 		return 0, s.noResponseFault(limit)
 	}
 
-	silent := make([]string, len(cluster.Brokers))
-	var wg sync.WaitGroup
-	for i, n := range cluster.Brokers {
-		wg.Go(func() {
-			if !s.brokerResponds(ctx, int(n.ID)) {
-				silent[i] = fmt.Sprintf("broker %d at %s", n.ID, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
-			}
-		})
-	}
-	wg.Wait()
+	silent := slicesx.MapConcurrently(cluster.Brokers, func(n ck.BrokerMetadata) string {
+		if s.brokerResponds(ctx, int(n.ID)) {
+			return ""
+		}
+		return fmt.Sprintf("broker %d at %s", n.ID, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
+	})
 
-	silent = slices.DeleteFunc(silent, func(name string) bool { return name == "" })
+	silent = slicesx.Without(silent, "")
 	if len(silent) == 0 {
 		return len(cluster.Brokers), nil
 	}

@@ -53,8 +53,7 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 		return nil
 	}
 
-	slices.Sort(names)
-	names = slices.Compact(names)
+	names = slicesx.SortedSet(names)
 	if err := s.ensureTopics(ctx, names); err != nil {
 		return err
 	}

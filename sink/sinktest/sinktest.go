@@ -56,7 +56,7 @@ func Run(t *testing.T, h Harness) {
 		{"the messages are the caller's after Publish", testCallerMayReuseMessages},
 		{"a batch above the bound in flight passes", testPublishesBatchAboveInFlightLimit},
 		{"the end of the context returns promptly", testCancellationStopsPublish},
-		{"a sink that failed is of no further use, and a new one goes on", testUnusableAfterFailure},
+		{"a sink that failed is of no further use, and a new one continues", testUnusableAfterFailure},
 		{"a closed sink refuses, and closes twice", testUnusableAfterClose},
 		{"what is published lies behind where the topic was located", testReportsEndOffsets},
 		{"a topic that was created again is another", testRecreatedTopicHasNewID},

@@ -407,7 +407,7 @@ func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 }
 
 // warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
-// servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
+// servers, and saves the result for the pipeline's status. The stream continues, because the binlog
 // may have unread transactions, and grows again once the server is repaired.
 func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r server.Role) {
 	why := m.dialer.RequireChanges(host, r)

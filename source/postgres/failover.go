@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -163,9 +164,8 @@ func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState,
 		"the server was restored to an earlier point, or lost the end of its WAL"
 
 	covered := memory.CapturedTables()
-	gaps := make([]source.Gap, len(covered))
-	for i, c := range covered {
-		gaps[i] = source.Gap{Table: c.Table, To: at.Encode(), Cause: cause}
-	}
+	gaps := slicesx.Map(covered, func(c source.Coverage) source.Gap {
+		return source.Gap{Table: c.Table, To: at.Encode(), Cause: cause}
+	})
 	return memory.SaveCapturedTables(ctx, covered, gaps)
 }

@@ -30,7 +30,7 @@ const (
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
 // WAL and the slot's state, looks for new, changed and dropped tables, and writes heartbeats while
-// the stream's position is not advancing. The stream goes on without the monitor, although the
+// the stream's position is not advancing. The stream continues without the monitor, although the
 // slot stands still. So the monitor logs each error once, and retries.
 type monitor struct {
 	conn *pgx.ConnConfig

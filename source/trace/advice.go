@@ -62,7 +62,7 @@ func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromI
 // scanned one, because the server may choose the opposite join order.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slicesx.Filter(plan, func(step Access) bool { return step.rowsRead() > largeTable })
-	// Only MySQL explains the plan that will run. Postgres plans anew for the number of changed
+	// Only MySQL explains the plan that will run. Postgres plans again for the number of changed
 	// rows.
 	l.Scans = a.MySQL && slices.ContainsFunc(plan, func(step Access) bool { return step.rowsRead() > costlyScan })
 	scans := func(it *fromItem) bool {

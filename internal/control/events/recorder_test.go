@@ -282,7 +282,7 @@ func TestRecorder_KeepsLagOpenWhileOutageHidesIt(t *testing.T) {
 	})
 }
 
-func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
+func TestRecorder_RedatesOutageAfterPause(t *testing.T) {
 	simulate(t, func(w *fixture) {
 		paused := api.Store{
 			Name: "search", PausedSince: new(time.Now()), LastError: api.LastError{Error: "it is paused"},

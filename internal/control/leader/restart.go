@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -43,13 +43,7 @@ func (l *Leader) pipelineEpoch(pipeline string) uint64 {
 // forEachStore calls do for all stores concurrently, so that Raft batches their writes.
 func (l *Leader) forEachStore(do func(name string) error) error {
 	names := slices.Collect(maps.Keys(l.records.Stores()))
-	var running sync.WaitGroup
-	errs := make([]error, len(names))
-	for i, name := range names {
-		running.Go(func() { errs[i] = do(name) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
+	return errors.Join(slicesx.MapConcurrently(names, do)...)
 }
 
 // recoverGenerationOnNewBroker sets the offsets of a store's consumer group after the Kafka broker

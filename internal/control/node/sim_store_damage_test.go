@@ -175,7 +175,7 @@ func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
 
 func TestDamage_IsNoProblemOnceDocumentsAreBack(t *testing.T) {
 	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
-		for range 2 { // the second finding may be part of a deletion that goes on
+		for range 2 { // the second finding may be part of a deletion that continues
 			s.deleteDocuments(fifthOfIDs("oldest", 0)...)
 			s.awaitDocuments(time.Minute, allItems)
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -255,8 +256,7 @@ func referencedFiles(stores []config.Store) (paths []string) {
 	for i := range stores {
 		paths = append(paths, stores[i].ReferencedFilePaths()...)
 	}
-	slices.Sort(paths)
-	return slices.Compact(paths)
+	return slicesx.SortedSet(paths)
 }
 
 // hashFiles hashes the content of files. An unreadable file counts as empty, because not every node

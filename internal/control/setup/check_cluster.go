@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 
@@ -118,14 +117,7 @@ func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 
-	others := otherNodes(cfg)
-	findings := make([]kafkasync.Finding, len(others))
-	var group sync.WaitGroup
-	for i, n := range others {
-		group.Go(func() { findings[i] = checkPeer(ctx, n) })
-	}
-	group.Wait()
-	return findings
+	return slicesx.MapConcurrently(otherNodes(cfg), func(n config.Node) kafkasync.Finding { return checkPeer(ctx, n) })
 }
 
 func otherNodes(cfg *config.Config) []config.Node {

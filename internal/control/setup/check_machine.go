@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/flock"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -103,16 +104,7 @@ func nodeDirs(dataDir string) ([]string, error) {
 }
 
 // isDirLocked reports whether a running node holds the lock on dir.
-func isDirLocked(dir string) bool {
-	f, err := os.Open(filepath.Join(dir, stateFile))
-	if err != nil {
-		return false // no node has used dir; checkDataDir reports other errors
-	}
-
-	taken := errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
-	_ = f.Close() // releases our lock; nothing was written
-	return taken
-}
+func isDirLocked(dir string) bool { return flock.IsHeld(filepath.Join(dir, stateFile)) }
 
 // checkHTTPListenAddress checks that the configured HTTP address is free, or is in use by the node
 // that this config describes. Set dataDirLocked if a node is running on the configured data_dir.

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -74,8 +75,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 		return catalog{}, databaseCheckError(findings)
 	}
 
-	slices.Sort(seen.tables)
-	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
+	c := catalog{tables: slicesx.SortedSet(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
 	c.markUnpublishable(findings, router)
 	return c, nil
 }
@@ -140,8 +140,7 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 	if len(patterns) == 0 { // no tables yet
 		return []string{cmp.Or(d.defaultSchema(), "*") + ".*"}
 	}
-	slices.Sort(patterns)
-	return slices.Compact(patterns)
+	return slicesx.SortedSet(patterns)
 }
 
 // createTableRules creates the rules for the tables that the patterns match. A table that cannot be

@@ -26,7 +26,7 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 		{"it reads more slowly than is written", 20, 300, 950, 0, -1},
 		{"it stands still", 30, 300, 990, 10, -1},
 		{"and still", 40, 300, 990, 20, -1},
-		{"it goes on", 50, 400, 890, 0, 89},
+		{"it continues", 50, 400, 890, 0, 89},
 		{"it has everything", 60, 1290, 0, 0, -1},
 		{"nothing is written", 70, 1290, 0, 0, -1},
 		{"something is written", 80, 1290, 10, 0, -1},

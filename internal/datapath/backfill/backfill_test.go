@@ -148,7 +148,7 @@ func TestRunner_PausesAndCancels(t *testing.T) {
 		}
 
 		w.setState(t, backfill.Running)
-		w.waitFor(t, time.Minute, "it goes on", func() bool { return len(w.messages) > before+2000 })
+		w.waitFor(t, time.Minute, "it continues", func() bool { return len(w.messages) > before+2000 })
 
 		w.setState(t, backfill.Canceled)
 		advance(3 * time.Second)

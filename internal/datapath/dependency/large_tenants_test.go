@@ -106,7 +106,7 @@ func (f *largeTenantFixture) join() {
 	f.advance(time.Second)
 }
 
-func TestLargeLookup_OfTenantGoesOnWhenAnotherJoins(t *testing.T) {
+func TestLargeLookup_OfTenantContinuesWhenAnotherJoins(t *testing.T) {
 	for name, tt := range map[string]struct {
 		listTime  time.Duration
 		crashes   bool

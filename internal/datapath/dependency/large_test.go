@@ -171,7 +171,7 @@ func TestLargeLookup_ResumesAfterCrash(t *testing.T) {
 
 				r.crash()
 				r.advance(time.Minute)
-				r.locked(func() { r.large.listTime = time.Hour }) // a listed run goes on as a walk
+				r.locked(func() { r.large.listTime = time.Hour }) // a listed run becomes a walk
 				r.crash()
 
 				r.wantAllSentSince(0, many)

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -76,11 +76,8 @@ func (r *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.P
 	}
 
 	// Raft replicates concurrent commands in one round trip.
-	errs := make([]error, len(pairs))
-	var all sync.WaitGroup
-	for i, pair := range pairs {
-		all.Go(func() { errs[i] = r.raftStore.RegisterDelayedTopic(ctx, pair) })
-	}
-	all.Wait()
+	errs := slicesx.MapConcurrently(pairs, func(pair kafkasync.Pair) error {
+		return r.raftStore.RegisterDelayedTopic(ctx, pair)
+	})
 	return cmp.Or(errs...)
 }

@@ -136,7 +136,7 @@ func TestStatus_ReportsNoPublishingProgressBeforeFirstBatchIsRead(t *testing.T) 
 	}
 }
 
-// Otherwise a node that led once would go on reporting a growing lag.
+// Otherwise a node that led once would continue reporting a growing lag.
 func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	later := now.Add(time.Hour)

@@ -167,7 +167,7 @@ func TestTopicMonitor_RecordsMissedChangesIfKafkaLostMessages(t *testing.T) {
 					if i == 1 && tt.betweenRuns != nil {
 						tt.betweenRuns(w, t)
 					}
-					// The run may have ended by itself, and the next one goes on.
+					// The run may have ended by itself, and the next one continues.
 					_ = w.run(t, during)
 				}
 

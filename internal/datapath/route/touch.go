@@ -44,8 +44,7 @@ func (t *TouchRule) joinColumnsOfChangedRow() []string {
 		names = append(names, name[1:])
 	}
 
-	slices.Sort(names)
-	return slices.Compact(names)
+	return slicesx.SortedSet(names)
 }
 
 // ValidateTouchRule returns what is wrong with a touch rule (an entry of the `touches` setting),
@@ -164,8 +163,7 @@ func (r *Router) collectTouchColumns(table string, columnsOf func(*TouchRule) []
 		names = append(names, columnsOf(&rule.Touches[i])...)
 	}
 
-	slices.Sort(names)
-	return slices.Compact(names)
+	return slicesx.SortedSet(names)
 }
 
 // TouchWhereClauses returns the configured WHERE conditions that select which rows of a table are
@@ -231,8 +229,7 @@ func (r *Router) TouchSourceAndTargetTables(candidates []string) []string {
 		}
 	}
 
-	slices.Sort(related)
-	return slices.Compact(related)
+	return slicesx.SortedSet(related)
 }
 
 // CheckTouchRules checks the touch rules, by which a change republishes rows of another

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // restartPause is the time between two attempts to start a node.
@@ -108,10 +109,8 @@ func (s *stack) retryNodeStart(ctx context.Context, n *devstack.Program, news ch
 			news <- fmt.Sprintf("node %s failed to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
 		}
 
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, restartPause) {
 			return false
-		case <-time.After(restartPause):
 		}
 	}
 }

@@ -61,7 +61,7 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 		return err
 	}
 
-	d.printSampleMessages(c, true)
+	d.printMessages(d.received.firstMessagesOf(c), true)
 	return d.screen.err
 }
 
@@ -77,7 +77,7 @@ func (d *demo) showBulkUpdate(ctx context.Context) error {
 		return err
 	}
 
-	d.printSampleMessages(c, true)
+	d.printMessages(d.received.firstMessagesOf(c), true)
 	d.screen.printLine("  ... and the rest: all %s rows arrived within %s of the commit",
 		human.WithCommas(len(c.rows)), formatDuration(d.received.timeToReceiveAllRows(c)))
 	return d.screen.err
@@ -110,11 +110,6 @@ func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 	d.changes = append(d.changes, c)
 	d.screen.printLine("  %s", c.tag)
 	return c, d.screen.err
-}
-
-// printSampleMessages prints the first few messages that arrived for a change.
-func (d *demo) printSampleMessages(c *change, showLatency bool) {
-	d.printMessages(d.received.firstMessagesOf(c), showLatency)
 }
 
 func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {

@@ -3,9 +3,9 @@ package demo
 import (
 	"context"
 	"fmt"
-	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // status is the part of a node's answer to /api/status that the demo needs.
@@ -43,16 +43,12 @@ func (s *status) role(node string) string {
 // status queries all nodes and returns the response with the newest epoch: a node that has just
 // lost leadership may still consider itself the leader.
 func (s *stack) status(ctx context.Context) (newest status, ok bool) {
-	answers := make([]status, len(s.nodes.All))
-	var group sync.WaitGroup
-	for i, n := range s.nodes.All {
-		group.Go(func() {
-			if getJSON(ctx, n.Addr(), "/api/status", &answers[i]) != nil {
-				answers[i] = status{}
-			}
-		})
-	}
-	group.Wait()
+	answers := slicesx.MapConcurrently(s.nodes.All, func(n *devstack.Program) (answer status) {
+		if getJSON(ctx, n.Addr(), "/api/status", &answer) != nil {
+			return status{}
+		}
+		return answer
+	})
 
 	for _, a := range answers {
 		if a.Cluster.Leader != "" && len(a.Pipelines) == 1 && (!ok || a.Pipelines[0].Epoch > newest.Pipelines[0].Epoch) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // storeName is the name of both the store and its index.
@@ -121,10 +122,8 @@ func awaitDocumentsMatch(
 		}
 
 		if len(wrong) > 0 {
-			select {
-			case <-ctx.Done():
+			if !wait.For(ctx, 50*time.Millisecond) { // leaves the CPU to the store
 				return c, context.Cause(ctx)
-			case <-time.After(50 * time.Millisecond): // leaves the CPU to the store
 			}
 		}
 	}

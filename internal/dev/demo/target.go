@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // target is the server that holds the documents of the store. The demo reads it as an application
@@ -79,10 +80,7 @@ func (r redisTarget) info() targetInfo {
 }
 
 func (r redisTarget) get(ctx context.Context, ids []string) (map[string][]byte, error) {
-	keys := make([]string, len(ids))
-	for i, id := range ids {
-		keys[i] = prefix + id
-	}
+	keys := slicesx.Map(ids, func(id string) string { return prefix + id })
 
 	values, err := r.client.MGet(ctx, keys...).Result()
 	bodies := map[string][]byte{}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // cacheDir returns the directory for downloads, which all checkouts share.
@@ -84,7 +86,7 @@ func lockFile(ctx context.Context, path string) (unlock func(), err error) {
 			return nil, errors.Join(fmt.Errorf("locking %s: %w", path, err), f.Close())
 		}
 
-		if err := sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, errors.Join(fmt.Errorf("waiting for another process to free %s: %w", path, err), f.Close())
 		}
 	}

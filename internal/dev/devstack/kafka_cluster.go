@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // KafkaCluster is three brokers with three replicas of each partition. Clients and replication
@@ -122,11 +124,7 @@ func (c *KafkaCluster) Brokers() string { return joinAddrs(c.plain) }
 func (c *KafkaCluster) SecureBrokers() string { return joinAddrs(c.secure) }
 
 func joinAddrs(proxies []*Proxy) string {
-	var addrs []string
-	for _, p := range proxies {
-		addrs = append(addrs, p.Addr())
-	}
-	return strings.Join(addrs, ",")
+	return strings.Join(slicesx.Map(proxies, (*Proxy).Addr), ",")
 }
 
 // CA returns the path of the CA certificate for SecureBrokers.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -219,11 +218,7 @@ func (m *MySQL) Addr() string { return loopbackHostPort(m.port) }
 // URL returns the URL for connecting to a database ("" for none) as root. It includes the password,
 // if there is one.
 func (m *MySQL) URL(database string) string {
-	u := url.URL{Scheme: "mysql", User: url.User("root"), Host: m.Addr(), Path: "/" + database}
-	if m.cfg.Password != "" {
-		u.User = url.UserPassword("root", m.cfg.Password)
-	}
-	return u.String()
+	return databaseURL("mysql", "root", m.cfg.Password, m.Addr(), database)
 }
 
 // Start starts the server again after Stop or Kill, on the same port and directory.

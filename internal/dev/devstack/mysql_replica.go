@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // StartReplica starts a replica of the running server m on its own port, and returns once the
@@ -194,7 +196,7 @@ func (m *MySQL) waitFor(ctx context.Context, what string, ask func(*client.Conn)
 			if yes, err := ask(conn); yes || err != nil {
 				return err
 			}
-			if err := sleep(ctx, 20*time.Millisecond); err != nil {
+			if err := wait.Sleep(ctx, 20*time.Millisecond); err != nil {
 				return err
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -103,8 +102,7 @@ func (b *PgBouncer) Addr() string { return loopbackHostPort(b.port) }
 // URL returns the connection string for connecting to a database through PgBouncer, as the
 // superuser.
 func (b *PgBouncer) URL(database string) string {
-	u := url.URL{Scheme: "postgres", User: url.User("postgres"), Host: b.Addr(), Path: "/" + database}
-	return u.String()
+	return databaseURL("postgres", "postgres", "", b.Addr(), database)
 }
 
 // Close ends the pooler and removes its directory.

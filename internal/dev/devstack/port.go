@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/url"
 	"strconv"
 	"strings"
 	"syscall"
@@ -96,4 +97,12 @@ func startWithFreePorts(ctx context.Context, n int, start func(ports []int) erro
 			return err
 		}
 	}
+}
+
+func databaseURL(scheme, user, password, address, database string) string {
+	u := url.URL{Scheme: scheme, User: url.User(user), Host: address, Path: "/" + database}
+	if password != "" {
+		u.User = url.UserPassword(user, password)
+	}
+	return u.String()
 }

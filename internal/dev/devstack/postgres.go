@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -177,11 +176,7 @@ func (p *Postgres) BinDir() string { return p.bin }
 // URL returns the connection string of a database for the superuser, with the
 // password if there is one.
 func (p *Postgres) URL(database string) string {
-	u := url.URL{Scheme: "postgres", User: url.User("postgres"), Host: p.Addr(), Path: "/" + database}
-	if p.cfg.Password != "" {
-		u.User = url.UserPassword("postgres", p.cfg.Password)
-	}
-	return u.String()
+	return databaseURL("postgres", "postgres", p.cfg.Password, p.Addr(), database)
 }
 
 // Start starts the server again after Stop or Kill, on the same port and directory.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Command returns a command for one of Postgres' own programs, which runs as the server's user.
@@ -72,7 +74,7 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) error {
 		if ctx.Err() != nil || conn.IsClosed() {
 			return fmt.Errorf("dropping its slots: %w", err)
 		}
-		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+		if err := wait.Sleep(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("dropping its slots: %w", err)
 		}
 	}

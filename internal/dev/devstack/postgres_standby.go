@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // StartStandby starts a streaming standby of the running server p on its own port, and returns once
@@ -144,7 +146,7 @@ func (p *Postgres) pollUntilTrue(ctx context.Context, sql string, args ...any) e
 			return nil
 		}
 
-		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+		if err := wait.Sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -85,13 +85,10 @@ func launchServer(g *cleanupProcess, c command) (*Process, error) {
 // serverEnv returns the environment of this process without the variables that would change a
 // server's settings.
 func serverEnv() []string {
-	env := make([]string, 0, len(os.Environ())+1)
 	foreign := []string{"PG", "MYSQL", "MARIADB", "LC_", "LANG"}
-	for _, v := range os.Environ() {
-		if !slices.ContainsFunc(foreign, func(prefix string) bool { return strings.HasPrefix(v, prefix) }) {
-			env = append(env, v)
-		}
-	}
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return slices.ContainsFunc(foreign, func(prefix string) bool { return strings.HasPrefix(v, prefix) })
+	})
 	return append(env, "LC_ALL=C")
 }
 
@@ -113,7 +110,7 @@ func (p *Process) awaitReadyWithin(ctx context.Context, limit time.Duration, ask
 			return fmt.Errorf("starting %s: it ended (%v); the end of its log:\n%s", p.name, p.err, p.Tail(30))
 		default:
 		}
-		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+		if err := wait.Sleep(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("starting %s: %w; the end of its log:\n%s", p.name, err, p.Tail(30))
 		}
 	}
@@ -207,14 +204,6 @@ func killAll(pids []int) error {
 func isProcessAlive(pid int) bool {
 	p, err := proctree.Stat(pid)
 	return err == nil && p.State != "Z"
-}
-
-// sleep waits for d. If ctx ends earlier, it returns the cause.
-func sleep(ctx context.Context, d time.Duration) error {
-	if !wait.For(ctx, d) {
-		return context.Cause(ctx)
-	}
-	return nil
 }
 
 // answersOK reports whether a GET request gets the status 200.

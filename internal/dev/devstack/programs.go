@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // ProgramsConfig says how to run programs that must know one another's ports before any
@@ -128,13 +129,7 @@ func (p *Programs) prepareStart(ports []int) error {
 
 // forEachInParallel calls do with all programs at the same time.
 func (p *Programs) forEachInParallel(do func(*Program) error) error {
-	errs := make([]error, len(p.All))
-	var group sync.WaitGroup
-	for i, one := range p.All {
-		group.Go(func() { errs[i] = do(one) })
-	}
-	group.Wait()
-	return errors.Join(errs...)
+	return errors.Join(slicesx.MapConcurrently(p.All, do)...)
 }
 
 // Program is a child process that StartPrograms started, such as a kafkasync node. It does not

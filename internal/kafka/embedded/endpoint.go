@@ -14,10 +14,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/flock"
 )
 
 // The broker's files, below data_dir. No node ID contains a dot, so brokerDir is never the
@@ -89,14 +89,7 @@ func HadUncleanShutdown(dataDir string) bool {
 	return err == nil && !isDirLocked(dir)
 }
 
-func isDirLocked(dir string) bool {
-	f, err := os.Open(filepath.Join(dir, lockFile))
-	if err != nil {
-		return false
-	}
-	defer func() { _ = f.Close() }() // releases the shared lock
-	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
-}
+func isDirLocked(dir string) bool { return flock.IsHeld(filepath.Join(dir, lockFile)) }
 
 // setUpSelfSignedTLS creates one self-signed certificate, which the broker and its clients both
 // present and trust. It returns the broker's TLS settings.

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // The kinds of databases.
@@ -243,5 +245,5 @@ func (u URL) WithoutPassword() URL {
 }
 
 func without(params []Param, name string) []Param {
-	return slices.DeleteFunc(slices.Clone(params), func(p Param) bool { return p.Name == name })
+	return slicesx.WithoutFunc(params, func(p Param) bool { return p.Name == name })
 }

@@ -26,6 +26,14 @@ func For(ctx context.Context, d time.Duration) (elapsed bool) {
 	}
 }
 
+// Sleep sleeps for d. If ctx ends earlier, it returns the cause.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if !For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
 // Ticks yields once per interval until ctx ends. Like a time.Ticker, it drops the ticks that a slow
 // loop misses.
 func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
@@ -114,6 +122,16 @@ func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// IsClosed reports whether a channel is closed. Nothing may ever be sent on it.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -204,14 +205,7 @@ func (w *work) endsWithDeletes() bool {
 	return w.truncate > 0 || w.sweep > 0 || w.passReason != "" || w.tenants != nil
 }
 
-func (w *work) isStopping() bool {
-	select {
-	case <-w.cursor.Stop:
-		return true
-	default:
-		return false
-	}
-}
+func (w *work) isStopping() bool { return wait.IsClosed(w.cursor.Stop) }
 
 // Release implements group.Cursor.State.
 func (w *work) Release() { w.cfg.Memory.Release(w.reserved) }

@@ -122,7 +122,7 @@ func (t *tableTarget) checkPrivileges(
 		}
 		return schemaPrefix.FindString(a.qualify(q.SQLType))
 	})
-	written := slicesx.Map(query, func(q source.ResultColumn) string { return q.Name })
+	written := source.ColumnNames(query)
 
 	what := []string{"role " + a.Role + " lacks privileges"}
 	var grant, remark string

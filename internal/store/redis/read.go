@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -73,10 +74,7 @@ func (k *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 // CountOf implements target.SampleCounter. It looks for the documents' own keys, because the sorted
 // set of versions outlasts another program's deletes.
 func (k *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
-	keys := make([]string, len(ids))
-	for i, id := range ids {
-		keys[i] = k.prefix + id
-	}
+	keys := slicesx.Map(ids, func(id string) string { return k.prefix + id })
 
 	n, err := k.client.Exists(ctx, keys...).Result()
 	return int(n), k.wrapWithRemedy("looking for documents in", err)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -171,8 +172,7 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 		all = append(all, ids...)
 		return nil
 	}))
-	slices.Sort(all)
-	return slices.Compact(all)
+	return slicesx.SortedSet(all)
 }
 
 // requireDataLossError checks the target's data loss counter (see target.DataLossDetector) against

@@ -55,11 +55,7 @@ func (d *Document) ContentHashForTarget() uint64 {
 
 // NewDocuments returns documents that are yet to be loaded.
 func NewDocuments(ids []string, version int64) []Document {
-	docs := make([]Document, len(ids))
-	for i, id := range ids {
-		docs[i] = Document{ID: id, Version: version}
-	}
-	return docs
+	return slicesx.Map(ids, func(id string) Document { return Document{ID: id, Version: version} })
 }
 
 // IDs returns the IDs of docs.

@@ -113,10 +113,7 @@ func (s *Store) checkColumns(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, c := range columns {
-		names = append(names, c.Name)
-	}
+	names := source.ColumnNames(columns)
 
 	unknownColumn := func(reader, key, column string) error {
 		return &kafkasync.Fault{

@@ -63,8 +63,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 		}
 	}
 
-	slices.Sort(grants)
-	return faults.SQLFix(strings.Join(slices.Compact(grants), " "), "")
+	return faults.SQLFix(strings.Join(slicesx.SortedSet(grants), " "), "")
 }
 
 // checkBinlogAccess performs a pipeline's first steps: it queries the end of the binlog, checks

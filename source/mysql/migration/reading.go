@@ -28,7 +28,7 @@ func (f *Follower) Advance(ctx context.Context) error {
 // ReadNewTables reads the first definitions of the tables that were observed.
 func (f *Follower) ReadNewTables(ctx context.Context) { f.tryToRead(ctx, f.takeDue(false)) }
 
-// tryToRead lets the stream go on if the catalog fails, because the next listing retries.
+// tryToRead lets the stream continue if the catalog fails, because the next listing retries.
 func (f *Follower) tryToRead(ctx context.Context, tables []string) {
 	if err := f.readCatalog(ctx, tables, true); err != nil && ctx.Err() == nil {
 		f.Log.WarnContext(ctx, "the definitions of new or altered tables cannot be read; retrying", "err", err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // ProgressLine is a line of the status that describes ongoing work, such as a backfill or a
@@ -96,10 +97,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) (closing, has bool) {
 		return g.Closing, g.Pipeline == p.Name && g.IsInitialSnapshot() && !sent[g.Table]
 	}) {
-		tables := make([]string, len(gaps))
-		for i, g := range gaps {
-			tables[i] = api.TableLabel(g.Table, g.Count)
-		}
+		tables := slicesx.Map(gaps, func(g *api.Gap) string { return api.TableLabel(g.Table, g.Count) })
 
 		text := "will publish the rows of " + human.ListUpTo(tables, 3)
 		if !gaps[0].Closing {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -27,10 +28,7 @@ func (p *Problem) mergeRisk(other *Problem) {
 
 	var risks []string
 	for _, alike := range groupBy(p.blocked, func(s **api.Store) (string, bool) { return riskToDocuments(*s, ""), true }) {
-		names := make([]string, len(alike))
-		for i, s := range alike {
-			names[i] = (*s).Name
-		}
+		names := slicesx.Map(alike, func(s **api.Store) string { return (*s).Name })
 
 		whose := " of " + formatStoreNames(names)
 		if len(p.blocked) == 1 && p.who == "store "+names[0] { // the headline names the store

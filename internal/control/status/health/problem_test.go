@@ -55,7 +55,7 @@ func kafkaDownStatus() api.Status {
 }
 
 func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
-	fault := func(what string) error { return &kafkasync.Fault{What: what, Fix: "mend it"} }
+	fault := func(what string) error { return &kafkasync.Fault{What: what, Fix: "repair it"} }
 	during := func(operation string, err error) error { return fmt.Errorf("%s: %w", operation, err) }
 	of := api.LastErrorOf
 	refused := &kafkasync.Fault{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // maxFixes is how many suggested remedies are listed for one problem.
@@ -52,11 +53,7 @@ func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 // and gives it the fixes of all the problems.
 func mergeIntoOneProblem(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
-	fixes := make([]string, len(all))
-	for i := range all {
-		fixes[i] = all[i].Fix
-	}
-	one.Fix = joinFixes(fixes)
+	one.Fix = joinFixes(slicesx.Map(all, func(p Problem) string { return p.Fix }))
 	return one
 }
 
@@ -205,10 +202,7 @@ func formatGapRanges(gaps []api.Gap, withTableNames bool) string {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
 		if withTableNames {
-			tables := make([]string, len(same))
-			for i, g := range same {
-				tables[i] = g.Table
-			}
+			tables := slicesx.Map(same, func(g *api.Gap) string { return g.Table })
 			text = human.ListUpTo(tables, 3) + " " + text
 		}
 		texts = append(texts, text)

@@ -65,10 +65,10 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			"a node of an earlier release",
 			api.Status{
 				Cluster: api.Cluster{
-					Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: mend it"}}},
+					Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: repair it"}}},
 				},
 			},
-			"Node b is odd; to fix: mend it", 1, false,
+			"Node b is odd; to fix: repair it", 1, false,
 		},
 		{
 			"pipelines with one cause", api.Status{Pipelines: []api.Pipeline{
@@ -132,7 +132,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			"many tables that need different statements",
 			api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncaptured = []api.UncapturedTable{
-					api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"}),
+					api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "repair a; -- slow"}),
 				}
 				for range 2 {
 					for i := range 21 {
@@ -142,7 +142,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				}
 			})},
 			"43 tables of pipeline shop are not fully published: for example: a: no right | " +
-				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n" +
+				"repair a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n" +
 				"-- and 2 more, which will be listed once you have run the statements above",
 			1, false,
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Member is a simulated member of a consumer group. It implements group.Client.
@@ -59,7 +60,7 @@ func (m *Member) WithLock(do func()) {
 	m.k.mu.Lock()
 	defer m.k.mu.Unlock()
 	do()
-	m.wakePoll()
+	wait.Notify(m.signal)
 }
 
 // ReadOffset returns the offset after the last record that the member has taken from a partition.
@@ -126,14 +127,7 @@ func (m *Member) heartbeat() { m.sessionTimer.Reset(m.k.Session) }
 // queueEvent queues an event for Poll. k.mu is held.
 func (m *Member) queueEvent(event any) {
 	m.Events = append(m.Events, event)
-	m.wakePoll()
-}
-
-func (m *Member) wakePoll() {
-	select {
-	case m.signal <- struct{}{}:
-	default:
-	}
+	wait.Notify(m.signal)
 }
 
 // callWithFaultHook runs do under the lock. Before and after that, it calls the test's fault

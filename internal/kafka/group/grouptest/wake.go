@@ -3,6 +3,8 @@ package grouptest
 import (
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // WakeOnRecords makes Poll return when records are added to or deleted from a subscribed topic.
@@ -17,7 +19,7 @@ func (k *Kafka) wakeReaders(topic string) {
 	for _, x := range k.waking {
 		if x.joined && slices.Contains(x.topics, topic) {
 			x.woken = true
-			x.wakePoll()
+			wait.Notify(x.signal)
 		}
 	}
 }
