@@ -124,8 +124,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 		if behind == 0 {
 			return 0
 		}
-		since = l.caughtUpAt
-		since = timex.Later(since, first)
+		since = timex.Later(l.caughtUpAt, first)
 	}
 
 	// The offset of the database's clock is only an estimate.
