@@ -103,7 +103,7 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		return dec.handleLoadData(ctx, b, e)
 
 	case replication.XID_EVENT:
-		return dec.endTransaction(e)
+		return dec.handleCommit(ctx, b, e)
 	case replication.XA_PREPARE_LOG_EVENT:
 		return dec.handleXAPrepare(ctx, b, e)
 	case replication.TRANSACTION_PAYLOAD_EVENT:

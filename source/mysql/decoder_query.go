@@ -50,9 +50,10 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		return nil
 
 	case ddl.Commit:
-		return dec.endTransaction(e)
+		return dec.handleCommit(ctx, b, e)
 
 	case ddl.Rollback:
+		dec.prepared.drop(dec.tx.xid)
 		dec.cascades.observeRollback(ctx)
 		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 		return dec.endTransaction(e)

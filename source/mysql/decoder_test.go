@@ -206,6 +206,50 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	})
 }
 
+// The events are synthetic, so that the test does not depend on a server's bug. The transaction's
+// rows did not fit the buffer, so a gap shows that they count as committed.
+func TestXA_EndsWithAnyCommitOrRollback(t *testing.T) {
+	query := func(sql string) *events.Event {
+		const fixed = 14 // no status variables, and no database
+		return newEvent(t, replication.QUERY_EVENT, 0, append(make([]byte, fixed), sql...))
+	}
+
+	for name, tt := range map[string]struct {
+		last *events.Event
+		want []string
+	}{
+		"an XID event":           {newEvent(t, replication.XID_EVENT, 0, make([]byte, 8)), []string{"shop.t"}},
+		"a one-phase XA_PREPARE": {newEvent(t, replication.XA_PREPARE_LOG_EVENT, 0, []byte{1}), []string{"shop.t"}},
+		"COMMIT":                 {query("COMMIT"), []string{"shop.t"}},
+		"XA COMMIT ONE PHASE":    {query("XA COMMIT X'61' ONE PHASE"), []string{"shop.t"}},
+		"ROLLBACK":               {query("ROLLBACK"), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			memory := stateCapturing(t, "shop.t")
+			dec := decoderWithState(binlog.KindFile, memory, true)
+
+			var b source.Batch
+			if err := dec.processEvent(t.Context(), &b, query("XA START X'61'")); err != nil {
+				t.Fatal(err)
+			}
+			branch := dec.prepared.byXID["X'61'"]
+			branch.tables["shop.t"] = true
+			branch.tooLarge = server.StopFault("too large", "", "")
+
+			if err := dec.processEvent(t.Context(), &b, tt.last); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := tablesWithGaps(t, dec, memory); !slices.Equal(got, tt.want) {
+				t.Errorf("got gaps of %q, want %q", got, tt.want)
+			}
+			if !dec.prepared.empty() {
+				t.Error("got a transaction that is still prepared, want none")
+			}
+		})
+	}
+}
+
 // A server may purge files whose last events are still in transit, or that hold a prepared XA
 // transaction.
 func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {

@@ -30,7 +30,7 @@ type transaction struct {
 	committed          time.Time
 	compressed         bool   // the transaction is compressed
 	xid                string // set for the prepare phase of an XA transaction
-	onePhase           string // XID of an XA COMMIT ... ONE PHASE
+	onePhase           string // XID of an XA transaction that commits without being prepared
 	file               string // file and offset identify a transaction without a GTID
 	offset             uint64
 	cachedPositionText string // cached result of positionText
@@ -213,10 +213,7 @@ func (dec *decoder) freeCompressedTransaction() {
 
 // discardOpenTransaction discards an unterminated transaction.
 func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch) {
-	if dec.tx.xid != "" {
-		dec.prepared.drop(dec.tx.xid)
-	}
-
+	dec.prepared.drop(dec.tx.xid)
 	dec.cascades.observeRollback(ctx)
 	dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 	*dec.tx = transaction{}

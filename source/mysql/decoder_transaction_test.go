@@ -64,6 +64,46 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 	})
 }
 
+// MySQL 9.7.4 hides a deadlock in a cascade, and forgets the XID. It then commits each statement of
+// that session, and logs it between XA START and an ordinary commit.
+func TestXA_PublishedIfServerCommitsWithoutPrepare(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, devtest.MySQL(t),
+		"CREATE TABLE t (id int PRIMARY KEY)",
+		"CREATE TABLE parents (id int PRIMARY KEY, n int)",
+		"CREATE TABLE children (id int PRIMARY KEY, parent int, "+
+			"FOREIGN KEY (parent) REFERENCES parents (id) ON UPDATE CASCADE)",
+		"INSERT INTO parents WITH RECURSIVE c (id) AS (SELECT 1 UNION SELECT id + 1 FROM c WHERE id < 50) SELECT id, 0 FROM c",
+		"INSERT INTO children VALUES (1, 2), (2, 2)")
+	p := db.startStream(t, columns{"t": nil})
+
+	// InnoDB rolls back the transaction that has changed fewer rows. The server reports a deadlock on
+	// the first child, so the second is locked.
+	victim := &database{server: db.server, name: db.name}
+	victim.connect(t)
+	victim.run(t, "XA START '"+db.name+"'", "UPDATE parents SET n = 1 WHERE id = 1")
+	db.run(t, "BEGIN", "UPDATE parents SET n = 1 WHERE id > 10", "SELECT * FROM children WHERE id = 2 FOR SHARE")
+
+	cascaded := make(chan error, 1)
+	go func() {
+		_, err := victim.conn.Execute("UPDATE parents SET id = 0 WHERE id = 2")
+		cascaded <- err
+	}()
+	db.run(t, "UPDATE parents SET n = 2 WHERE id = 1", "COMMIT")
+	if err := <-cascaded; err != nil {
+		t.Logf("this server reports the deadlock: %v", err)
+		victim.connect(t)
+	}
+
+	victim.run(t, "INSERT INTO t VALUES (1)")
+	db.run(t, "INSERT INTO t VALUES (2)")
+	p.wantLines(t, "t c id=1", "t c id=2")
+
+	resumed := db.resumeStream(t, columns{"t": nil}, p.pos, p.memory)
+	db.run(t, "INSERT INTO t VALUES (3)")
+	resumed.wantLines(t, "t c id=3")
+}
+
 // An application may have died, and left its transaction prepared for good.
 func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
 	tier.Set(t, tier.Integration)

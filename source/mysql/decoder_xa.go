@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -198,7 +199,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 
 	case "COMMIT":
 		if onePhase {
-			return dec.endTransaction(e)
+			return dec.handleCommit(ctx, b, e)
 		}
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 
@@ -212,19 +213,13 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 // handleXAPrepare handles the XA_PREPARE event that follows the rows of an XA transaction. The
 // server logs the same event type for XA COMMIT ... ONE PHASE.
 func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *events.Event) error {
-	if dec.tx.onePhase != "" { // the previous batch was full
-		return dec.finishPreparedXA(ctx, b, e, dec.tx.onePhase, true)
-	}
-
-	xid := dec.tx.xid
+	xid := cmp.Or(dec.tx.xid, dec.tx.onePhase)
 	if xid == "" || len(e.Body()) == 0 {
 		return fmt.Errorf("decoding the binlog: found %s outside of an XA transaction", e.Header.EventType)
 	}
 
 	if e.Body()[0] != 0 { // one-phase commit
-		dec.tx.xid = ""
-		dec.tx.onePhase = xid
-		return dec.finishPreparedXA(ctx, b, e, xid, true)
+		return dec.handleCommit(ctx, b, e)
 	}
 
 	if dec.cursor.at.Kind == binlog.KindMySQL {
@@ -237,6 +232,20 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 
 	dec.tx.xid = "" // its events stay in dec.prepared
 	return dec.endTransaction(e)
+}
+
+// handleCommit handles any event that commits the open transaction. That can be an ordinary commit
+// even after XA START: MySQL 9.7.4 forgets the XID if a cascade deadlocks, and then commits each
+// statement of the session that way.
+func (dec *decoder) handleCommit(ctx context.Context, b *source.Batch, e *events.Event) error {
+	// onePhase is already set if the previous batch was full.
+	dec.tx.onePhase = cmp.Or(dec.tx.xid, dec.tx.onePhase)
+	if dec.tx.onePhase == "" {
+		return dec.endTransaction(e)
+	}
+
+	dec.tx.xid = "" // or the replay would buffer the events again
+	return dec.finishPreparedXA(ctx, b, e, dec.tx.onePhase, true)
 }
 
 // finishPreparedXA commits or rolls back an XA transaction whose events are buffered.
