@@ -282,29 +282,16 @@ func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 	return total
 }
 
-// firstMessagesOf returns the first few messages that arrived for a change, for display.
-func (l *messageLog) firstMessagesOf(c *change) []receivedMessage {
+// samplesOf returns the first few instant and delay messages of a change, for display.
+func (l *messageLog) samplesOf(c *change) (instant, delayed []receivedMessage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	var all []receivedMessage
 	for _, a := range l.receivedTransactionsFor(c) {
-		all = append(all, a.first...)
+		instant = append(instant, a.first...)
+		delayed = append(delayed, a.delayMessages...)
 	}
-	return all
-}
-
-// firstDelayMessagesOf returns the first few delay messages that arrived for a change, for
-// display.
-func (l *messageLog) firstDelayMessagesOf(c *change) []receivedMessage {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	var all []receivedMessage
-	for _, a := range l.receivedTransactionsFor(c) {
-		all = append(all, a.delayMessages...)
-	}
-	return all
+	return instant, delayed
 }
 
 // timeToReceiveAllRows returns the time from the commit until every changed row's first message had

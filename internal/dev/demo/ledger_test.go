@@ -149,7 +149,8 @@ func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
 	if got := l.timeToReceiveAllRows(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
-	if got := len(l.firstMessagesOf(c)); got != 2 {
+	instant, _ := l.samplesOf(c)
+	if got := len(instant); got != 2 {
 		t.Errorf("got %d messages to show, want 2", got)
 	}
 }

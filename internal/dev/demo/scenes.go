@@ -61,7 +61,8 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 		return err
 	}
 
-	d.printMessages(d.received.firstMessagesOf(c), true)
+	instant, _ := d.received.samplesOf(c)
+	d.printMessages(instant, true)
 	return d.screen.err
 }
 
@@ -77,7 +78,8 @@ func (d *demo) showBulkUpdate(ctx context.Context) error {
 		return err
 	}
 
-	d.printMessages(d.received.firstMessagesOf(c), true)
+	instant, _ := d.received.samplesOf(c)
+	d.printMessages(instant, true)
 	d.screen.printLine("  ... and the rest: all %s rows arrived within %s of the commit",
 		human.WithCommas(len(c.rows)), formatDuration(d.received.timeToReceiveAllRows(c)))
 	return d.screen.err
@@ -91,7 +93,8 @@ func (d *demo) showDelayMessages(ctx context.Context) error {
 		return err
 	}
 
-	d.printMessages(d.received.firstDelayMessagesOf(d.changes[len(d.changes)-1]), true)
+	_, delayed := d.received.samplesOf(d.changes[len(d.changes)-1])
+	d.printMessages(delayed, true)
 	delayMessages, _ := d.received.delayCounts()
 	d.screen.printLine("  ... in total, %s delay messages for %s original messages",
 		human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))

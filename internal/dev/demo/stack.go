@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -206,7 +205,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	return nil
 }
 
-func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackHostPort(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 // isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
 func isNodeReady(ctx context.Context, ports []int) bool {
