@@ -24,19 +24,25 @@ func CPUTime(pids ...int) (sum time.Duration, _ error) {
 
 // ThreadCPUTime returns the CPU time of a thread, or 0 if there is no such thread.
 func ThreadCPUTime(tid int) time.Duration {
-	return threadsCPUTime(tid, func(thread procfs.ProcStat) bool { return thread.PID == tid })
+	// /proc/TID/stat has the time of the whole process, unlike /proc/TID/task/TID/stat.
+	thread, err := procfs.NewProc(tid)
+	if err == nil {
+		thread, err = thread.Thread(tid)
+	}
+	if err != nil {
+		return 0
+	}
+
+	stat, _ := thread.Stat() // the thread may have exited
+	return seconds(stat.CPUTime())
 }
 
 // LibrdkafkaCPUTime returns the CPU time of librdkafka's threads in a process. Their names are
 // rdk:main, rdk:broker1 and so on.
-func LibrdkafkaCPUTime(pid int) time.Duration {
-	return threadsCPUTime(pid, func(thread procfs.ProcStat) bool { return strings.HasPrefix(thread.Comm, "rdk:") })
-}
-
-func threadsCPUTime(pid int, counts func(procfs.ProcStat) bool) (sum time.Duration) {
+func LibrdkafkaCPUTime(pid int) (sum time.Duration) {
 	threads, _ := procfs.AllThreads(pid) // the process may have ended
 	for _, thread := range threads {
-		if stat, err := thread.Stat(); err == nil && counts(stat) {
+		if stat, err := thread.Stat(); err == nil && strings.HasPrefix(stat.Comm, "rdk:") {
 			sum += seconds(stat.CPUTime())
 		}
 	}

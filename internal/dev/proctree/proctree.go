@@ -25,7 +25,7 @@ func Read(root int) (tree []procfs.ProcStat) {
 	return tree
 }
 
-// Stat returns the state of one process or thread.
+// Stat returns the state of one process.
 func Stat(pid int) (procfs.ProcStat, error) {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
