@@ -172,6 +172,14 @@ func partitionMigrations() []migrationCase {
 			"a partition as pg_partman makes it", partitionedTable,
 			steps(likeNext+"; "+attachNext, "INSERT INTO t VALUES (31)"), nothing,
 		},
+		{
+			"an attached table whose first row is rolled back", partitionedTable,
+			steps(attachSpare, "BEGIN; INSERT INTO t VALUES (31); ROLLBACK"), nothing,
+		},
+		{
+			"a table that is emptied and attached", partitionedTable,
+			steps("INSERT INTO spare VALUES (31)", "DELETE FROM spare", attachSpare), nothing,
+		},
 
 		{"TRUNCATE of a partition", partitionedTable, steps("TRUNCATE low"), gap},
 		{"TRUNCATE of a partitioned partition", partitionedTable, steps("TRUNCATE upper"), gap},

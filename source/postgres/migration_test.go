@@ -191,6 +191,32 @@ func TestMigration_OlderTransactionMayFillNewPartition(t *testing.T) {
 	}
 }
 
+// The row takes space in the partition before the WAL has it.
+func TestMigration_UncommittedRowDidNotComeWithPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil, "public.other": nil}
+	db := newDatabase(t, partitionedTable,
+		"CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
+	p := db.startStream(t, selector)
+	awaitVerdicts(t, db, p)
+	db.closeRecorder(t, p)
+
+	// The horizon does not pass an open transaction, so the gap of other shows when t is judged.
+	db.run(t, attachSpare, "ALTER TABLE other ALTER code TYPE text")
+	connectTo(t, db.url, "BEGIN", "INSERT INTO t VALUES (31)")
+	p = db.resumeStream(t, selector, p)
+
+	eventually(t, func() bool {
+		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
+		p.readLines(t, len(p.lines)+1)
+		return outcomeOf(p.memory, "public.other") == gap
+	})
+
+	if got := outcomeOf(p.memory, "public.t"); got != nothing {
+		t.Errorf("got %s, want %s", got, nothing)
+	}
+}
+
 func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil, "public.rekeyed": nil}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -27,6 +29,36 @@ type prover struct {
 	// deadline ends the search, and leaves the other files in doubt. One query for each of
 	// thousands of partitions is too slow on a distant server.
 	deadline time.Time
+}
+
+// examineAttached sets cameEmpty of the new partitions that have no rows.
+func (p *prover) examineAttached(ctx context.Context) error {
+	unproven := maps.Clone(p.observed.origins)
+	maps.DeleteFunc(unproven, func(_ uint32, from origin) bool { return from.cameEmpty })
+	for _, was := range p.before.Files {
+		if was.Node != 0 {
+			delete(unproven, was.Relation)
+		}
+	}
+
+	sizes, err := queryFileSizes(ctx, p.conn, slices.Collect(maps.Keys(unproven)))
+	if err != nil {
+		return err
+	}
+
+	for relation, size := range sizes {
+		from := unproven[relation]
+		from.cameEmpty = size.IsEmpty
+
+		// Rows take space even if they are uncommitted, rolled back or deleted.
+		if !size.IsEmpty {
+			if from.cameEmpty, err = p.ask(ctx, noRowSQL, size.Name, 0); err != nil {
+				return err
+			}
+		}
+		p.observed.origins[relation] = from
+	}
+	return nil
 }
 
 // examineFiles sets Filled and Logged of those files of after that have changed.
@@ -84,10 +116,10 @@ func (p *prover) examineFile(ctx context.Context, was definition.File, is *defin
 	isFirstFile := is.Node == is.Relation
 
 	switch {
-	case isNew && from.isBorn && isFirstFile:
+	case isNew && from.cameEmpty && isFirstFile:
 		is.Logged = true
-	case isNew && !from.isBorn:
-		// Unless the WAL has had a row of the partition, all its rows came with it.
+	case isNew && !from.cameEmpty:
+		// The reading has found rows. Unless the WAL has had one since, all came with the partition.
 		if was.Filled && isFirstFile {
 			is.Logged, err = p.ask(ctx, from.onlyLaterRowsSQL(), size.Name, from.attachedBy)
 		}
@@ -127,6 +159,7 @@ const (
 	onlyNewerRowsSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE age(xmin) NOT BETWEEN 0 AND age('%[2]d'::xid) - 1)`
 
 	noRowOfTransactionSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE xmin = '%[2]d'::xid)`
+	noRowSQL              = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s)`
 )
 
 // ask returns the answer to a query about a relation's rows. It returns false if the server rejects

@@ -79,9 +79,9 @@ type origin struct {
 	writtenBy  []uint32
 	createdBy  uint32
 	attachedBy uint32 // the newest transaction that attached the partition or one above it
-	// isBorn is set if the partition and all above it were created with PARTITION OF, and so have
-	// never been outside the table.
-	isBorn bool
+	// cameEmpty is set if the partition and all above it were created with PARTITION OF, and so have
+	// never been outside the table, or if the reading has found no row in it.
+	cameEmpty bool
 }
 
 // succeed returns the definition that follows before. A partition that only the WAL has shown stays
@@ -213,7 +213,7 @@ func readFiles(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32]*
 	var oid uint32
 	var f definition.File
 	var from origin
-	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.createdBy, &from.attachedBy, &from.isBorn}
+	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.createdBy, &from.attachedBy, &from.cameEmpty}
 
 	rows, _ := tx.Query(ctx, filesSQL, oids) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, into, func() error {

@@ -203,6 +203,9 @@ func (w *Watch) Read(ctx context.Context, conn *pgx.Conn, c Catalog) error {
 	if err := w.readChangedTables(ctx, conn, r); err != nil {
 		return err
 	}
+	if err := w.examineAttached(ctx, conn, r); err != nil {
+		return err
+	}
 	if len(r.tables) == 0 {
 		return w.finish(ctx, r)
 	}
@@ -242,6 +245,29 @@ func (w *Watch) readChangedTables(ctx context.Context, conn *pgx.Conn, r *readin
 			} else {
 				r.tables[oid] = o
 			}
+		}
+	}
+	return nil
+}
+
+// examineAttached finds the attached partitions of a reading that have no rows. It must run before
+// the reading takes the end of the WAL: after that, a first row could commit that the stream does
+// not have yet, and would seem to have come with its partition.
+func (w *Watch) examineAttached(ctx context.Context, conn *pgx.Conn, r *reading) error {
+	deadline := time.Now().Add(workBudget / 2)
+
+	for oid, o := range r.tables {
+		p := prover{conn: conn, observed: o, before: w.definitions.Get(idOf(oid)), deadline: deadline}
+		err := errBusy
+		if time.Now().Before(deadline) {
+			err = p.examineAttached(ctx)
+		}
+
+		if errors.Is(err, errBusy) {
+			delete(r.tables, oid)
+			r.partial = true
+		} else if err != nil {
+			return err
 		}
 	}
 	return nil
