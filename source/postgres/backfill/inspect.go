@@ -22,11 +22,7 @@ func (r *Reader) PlanTables(ctx context.Context, tables []string) {
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 
-	_ = pgx.BeginFunc(ctx, r.conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, indexLookupsSQL); err != nil {
-			return err
-		}
-
+	_ = server.WithSettings(ctx, r.conn, indexLookupsSQL, func() error {
 		found, err := catalog.FindAll(ctx, r.conn, tables)
 		if err != nil {
 			return err

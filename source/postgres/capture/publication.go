@@ -250,11 +250,8 @@ func execPublicationDDLStatements(ctx context.Context, conn *pgx.Conn, statement
 // execPublicationDDL runs a statement that changes the publication. If the role lacks a privilege,
 // or a table is locked, it returns a Fault that contains the statement.
 func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) error {
-	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d", publicationLockTimeout.Milliseconds())); err != nil {
-			return err
-		}
-		_, err := tx.Exec(ctx, statement)
+	err := server.WithSettings(ctx, conn, fmt.Sprintf("SET LOCAL lock_timeout = %d", publicationLockTimeout.Milliseconds()), func() error {
+		_, err := conn.Exec(ctx, statement)
 		return err
 	})
 

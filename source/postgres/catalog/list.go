@@ -365,11 +365,8 @@ const emptySQL = PartitionTreeSQL + `
 // truncated. This query needs no SELECT privilege and is cheap. It returns false for a locked
 // table.
 func IsEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
-	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, emptySQL, table).Scan(&empty)
+	err = server.WithSettings(ctx, conn, "SET LOCAL lock_timeout = 100", func() error {
+		return conn.QueryRow(ctx, emptySQL, table).Scan(&empty)
 	})
 
 	if server.HasSQLState(err, "55P03") {

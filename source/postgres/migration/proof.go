@@ -207,13 +207,8 @@ func queryFileSizes(ctx context.Context, conn *pgx.Conn, relations []uint32) (ma
 	}
 
 	var all []fileSize
-	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
-		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
-			return err
-		}
-
-		rows, _ := tx.Query(ctx, fileSizesSQL, relations) // CollectRows returns the error
-		all, err = pgx.CollectRows(rows, pgx.RowToStructByPos[fileSize])
+	err := server.WithSettings(ctx, conn, "SET LOCAL lock_timeout = 100", func() (err error) {
+		all, err = server.Collect(ctx, conn, pgx.RowToStructByPos[fileSize], fileSizesSQL, relations)
 		return err
 	})
 	if server.HasSQLState(err, "55P03") {

@@ -179,7 +179,7 @@ func readColumns(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32
 		return err
 	}
 
-	types, err := readUserTypes(ctx, tx, slices.Collect(maps.Keys(users)))
+	types, err := server.Collect(ctx, tx.Conn(), pgx.RowToStructByPos[userType], userTypesSQL, slices.Collect(maps.Keys(users)))
 	for _, t := range types {
 		for _, ref := range users[t.OID] {
 			column := found[ref.table].ColumnWithID(ref.id)

@@ -1,13 +1,10 @@
 package migration
 
 import (
-	"context"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source/definition"
 )
@@ -45,11 +42,6 @@ const userTypesSQL = `WITH RECURSIVE part (root, oid, is_outermost) AS (
 		SELECT string_agg(concat(attnum, ' ', attname), ',' ORDER BY attnum)
 		FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped) l (label) ON true
 	GROUP BY p.root`
-
-func readUserTypes(ctx context.Context, tx pgx.Tx, oids []uint32) ([]userType, error) {
-	rows, _ := tx.Query(ctx, userTypesSQL, oids) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[userType])
-}
 
 // typeModifier matches the length or precision in what format_type prints, and a numeric's scale.
 var typeModifier = regexp.MustCompile(`\((\d+)(,-?\d+)?\)`)

@@ -72,6 +72,16 @@ func Collect[T any](ctx context.Context, conn *pgx.Conn, to pgx.RowToFunc[T], sq
 	return pgx.CollectRows(rows, to)
 }
 
+// WithSettings calls do in a transaction that begins with some SET LOCAL statements.
+func WithSettings(ctx context.Context, conn *pgx.Conn, settings string, do func() error) error {
+	return pgx.BeginFunc(ctx, conn, func(pgx.Tx) error {
+		if _, err := conn.Exec(ctx, settings); err != nil {
+			return err
+		}
+		return do()
+	})
+}
+
 // QueryValue runs a query that returns one value. doing names the operation in an error.
 func QueryValue[T any](ctx context.Context, conn *pgx.Conn, doing, sql string, args ...any) (value T, err error) {
 	err = conn.QueryRow(ctx, sql, args...).Scan(&value)

@@ -106,11 +106,8 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 // Advance moves the slot to the end of the WAL, and returns its new position. It has no timeout,
 // because the server reads all the WAL in between, and each new attempt would start over.
 func (s *Slot) Advance(ctx context.Context, conn *pgx.Conn) (end pglogrepl.LSN, err error) {
-	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = 0"); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, "SELECT end_lsn::text FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.Name).Scan(&end)
+	err = server.WithSettings(ctx, conn, "SET LOCAL statement_timeout = 0", func() error {
+		return conn.QueryRow(ctx, "SELECT end_lsn::text FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.Name).Scan(&end)
 	})
 	return end, server.Classify(err, "moving slot "+s.Name+" to the end of the WAL")
 }
