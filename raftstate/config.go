@@ -239,7 +239,7 @@ func (t *TLS) loadConfig() (*tls.Config, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("reading the certificate authority %s: %w", t.CA, errors.New("the file contains no certificate"))
+		return nil, fmt.Errorf("reading the certificate authority %s: the file contains no certificate", t.CA)
 	}
 
 	return &tls.Config{

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
@@ -152,6 +153,11 @@ func (c Coverage) AsShadow() Coverage {
 func (c Coverage) IsDroppedShadow() bool {
 	_, id, _ := strings.Cut(c.ID, " ")
 	return strings.HasPrefix(c.ID, droppedIDPrefix) && strings.HasPrefix(id, shadowIDPrefix)
+}
+
+// TablesOf returns the name of every entry, whether or not its table is still captured.
+func TablesOf(covered []Coverage) []string {
+	return slicesx.Map(covered, func(c Coverage) string { return c.Table })
 }
 
 // PruneDroppedTables removes the entries of tables that were dropped more than a day ago, and keeps

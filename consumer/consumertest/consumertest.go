@@ -16,6 +16,7 @@
 package consumertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,9 +37,7 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		if cfg.Name == "" {
-			cfg.Name = "test"
-		}
+		cfg.Name = cmp.Or(cfg.Name, "test")
 
 		k := newKafka(t, cfg)
 		k.startConsumerOnBroker(k.broker, h)
@@ -192,9 +191,7 @@ func Change(topic, table string, id any) kafkasync.Message {
 // message's delay has passed.
 func Twin(m kafkasync.Message) kafkasync.Message {
 	m.Delayed = m.Delay
-	if m.Delayed == 0 {
-		m.Delayed = 5 * time.Minute
-	}
+	m.Delayed = cmp.Or(m.Delayed, 5*time.Minute)
 	m.Delay = 0
 	return m
 }

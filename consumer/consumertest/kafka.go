@@ -1,6 +1,7 @@
 package consumertest
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"log/slog"
@@ -65,13 +66,9 @@ func (k *Kafka) write(messages []kafkasync.Message) {
 
 	for i := range messages {
 		m := &messages[i]
-		if m.Seq == 0 {
-			m.Seq = k.seq + 1
-		}
+		m.Seq = cmp.Or(m.Seq, k.seq+1)
 		k.seq = max(k.seq, m.Seq)
-		if m.Pipeline == "" {
-			m.Pipeline = "test"
-		}
+		m.Pipeline = cmp.Or(m.Pipeline, "test")
 		if m.Committed.IsZero() {
 			m.Committed = time.Now().UTC()
 		}

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -64,16 +65,12 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 // removed table are deleted: if the table is captured again, a single new gap covers all its
 // earlier changes.
 func (s *PipelineState) replaceCapturedTables(covered []source.Coverage) {
-	before := make(map[string]bool, len(s.Covered))
-	for _, was := range s.Covered {
-		before[was.Table] = true
-	}
+	before := slicesx.Set(source.TablesOf(s.Covered))
 
 	// now is the set of the captured tables' names. renamed maps a table ID to its new name.
-	now := make(map[string]bool, len(covered))
+	now := slicesx.Set(source.TablesOf(covered))
 	renamed := map[string]string{}
 	for _, is := range covered {
-		now[is.Table] = true
 		if _, known := renamed[is.ID]; !known && is.ID != "" && !before[is.Table] {
 			renamed[is.ID] = is.Table
 		}

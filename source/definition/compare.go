@@ -43,7 +43,7 @@ const (
 
 // Compare returns what the consumers of a table need after its definition has changed.
 func Compare(before, after *Table, rule Rule, convert Converter) Verdict {
-	files := compareFiles(before.Files, after.Files)
+	files := compareFiles(before, after)
 	if rule.OnlyStores && files.Gap != causeRewritten {
 		files.Gap = ""
 	}
@@ -119,13 +119,9 @@ func isHarmless(c Conversion, inKey bool, rule Rule) bool {
 }
 
 // compareFiles returns its causes without their prefix, and whatever the rule says of notices.
-func compareFiles(before, after []File) (v Verdict) {
-	gone := make(map[uint32]File, len(before))
-	for _, was := range before {
-		gone[was.Relation] = was
-	}
-
-	for _, is := range after {
+func compareFiles(before, after *Table) (v Verdict) {
+	gone := before.FilesByRelation()
+	for _, is := range after.Files {
 		was := gone[is.Relation]
 		delete(gone, is.Relation)
 

@@ -69,6 +69,15 @@ type File struct {
 	Logged bool `json:"-"`
 }
 
+// FilesByRelation returns a new map of the table's files.
+func (t *Table) FilesByRelation() map[uint32]File {
+	files := make(map[uint32]File, len(t.Files))
+	for _, f := range t.Files {
+		files[f.Relation] = f
+	}
+	return files
+}
+
 // Clone returns a copy that may be changed, except for the labels of its columns and the keys in
 // Binlog.
 func (t *Table) Clone() *Table {

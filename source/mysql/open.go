@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -157,7 +156,7 @@ const maxDescribedTables = 500
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
-	catalog.PrefetchDescribe(ctx, c, slicesx.Map(covered, func(known source.Coverage) string { return known.Table }))
+	catalog.PrefetchDescribe(ctx, c, source.TablesOf(covered))
 
 	for i := range covered {
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)

@@ -10,7 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -61,7 +60,7 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 // captured tables, or if this node's rules would add it back immediately after its removal.
 func (op *Operator) checkCanForgetTable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
-	names := slicesx.Map(covered, func(c source.Coverage) string { return c.Table })
+	names := source.TablesOf(covered)
 	if !slices.Contains(names, table) {
 		fix := "the pipeline captures no tables"
 		if len(names) > 0 {

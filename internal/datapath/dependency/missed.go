@@ -91,10 +91,7 @@ func (t *Tracker) HandleMissedChanges(
 		tracked.memory.missed.Store(true)
 	}
 
-	captured := make(map[string]bool, len(capturedBefore))
-	for _, c := range capturedBefore {
-		captured[c.Table] = true
-	}
+	captured := slicesx.Set(source.TablesOf(capturedBefore))
 
 	// The rows that existed before a table was first captured are also reported as missed changes.
 	// A generation that has not begun loading will read those rows anyway.

@@ -63,7 +63,7 @@ func (s *skippedRows) recordGaps(ctx context.Context, published source.Position)
 		return nil
 	}
 
-	captured := slicesx.Set(tableNames(s.lease.CapturedTables()))
+	captured := slicesx.Set(source.TablesOf(s.lease.CapturedTables()))
 	tables := slicesx.Filter(slices.Sorted(maps.Keys(s.causes)), func(table string) bool { return captured[table] })
 	if len(tables) == 0 {
 		return nil

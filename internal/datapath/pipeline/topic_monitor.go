@@ -154,7 +154,7 @@ func (m *topicMonitor) topicsByTable() map[string]string {
 	}
 
 	current := slices.DeleteFunc(covered, func(c source.Coverage) bool { return c.Until != "" })
-	for topic, tables := range m.tablesByTopic(tableNames(current)) {
+	for topic, tables := range m.tablesByTopic(source.TablesOf(current)) {
 		for _, table := range tables {
 			if _, read := routes[table]; read {
 				routes[table] = topic
@@ -196,7 +196,7 @@ func (m *topicMonitor) checkWhileStreaming(ctx context.Context) error {
 // Kafka has lost messages, it records missed changes for the topic's tables. It saves the current
 // IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
-	tables := m.tablesByTopic(tableNames(m.lease.CapturedTables()))
+	tables := m.tablesByTopic(source.TablesOf(m.lease.CapturedTables()))
 
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.

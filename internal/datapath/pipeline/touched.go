@@ -140,12 +140,8 @@ func (l *runLease) recordGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := l.CapturedTables()
-	captured := slicesx.Set(tableNames(covered))
+	captured := slicesx.Set(source.TablesOf(covered))
 	return l.saveTablesAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !captured[g.Table] }))
-}
-
-func tableNames(covered []source.Coverage) []string {
-	return slicesx.Map(covered, func(c source.Coverage) string { return c.Table })
 }
 
 func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
@@ -163,7 +159,7 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 		}
 	}
 
-	captured := slicesx.Set(tableNames(covered))
+	captured := slicesx.Set(source.TablesOf(covered))
 	for _, g := range gaps {
 		add(g)
 	}

@@ -31,7 +31,7 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 		return err
 	}
 
-	columns, err := s.resultColumns(ctx, s.query)
+	columns, err := s.resultColumns(ctx, s.text.SQL)
 	if err != nil {
 		return s.classifyError(err)
 	}

@@ -25,7 +25,6 @@ type documentStatement struct {
 	spec    source.Query
 	schema  string // default schema of the query's tables
 	text    documents.QueryTemplate
-	query   string     // as the user wrote it
 	key     []string   // columns of the message key
 	types   []wireType // types of the key columns in the table
 
@@ -85,12 +84,11 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{MySQL: true}); err != nil {
 		return err
 	}
-	s.query = s.text.SQL
 
 	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
-	alone, err := s.resultColumns(ctx, s.query)
+	alone, err := s.resultColumns(ctx, s.text.SQL)
 	if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && isQueryError(serverErr) {
-		return documents.InvalidQueryFault(s.spec, errorOffset(serverErr, s.query), serverMessage{serverErr})
+		return documents.InvalidQueryFault(s.spec, errorOffset(serverErr, s.text.SQL), serverMessage{serverErr})
 	} else if err != nil {
 		return err
 	}
@@ -99,7 +97,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 	if s.keyIndexes, err = documents.KeyColumnIndexes(s.spec, fieldNames(alone), s.key); err != nil {
 		return err
 	}
-	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
+	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.text.SQL+") q"); err != nil {
 		return err
 	}
 

@@ -160,12 +160,11 @@ func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err err
 	}
 	lent.scope.KeysSQL = rebase(s.scope.KeysSQL)
 	if q.SQL == "" {
-		q.SQL = rebase(s.query)
+		q.SQL = rebase(s.text.SQL)
 	}
 
 	if lent.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{MySQL: true}); err != nil {
 		return nil, err
 	}
-	lent.query = lent.text.SQL
 	return &lent, nil
 }

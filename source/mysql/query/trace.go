@@ -47,7 +47,7 @@ func analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (
 		return nil, err
 	}
 
-	t, err := trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Tenant: q.Tenant(), Plan: plan})
+	t, err := trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.text.SQL, Tenant: q.Tenant(), Plan: plan})
 	if err != nil {
 		return nil, err
 	}

@@ -152,10 +152,7 @@ func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []sou
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
 func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []catalog.Table, head server.Position) error {
-	names := make(map[string]bool, len(found))
-	for i := range found {
-		names[found[i].Name] = true
-	}
+	names := slicesx.Set(catalog.Names(found))
 
 	before := memory.CapturedTables()
 	covered, err := pb.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
@@ -163,10 +160,7 @@ func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Co
 		return err
 	}
 
-	registered := make(map[string]bool, len(covered))
-	for _, c := range covered {
-		registered[c.Table] = true
-	}
+	registered := slicesx.Set(source.TablesOf(covered))
 
 	for _, c := range before {
 		if !registered[c.Table] {

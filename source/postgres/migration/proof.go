@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -33,21 +32,18 @@ type prover struct {
 
 // examineAttached sets cameEmpty of the new partitions that have no rows.
 func (p *prover) examineAttached(ctx context.Context) error {
-	unproven := maps.Clone(p.observed.origins)
-	maps.DeleteFunc(unproven, func(_ uint32, from origin) bool { return from.cameEmpty })
-	for _, was := range p.before.Files {
-		if was.Node != 0 {
-			delete(unproven, was.Relation)
-		}
-	}
+	former := p.before.FilesByRelation()
+	attached := slicesx.Filter(relationsOf(p.observed.Files), func(relation uint32) bool {
+		return former[relation].Node == 0 && !p.observed.origins[relation].cameEmpty
+	})
 
-	sizes, err := queryFileSizes(ctx, p.conn, slices.Collect(maps.Keys(unproven)))
+	sizes, err := queryFileSizes(ctx, p.conn, attached)
 	if err != nil {
 		return err
 	}
 
 	for relation, size := range sizes {
-		from := unproven[relation]
+		from := p.observed.origins[relation]
 		from.cameEmpty = size.IsEmpty
 
 		// Rows take space even if they are uncommitted, rolled back or deleted.
@@ -63,10 +59,7 @@ func (p *prover) examineAttached(ctx context.Context) error {
 
 // examineFiles sets Filled and Logged of those files of after that have changed.
 func (p *prover) examineFiles(ctx context.Context, after *definition.Table) error {
-	former := make(map[uint32]definition.File, len(p.before.Files))
-	for _, was := range p.before.Files {
-		former[was.Relation] = was
-	}
+	former := p.before.FilesByRelation()
 
 	var changed []*definition.File
 	var relations []uint32

@@ -90,10 +90,8 @@ func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *
 	after := o.Clone()
 	after.Inherit(before)
 
-	filled := map[uint32]bool{}
-	for _, was := range before.Files {
-		filled[was.Relation] = was.Filled
-
+	former := before.FilesByRelation()
+	for _, was := range former {
 		_, exists := o.origins[was.Relation]
 		if was.Node == 0 && !exists && !snapshot.HasEnded(was.Writer) {
 			after.Files = append(after.Files, was)
@@ -101,7 +99,7 @@ func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *
 	}
 
 	for i := range after.Files {
-		after.Files[i].Filled = filled[after.Files[i].Relation]
+		after.Files[i].Filled = former[after.Files[i].Relation].Filled
 	}
 	sortFiles(after.Files)
 	return after

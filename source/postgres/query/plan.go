@@ -43,7 +43,7 @@ func (s *documentStatement) WithIndexPlan(ctx context.Context) (documents.Replan
 			return nil, s.classifyError(err)
 		}
 
-		usable, err := canReplacePlan(ctx, s.conn, s.query, ordinary, indexed)
+		usable, err := canReplacePlan(ctx, s.conn, s.text.SQL, ordinary, indexed)
 		if err != nil {
 			return nil, s.classifyError(err)
 		}

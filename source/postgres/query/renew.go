@@ -66,5 +66,5 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 // shapeSQL returns a statement with the query's columns and no rows. The server does not plan a
 // subquery that it can neither flatten nor need, which counts for a statement that is not prepared.
 func (s *documentStatement) shapeSQL() string {
-	return "SELECT * FROM (SELECT * FROM (" + s.query + ") q OFFSET 0) q WHERE false"
+	return "SELECT * FROM (SELECT * FROM (" + s.text.SQL + ") q OFFSET 0) q WHERE false"
 }

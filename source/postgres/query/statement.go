@@ -30,7 +30,6 @@ type documentStatement struct {
 	row   *source.Batch // holds the values of one document; shared by the statements of conn
 	spec  source.Query
 	text  documents.QueryTemplate
-	query string   // the user's SQL
 	key   []string // the columns of the Kafka message key
 	kinds []source.Kind
 	scope documents.MainTableFilter
@@ -101,7 +100,6 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
 	}
-	s.query = s.text.SQL
 	s.parseEachRun = sqltree.MayHaveRelativeTime(s.text.SQL)
 
 	if err := s.prepare(ctx, from); err != nil {
@@ -130,8 +128,8 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	// Prepare the bare query first, so that the message and position of an error refer to the
 	// user's text.
 	var refused *pgconn.PgError
-	if _, err := conn.Prepare(ctx, "", s.query, nil); errors.As(err, &refused) && refused.Position > 0 && refused.Code != lockNotAvailable {
-		characters := []rune(s.query)
+	if _, err := conn.Prepare(ctx, "", s.text.SQL, nil); errors.As(err, &refused) && refused.Position > 0 && refused.Code != lockNotAvailable {
+		characters := []rune(s.text.SQL)
 		return documents.InvalidQueryFault(s.spec, len(string(characters[:min(int(refused.Position)-1, len(characters))])), serverMessage{refused})
 	} else if err != nil {
 		return err

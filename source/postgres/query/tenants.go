@@ -128,7 +128,6 @@ func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err err
 	if lent.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
 	}
-	lent.query = lent.text.SQL
 	lent.sql = s.perKeySQL(lent.text)
 	return &lent, nil
 }

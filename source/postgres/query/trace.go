@@ -81,7 +81,7 @@ func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *document
 		plan[i].Alias = ""
 	}
 
-	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Tenant: s.spec.Tenant(), Plan: plan})
+	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.text.SQL, Tenant: s.spec.Tenant(), Plan: plan})
 	if err != nil {
 		return nil, err
 	}
