@@ -104,7 +104,7 @@ linters:
             - github.com/kafkasync/kafkasync/source$
             - github.com/kafkasync/kafkasync/sink$
             - github.com/kafkasync/kafkasync/internal/datapath/route$
-            - github.com/kafkasync/kafkasync/internal/lib/findingid$
+            - github.com/kafkasync/kafkasync/internal/lib/finding$
             - github.com/kafkasync/kafkasync/internal/lib/histogram$
             - github.com/kafkasync/kafkasync/internal/lib/glob$
             - github.com/kafkasync/kafkasync/internal/lib/slicesx$
@@ -115,7 +115,7 @@ linters:
           list-mode: lax
           allow:
             - github.com/kafkasync/kafkasync/internal/lib/awsiam
-            - github.com/kafkasync/kafkasync/internal/lib/findingid
+            - github.com/kafkasync/kafkasync/internal/lib/finding
             - github.com/kafkasync/kafkasync/internal/lib/gtid # MySQL positions, shared with consumer
             - github.com/kafkasync/kafkasync/internal/lib/human
             - github.com/kafkasync/kafkasync/internal/lib/pace

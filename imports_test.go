@@ -67,8 +67,7 @@ func mayImport() map[string][]string {
 		"internal/lib/pace": nil,
 
 		// The findings of kafkasync check, and their ids.
-		"internal/lib/finding":   {"."},
-		"internal/lib/findingid": nil,
+		"internal/lib/finding": {"."},
 
 		// Tells whether a file is locked.
 		"internal/lib/flock": nil,
@@ -130,7 +129,7 @@ func mayImport() map[string][]string {
 		"internal/store/condition/conditiontest": {"internal/store/condition"},
 
 		// The data path, independent of the database and of Kafka.
-		"internal/datapath/route":    {"internal/lib/findingid", "internal/lib/slicesx", ".", "source", "internal/lib/glob"},
+		"internal/datapath/route":    {"internal/lib/finding", "internal/lib/slicesx", ".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/timex", "internal/lib/wait"},
 		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "internal/lib/timex", "source/tenant"},
 
@@ -151,7 +150,7 @@ func mayImport() map[string][]string {
 		"internal/control/web":        {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/diagnosis", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/store/targets", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
-		"internal/datapath/schema": {"internal/lib/findingid", "internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "internal/lib/finding", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {"internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "internal/lib/finding", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/kafka/rdkafka": {".", "internal/lib/wait", kafka},
@@ -194,8 +193,8 @@ func mayImport() map[string][]string {
 		"source/postgres/backfill":  {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx},
 		"source/postgres/query":     {".", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", "source/sqltree", "source/trace", pgx, pglogrepl},
 		"source/postgres/migration": {"internal/lib/slicesx", "source", "source/definition", "source/postgres/catalog", "source/postgres/server", pgx, pglogrepl},
-		"source/postgres/capture":   {"internal/lib/findingid", "source/postgres/migration", ".", "internal/lib/slicesx", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx, pglogrepl},
-		"source/postgres/check":     {"internal/lib/findingid", ".", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
+		"source/postgres/capture":   {"internal/lib/finding", "source/postgres/migration", ".", "internal/lib/slicesx", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx, pglogrepl},
+		"source/postgres/check":     {"internal/lib/finding", ".", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 
 		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
 		"source/mysql/events": {"internal/lib/wait", "source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
@@ -214,13 +213,13 @@ func mayImport() map[string][]string {
 		"source/mysql/capture":   {"internal/lib/slicesx", ".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/definition", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
 		"source/mysql/cascade":   {".", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/resume":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
-		"source/mysql/check":     {"internal/lib/slicesx", "internal/lib/findingid", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
+		"source/mysql/check":     {"internal/lib/slicesx", "internal/lib/finding", ".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "internal/lib/timex", "internal/lib/slicesx", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/lib/timex", "source", "source/definition", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/cascade", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/migration", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
-		"sink/kafka":      {"internal/lib/findingid", ".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", "internal/lib/finding", kafka},
+		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", "internal/lib/timex", "internal/lib/finding", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", "internal/lib/slicesx", raft, "go.etcd.io/bbolt", "github.com/google/uuid"},
 
 		// The delayer, which publishes messages again after their delay.
@@ -244,16 +243,15 @@ func mayImport() map[string][]string {
 		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query": {"internal/lib/findingid", ".", "internal/lib/human", "internal/lib/finding", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
+		"internal/store/query": {".", "internal/lib/human", "internal/lib/finding", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store": {
-			"internal/lib/findingid",
 			".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka",
 			"internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx",
 			"internal/lib/wait", "internal/lib/finding", "internal/store/apply", "internal/store/compare", "internal/store/condition",
 			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
 		},
 		"internal/store/embedding":  {"internal/lib/slicesx", ".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/lib/timex", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/findingid", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/finding", "internal/lib/renewed"},
+		"internal/store/opensearch": {".", "internal/lib/slicesx", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/finding", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/slicesx", "internal/lib/renewed"},
@@ -306,7 +304,6 @@ func mayImport() map[string][]string {
 		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
 		"internal/control/database": {
-			"internal/lib/findingid",
 			".", "config", "internal/control/api", "internal/datapath/backfill", "internal/datapath/route",
 			"internal/datapath/schema", "internal/lib/slicesx", "internal/lib/finding", "source", "source/mysql", "source/postgres",
 			"source/sqltree", "source/tenant",
@@ -356,7 +353,6 @@ func mayImport() map[string][]string {
 		"config":                {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
 		"internal/control/node": append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/control/events", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker": {
-			"internal/lib/findingid",
 			".", "config", "internal/control/api", "internal/control/api/client", "internal/control/database",
 			"internal/datapath/route", "internal/lib/human", "internal/lib/wait", "internal/lib/finding", "internal/store",
 			"internal/store/condition", "internal/store/embedding", "internal/store/query", "internal/store/record",
@@ -364,7 +360,7 @@ func mayImport() map[string][]string {
 		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", "internal/lib/flock", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait", "internal/lib/slicesx"},
-		"internal/control/setup":           {"internal/lib/findingid", "delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "internal/lib/flock", "source/tenant"},
+		"internal/control/setup":           {"delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "internal/lib/flock", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka, "github.com/prometheus/procfs"},
 		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -41,7 +40,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
-		found = []kafkasync.Finding{finding.WarningOf(findingid.Dependencies, err)}
+		found = []kafkasync.Finding{finding.WarningOf(finding.Dependencies, err)}
 	}
 
 	before := s.queryWarnings

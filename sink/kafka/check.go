@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -44,7 +43,7 @@ type Topic struct {
 func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamily) []kafkasync.Finding {
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Brokers, err)}
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.Brokers, err)}
 	}
 
 	brokers, findings := s.checkBrokersRespond(ctx)
@@ -56,7 +55,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 	}
 
 	if err := s.Close(); err != nil {
-		findings = append(findings, kafkasync.FindingOf(findingid.Brokers, err))
+		findings = append(findings, kafkasync.FindingOf(finding.Brokers, err))
 	}
 	return findings
 }
@@ -71,10 +70,10 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 
 	brokers, err := s.contactAllBrokers(ctx, reach)
 	if err != nil {
-		return 0, []kafkasync.Finding{kafkasync.FindingOf(findingid.Brokers, err)}
+		return 0, []kafkasync.Finding{kafkasync.FindingOf(finding.Brokers, err)}
 	}
 
-	return brokers, []kafkasync.Finding{finding.OK(findingid.Brokers,
+	return brokers, []kafkasync.Finding{finding.OK(finding.Brokers,
 		fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")))}
 }
 
@@ -122,7 +121,7 @@ func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 		return nil
 	}
 
-	return []kafkasync.Finding{finding.Warning(findingid.WideBatches,
+	return []kafkasync.Finding{finding.Warning(finding.WideBatches,
 		fmt.Sprintf("%s: %v", whatFallback, err),
 		"with many busy tables, messages can take seconds instead of milliseconds; none are lost",
 		"under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, "+
@@ -156,7 +155,7 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 		case isUnknownTopic(err):
 			findings = append(findings, a.checkMissingTopic(t, err)...)
 		case err != nil:
-			findings = append(findings, kafkasync.FindingOf(findingid.TopicAccess, a.explainTopicError(t.Name, err)))
+			findings = append(findings, kafkasync.FindingOf(finding.TopicAccess, a.explainTopicError(t.Name, err)))
 		default:
 			findings = append(findings, a.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
 		}
@@ -171,19 +170,19 @@ func (a *topicAdmin) checkTopic(
 	defer cancel()
 
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
-		return []kafkasync.Finding{finding.Error(findingid.TopicAccess,
+		return []kafkasync.Finding{finding.Error(finding.TopicAccess,
 			fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
 			why,
 			a.commandToGrantTopicAccess(t.Name))}
 	}
 
-	findings := []kafkasync.Finding{finding.OK(findingid.TopicAccess,
+	findings := []kafkasync.Finding{finding.OK(finding.TopicAccess,
 		fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")))}
 
 	settings := fetched.values
 	err := fetched.err
 	if err != nil {
-		return append(findings, finding.Warning(findingid.TopicDurability,
+		return append(findings, finding.Warning(finding.TopicDurability,
 			fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			"the topic's durability and retention settings cannot be checked",
 			a.cfg.formatGrantACLCommand("--topic "+t.Name+" --operation DescribeConfigs")))
@@ -218,10 +217,10 @@ func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 
 func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Finding {
 	if !a.cfg.Topics.Create {
-		return []kafkasync.Finding{kafkasync.FindingOf(findingid.TopicAccess, a.missingTopicFault(t.Name, missing))}
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.TopicAccess, a.missingTopicFault(t.Name, missing))}
 	}
 
-	findings := []kafkasync.Finding{finding.OK(findingid.TopicAccess,
+	findings := []kafkasync.Finding{finding.OK(finding.TopicAccess,
 		fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
 			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")))}
 
@@ -234,7 +233,7 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 	}
 
 	if t.Truncates && strings.Contains(a.cfg.Topics.Config[cleanupPolicy], "compact") {
-		findings = append(findings, finding.Warning(findingid.TopicCompaction,
+		findings = append(findings, finding.Warning(finding.TopicCompaction,
 			fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
 				"but a table rule sends truncate messages to the topic",
 				t.Name, cleanupPolicy),
@@ -261,7 +260,7 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 		replicas = min(3, brokers) // the usual default of brokers
 	}
 
-	found := finding.OK(findingid.TopicPartitions,
+	found := finding.OK(finding.TopicPartitions,
 		fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
 			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))

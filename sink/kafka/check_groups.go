@@ -11,7 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
 // GroupFamily describes consumer groups that kafkasync will use, for Check to verify their ACLs.
@@ -47,7 +46,7 @@ func (s *Sink) checkGroups(ctx context.Context, groups []GroupFamily) (findings 
 			findings = append(findings, s.checkJoin(ctx, g)...)
 			continue
 		}
-		findings = append(findings, finding.Warning(findingid.GroupACLs,
+		findings = append(findings, finding.Warning(finding.GroupACLs,
 			"Kafka does not allow kafkasync to use the consumer groups "+g.Prefix+"*",
 			g.Risk,
 			s.cfg.formatGrantGroupsCommand(g)))
@@ -66,7 +65,7 @@ func (s *Sink) checkJoin(ctx context.Context, g GroupFamily) []kafkasync.Finding
 		return nil
 	}
 
-	found := kafkasync.Finding{ID: findingid.DelayerGroup, Severity: kafkasync.SeverityError, Why: g.Risk}
+	found := kafkasync.Finding{ID: finding.DelayerGroup, Severity: kafkasync.SeverityError, Why: g.Risk}
 	switch err := client.TryJoin(ctx, g.Name, g.SessionTimeout); {
 	case err == nil:
 		return nil

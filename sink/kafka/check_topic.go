@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -27,7 +26,7 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 
 	replicaCount := human.PluralizeWithoutCommas(replicas, "replica")
 	warn := func(what, why, fix string) []kafkasync.Finding {
-		return []kafkasync.Finding{finding.Warning(findingid.TopicDurability, what, why, fix)}
+		return []kafkasync.Finding{finding.Warning(finding.TopicDurability, what, why, fix)}
 	}
 
 	switch {
@@ -61,7 +60,7 @@ func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) [
 	if settings[unclean] != "true" {
 		return nil
 	}
-	return []kafkasync.Finding{finding.Warning(findingid.TopicDurability,
+	return []kafkasync.Finding{finding.Warning(finding.TopicDurability,
 		fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
 		"if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
 		a.formatAlterTopicCommand(t.Name, unclean+"=false"))}
@@ -80,7 +79,7 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 	var all []kafkasync.Finding
 	if compacted && t.Truncates {
 		all = append(all, kafkasync.Finding{
-			ID:       findingid.TopicCompaction,
+			ID:       finding.TopicCompaction,
 			Severity: kafkasync.SeverityWarning, // many tables are never truncated
 			What:     fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			Why:      whyTruncateWouldStop,
@@ -88,7 +87,7 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 		})
 	}
 
-	found := kafkasync.Finding{ID: findingid.TopicCompaction, Severity: kafkasync.SeverityWarning}
+	found := kafkasync.Finding{ID: finding.TopicCompaction, Severity: kafkasync.SeverityWarning}
 	switch {
 	case t.Delay > 0 && t.Tombstones:
 		found.Severity = kafkasync.SeverityError
@@ -120,7 +119,7 @@ func (a *topicAdmin) checkTimestampType(t Topic, settings map[string]string) []k
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
 	}
-	return []kafkasync.Finding{finding.Warning(findingid.TopicTimestamps,
+	return []kafkasync.Finding{finding.Warning(finding.TopicTimestamps,
 		fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
 		"the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, "+
 			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
@@ -134,7 +133,7 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 	if wanted == 0 || wanted == partitions {
 		return nil
 	}
-	found := finding.OK(findingid.TopicPartitions,
+	found := finding.OK(finding.TopicPartitions,
 		fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
 			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted))
 	if partitions < wanted {
@@ -151,7 +150,7 @@ func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []
 	if err != nil || limit >= batch {
 		return nil
 	}
-	return []kafkasync.Finding{finding.Warning(findingid.TopicBatchSize,
+	return []kafkasync.Finding{finding.Warning(finding.TopicBatchSize,
 		fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		"when a large transaction fills a batch beyond the topic's limit, "+
 			"the pipeline restarts with smaller batches, and repeats some messages",
@@ -201,7 +200,7 @@ func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *ka
 	}
 
 	found := &kafkasync.Finding{
-		ID:       findingid.TopicRetention,
+		ID:       finding.TopicRetention,
 		Severity: kafkasync.SeverityWarning,
 		What:     fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
 		Why:      fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
@@ -226,7 +225,7 @@ func (a *topicAdmin) checkRetentionBytes(
 	}
 
 	found := &kafkasync.Finding{
-		ID:       findingid.TopicRetention,
+		ID:       finding.TopicRetention,
 		Severity: kafkasync.SeverityError,
 		What:     fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
 		Fix:      a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),

@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -49,7 +48,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 			listed += ", ..."
 		}
 
-		findings = append(findings, finding.Warning(findingid.SharedTopic,
+		findings = append(findings, finding.Warning(finding.SharedTopic,
 			fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),
 			"a consumer could confuse the rows of the two pipelines' databases. "+

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
@@ -95,7 +95,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 	quiet := slog.New(slog.DiscardHandler)
 	registry, err := schema.New(cfg.Registry, quiet)
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Registry, err)}
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.Registry, err)}
 	}
 
 	tables = slicesx.SortedSet(tables)

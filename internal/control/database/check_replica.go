@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -25,7 +24,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	}
 
 	if err := probeReadReplica(ctx, cfg, p); err != nil {
-		found := finding.WarningOf(findingid.ReadReplica, err)
+		found := finding.WarningOf(finding.ReadReplica, err)
 		found.Why = "background passes wait for the replica, and other passes read the primary"
 		if errors.Is(err, errors.ErrUnsupported) {
 			found.Severity = kafkasync.SeverityError
@@ -34,7 +33,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 		return []kafkasync.Finding{found}
 	}
 
-	return []kafkasync.Finding{finding.OK(findingid.ReadReplica,
+	return []kafkasync.Finding{finding.OK(finding.ReadReplica,
 		"the replica at read_url follows the primary, and runs the stores' queries")}
 }
 

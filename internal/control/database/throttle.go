@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -110,12 +109,12 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 	}
 
 	if err != nil {
-		return []kafkasync.Finding{finding.Error(findingid.Throttle,
+		return []kafkasync.Finding{finding.Error(finding.Throttle,
 			"the throttle query fails: "+summaryOf(err),
 			"backfills and passes wait while it fails",
 			"set throttle.query to one SELECT that returns a boolean or a number")}
 	}
-	return []kafkasync.Finding{finding.OK(findingid.Throttle, fmt.Sprintf("the throttle query runs, and is now %t", holds))}
+	return []kafkasync.Finding{finding.OK(finding.Throttle, fmt.Sprintf("the throttle query runs, and is now %t", holds))}
 }
 
 // newCheckLoader returns a loader that accepts any primary.

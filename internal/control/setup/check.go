@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -54,7 +53,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
-			findings = append(findings, Finding{kafkasync.FindingOf(findingid.TopicAccess, problem), p.Name})
+			findings = append(findings, Finding{kafkasync.FindingOf(finding.TopicAccess, problem), p.Name})
 		}
 		wanted.add(p.Name, found)
 	}
@@ -70,7 +69,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 		return kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
 	}
 
-	f := finding.OK(findingid.Brokers, "the node uses the embedded broker, which only the stores of this node can read")
+	f := finding.OK(finding.Brokers, "the node uses the embedded broker, which only the stores of this node can read")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity = kafkasync.SeverityWarning
 		f.What = "the node uses the embedded broker, but the config file defines no stores"
@@ -113,7 +112,7 @@ func delayerFindings(running *api.Status) (found []Finding) {
 		}
 
 		fault := d.AsFault()
-		f := Finding{Finding: finding.Warning(findingid.DelayerGroup,
+		f := Finding{Finding: finding.Warning(finding.DelayerGroup,
 			"delay messages are blocked: "+fault.Summary(),
 			fault.Risk,
 			fault.Fix)}

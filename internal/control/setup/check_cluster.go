@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -36,7 +35,7 @@ func checkClusterNetwork(ctx context.Context, cfg *config.Config, nodeIsRunning 
 	// An even number of nodes is only a warning: after one of three nodes is removed, the other two
 	// must still be able to start.
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
-		findings = append(findings, finding.Warning(findingid.NodeCount,
+		findings = append(findings, finding.Warning(finding.NodeCount,
 			fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
 			fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
 			"before the first start, list an odd number of nodes, such as 3; in a running cluster, "+
@@ -54,13 +53,13 @@ func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkas
 
 	switch {
 	case err == nil:
-		return finding.OK(findingid.RaftAddress,
+		return finding.OK(finding.RaftAddress,
 			fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
 	case runs && errors.Is(err, syscall.EADDRINUSE):
-		return finding.OK(findingid.RaftAddress,
+		return finding.OK(finding.RaftAddress,
 			fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
 	default:
-		return finding.Error(findingid.RaftAddress,
+		return finding.Error(finding.RaftAddress,
 			fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
 			"the node would fail to start",
 			"in cluster.nodes, set the node's raft or raft_listen to a free address of this machine; "+
@@ -71,10 +70,10 @@ func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkas
 func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	err := verifyNodeCertificate(files)
 	if err == nil {
-		return finding.OK(findingid.NodeCertificate, "the node certificate is signed by the CA in the config file")
+		return finding.OK(finding.NodeCertificate, "the node certificate is signed by the CA in the config file")
 	}
 
-	return finding.Error(findingid.NodeCertificate,
+	return finding.Error(finding.NodeCertificate,
 		"cluster.tls cannot be used: "+err.Error(),
 		"the other nodes would reject this node",
 		"set cluster.tls to this node's certificate, its key, and the CA certificate; the current user must be able to read the files")
@@ -130,10 +129,10 @@ func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
 		err = conn.Close()
 	}
 	if err != nil {
-		return finding.Warning(findingid.Peers,
+		return finding.Warning(finding.Peers,
 			fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
 			"a new cluster forms only when all of its nodes can reach each other",
 			"start the node; or, if the node is running, allow connections from this machine")
 	}
-	return finding.OK(findingid.Peers, fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft))
+	return finding.OK(finding.Peers, fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft))
 }

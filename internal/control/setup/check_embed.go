@@ -11,7 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -30,12 +29,12 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	}
 
 	if err := step.EmbedTrialDocument(ctx, sampleDoc); err != nil {
-		found = append(found, kafkasync.FindingOf(findingid.EmbeddingModel, err))
+		found = append(found, kafkasync.FindingOf(finding.EmbeddingModel, err))
 		sampleDoc.Vectors = nil
 	}
 	for i, v := range sampleDoc.Vectors {
 		e := &one.Embed[i]
-		found = append(found, finding.OK(findingid.EmbeddingModel,
+		found = append(found, finding.OK(finding.EmbeddingModel,
 			fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
 
@@ -45,7 +44,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 
 	keys, next, loads, err := loadSampleRepeatedly(ctx, one)
 	if err != nil {
-		return append(found, kafkasync.FindingOf(findingid.EmbeddingText, err))
+		return append(found, kafkasync.FindingOf(finding.EmbeddingText, err))
 	}
 
 	rows := int64(len(keys))
@@ -58,14 +57,14 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		var cut int
 		for n := range loads {
 			if texts[n], cut, err = textsToEmbed(ctx, step, e, loads[n]); err != nil {
-				return append(found, kafkasync.FindingOf(findingid.EmbeddingText, err))
+				return append(found, kafkasync.FindingOf(finding.EmbeddingText, err))
 			}
 		}
 
 		found = append(found, checkTextToEmbedIsStable(e, keys, texts)...)
 		found = append(found, estimateEmbeddingTokens(e, texts[0], cut, rows))
 		if one.Document != "" && cmp.Or(texts[0]...) == "" { // no column list reveals a typo
-			found = append(found, finding.Warning(findingid.EmbeddingText,
+			found = append(found, finding.Warning(finding.EmbeddingText,
 				fmt.Sprintf("no sample document has text in the field %q", e.From),
 				"such documents get no vector",
 				"set from to a field of the object in the column "+one.Document))
@@ -110,7 +109,7 @@ func checkVectorsAreReusable(
 	var cost target.EmbedCost
 	err := dest.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
 	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
-		return []kafkasync.Finding{finding.WarningOf(findingid.EmbeddingTokens, w)}
+		return []kafkasync.Finding{finding.WarningOf(finding.EmbeddingTokens, w)}
 	}
 	return nil
 }
@@ -120,7 +119,7 @@ func checkVectorsAreReusable(
 func checkTextToEmbedIsStable(e embedding.Config, keys []string, texts [3][]string) []kafkasync.Finding {
 	for i, key := range keys {
 		if texts[0][i] != texts[1][i] && texts[1][i] != texts[2][i] {
-			return []kafkasync.Finding{finding.Error(findingid.EmbeddingText,
+			return []kafkasync.Finding{finding.Error(finding.EmbeddingText,
 				fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
 				"every write would send the text to the embedding provider again",
 				"remove the current time and random values from the text, and add an ORDER BY to its aggregates")}
@@ -138,7 +137,7 @@ func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows 
 	}
 
 	perRow := float64(tokens) / float64(max(len(sample), 1))
-	f := finding.OK(findingid.EmbeddingTokens,
+	f := finding.OK(finding.EmbeddingTokens,
 		fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
 	if rows > 0 {
 		total := int(perRow * float64(rows))

@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/flock"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -24,7 +23,7 @@ import (
 // checkDataDir checks whether the node could keep its state in dir. It writes nothing.
 func checkDataDir(dir string) kafkasync.Finding {
 	bad := func(what string, err error) kafkasync.Finding {
-		return finding.Error(findingid.DataDir,
+		return finding.Error(finding.DataDir,
 			fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
 			"the node would fail to start",
 			"set data_dir to a directory that is writable by the user who runs the node")
@@ -45,7 +44,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			if at != filepath.Clean(dir) {
 				what = "data_dir " + dir + " does not exist yet and can be created"
 			}
-			return finding.OK(findingid.DataDir, what)
+			return finding.OK(finding.DataDir, what)
 		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 			return bad("the directory cannot be accessed", err)
 		}
@@ -55,7 +54,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 
 func checkPasswordsForLineBreaks(cfg *config.Config) []kafkasync.Finding {
 	return slicesx.Map(cfg.Inputs.WithLineBreak, func(name string) kafkasync.Finding {
-		return finding.Warning(findingid.PasswordLineBreak,
+		return finding.Warning(finding.PasswordLineBreak,
 			"the environment variable "+name+" ends with a line break",
 			"the line break is sent as a part of the password, so the server probably rejects it",
 			"remove the line break; for a Kubernetes Secret, use --from-literal, or printf instead of echo")
@@ -75,7 +74,7 @@ func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafk
 
 	dirFinding := checkDataDir(dir)
 	if isDirLocked(dir) && !nodeRunning {
-		dirFinding = finding.Error(findingid.DataDir,
+		dirFinding = finding.Error(finding.DataDir,
 			fmt.Sprintf("data_dir %s: another process is using the directory", dir),
 			"the node would fail to start",
 			"stop that process, or set data_dir to an unused directory")
@@ -123,9 +122,9 @@ func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked 
 
 	switch {
 	case err == nil:
-		return finding.OK(findingid.HTTPAddress, fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
+		return finding.OK(finding.HTTPAddress, fmt.Sprintf("the HTTP address %s is free", cfg.Listen)), false
 	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && isNodeResponding(ctx, cfg):
-		return finding.OK(findingid.HTTPAddress, "the node is running at "+cfg.Listen), true
+		return finding.OK(finding.HTTPAddress, "the node is running at "+cfg.Listen), true
 	default:
 		return httpAddressFinding(err), false
 	}
@@ -141,7 +140,7 @@ func isNodeResponding(ctx context.Context, cfg config.HTTP) bool {
 }
 
 func httpAddressFinding(err error) kafkasync.Finding {
-	f := kafkasync.FindingOf(findingid.HTTPAddress, err)
+	f := kafkasync.FindingOf(finding.HTTPAddress, err)
 	f.Why = "the node would fail to start"
 	return f
 }

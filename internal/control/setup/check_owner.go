@@ -8,7 +8,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -41,5 +40,5 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	}
 
 	conflict := claims[at].OwnershipConflictFault(one.Definition.Place, target.Owner{Store: one.Name})
-	return []kafkasync.Finding{finding.WarningOf(findingid.StoreTarget, conflict)}
+	return []kafkasync.Finding{finding.WarningOf(finding.StoreTarget, conflict)}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -31,9 +30,9 @@ func correctSlotFinding(
 	found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error),
 ) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool {
-		return f.ID == findingid.SlotOwner && f.Severity == kafkasync.SeverityOK
+		return f.ID == finding.SlotOwner && f.Severity == kafkasync.SeverityOK
 	})
-	if at < 0 || hasFinding(found, findingid.PatroniSlot) {
+	if at < 0 || hasFinding(found, finding.PatroniSlot) {
 		return found
 	}
 
@@ -43,17 +42,17 @@ func correctSlotFinding(
 	}
 
 	// Finding P16 reports the health of a slot, so it appears only if the slot exists.
-	exists := hasFinding(found, findingid.SlotHealth)
+	exists := hasFinding(found, finding.SlotHealth)
 	used := len(nodes) > 0
 	switch {
 	case exists && !used:
 		found[at] = unknownSlotFinding(p, dataDir, others)
 		if found[at].Severity == kafkasync.SeverityError {
 			// P07 would take the slot for ours, and report that its publication was dropped.
-			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == findingid.Publication })
+			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == finding.Publication })
 		}
-	case !exists && used && !hasFinding(found, findingid.SlotPosition): // P18 is reported only if a running node was queried
-		found[at] = finding.Warning(findingid.SlotOwner,
+	case !exists && used && !hasFinding(found, finding.SlotPosition): // P18 is reported only if a running node was queried
+		found[at] = finding.Warning(finding.SlotOwner,
 			fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
 			"if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; "+
 				"if the pipeline is new, 'kafkasync run' creates the slot",
@@ -69,7 +68,7 @@ func correctSlotFinding(
 // node is merely new or has lost its data. Dropping the slot would then lose changes, so the
 // finding suggests dropping it only if there is no checkpoint.
 func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
-	f := kafkasync.Finding{ID: findingid.SlotOwner, Severity: kafkasync.SeverityError}
+	f := kafkasync.Finding{ID: finding.SlotOwner, Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
 
 	status, err := others()
@@ -86,7 +85,7 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 	}
 
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		return finding.OK(findingid.SlotOwner,
+		return finding.OK(finding.SlotOwner,
 			fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's state when it starts", slot))
 	}
 
@@ -157,7 +156,7 @@ func (t *topicCollector) sharedTopicWarnings(cfg *config.Config) (found []kafkas
 	}
 
 	for _, mixed := range route.FindMixedTopics(t.by) {
-		found = append(found, finding.WarningOf(findingid.SharedTopic, api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
+		found = append(found, finding.WarningOf(finding.SharedTopic, api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
 	}
 	return found
 }
@@ -185,7 +184,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 
 		tables, fixes := describeGapsAndFixes(gaps)
 		f := kafkasync.Finding{
-			ID:       findingid.Gaps,
+			ID:       finding.Gaps,
 			Severity: severity,
 			What:     what + tables,
 			Why:      why,

@@ -11,7 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -30,7 +29,7 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, diagnoseDeniedQuery(err, one.Router, one.SourceQuery())...)
 	} else {
-		found = append(checkQueryDependencies(ctx, one), finding.OK(findingid.StoreQuery, "the database accepts the query"))
+		found = append(checkQueryDependencies(ctx, one), finding.OK(finding.StoreQuery, "the database accepts the query"))
 		found = append(found, checkTenants(ctx, one)...)
 	}
 	if slices.ContainsFunc(found, isError) {
@@ -74,7 +73,7 @@ func checkUnusedColumns(ctx context.Context, one *worker.Store) []kafkasync.Find
 	if len(unused) == 0 {
 		return nil
 	}
-	return []kafkasync.Finding{finding.Warning(findingid.StoreQuery,
+	return []kafkasync.Finding{finding.Warning(finding.StoreQuery,
 		"the documents lack these columns of the query: "+joinFirstFewNames(unused),
 		"the column "+one.Document+" is the whole document",
 		"remove the columns from the query, or merge them into the JSON object")}
@@ -96,7 +95,7 @@ func diagnoseDeniedQuery(err error, rules *route.Router, q source.Query) []kafka
 // findingForQueryError returns the finding for a query that cannot be loaded. queryStart is where
 // the query begins in its file, and is used to locate the mistake.
 func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding {
-	f := kafkasync.FindingOf(findingid.StoreQuery, err)
+	f := kafkasync.FindingOf(finding.StoreQuery, err)
 	var mistake *source.QueryError
 	if !errors.As(err, &mistake) || queryStart.File == "" {
 		return f
@@ -118,7 +117,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.DiagnoseTablesReadByQuery(ctx, false)
 	if err != nil {
-		f := finding.WarningOf(findingid.Dependencies, err)
+		f := finding.WarningOf(finding.Dependencies, err)
 		f.Why = "the store picks up changes to the query's joined tables only by periodic reconciliation"
 		return []kafkasync.Finding{f}
 	}
@@ -132,10 +131,10 @@ func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.
 func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, target.Document) {
 	keys, _, loads, err := loadSampleRepeatedly(ctx, one)
 	if err != nil {
-		return kafkasync.FindingOf(findingid.SampleDocuments, err), target.Document{}
+		return kafkasync.FindingOf(finding.SampleDocuments, err), target.Document{}
 	}
 
-	f := kafkasync.Finding{ID: findingid.SampleDocuments}
+	f := kafkasync.Finding{ID: finding.SampleDocuments}
 	trial := target.Document{Version: 1}
 	documents := 0
 	for i, body := range loads[0] {
@@ -164,9 +163,9 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 		f.Why = "rows that the query does not return will be missing from the store"
 		f.Fix = "check the WHERE clause and the joins of the query"
 	case len(keys) == 0:
-		f = finding.OK(findingid.SampleDocuments, one.Table+" has no rows yet, so the query's documents were not tested")
+		f = finding.OK(finding.SampleDocuments, one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
-		f = finding.OK(findingid.SampleDocuments,
+		f = finding.OK(finding.SampleDocuments,
 			fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
 				human.Pluralize(documents, "document"), human.Pluralize(len(keys), "row")))
 	}

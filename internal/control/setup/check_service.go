@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/systemd"
 )
@@ -78,7 +77,7 @@ const serviceWouldFail = "the service would fail, although this command works"
 
 func checkUnitFiles(unit systemd.Unit, cfg *config.Config) (found []kafkasync.Finding) {
 	if unit.Name == nodeUnit && filepath.IsAbs(cfg.DataDir) && !unit.MayWrite(cfg.DataDir) {
-		found = append(found, finding.Warning(findingid.ServiceFiles,
+		found = append(found, finding.Warning(finding.ServiceFiles,
 			fmt.Sprintf("%s cannot write to data_dir %s", unit.Name, cfg.DataDir),
 			serviceWouldFail, "set data_dir to /var/lib/kafkasync, and move any state there"))
 	}
@@ -91,12 +90,12 @@ func checkUnitFiles(unit systemd.Unit, cfg *config.Config) (found []kafkasync.Fi
 
 		if why, fix := whyUnitCannotRead(unit, file.Path); why != "" {
 			what := fmt.Sprintf("%s cannot read %s (%s): %s", unit.Name, file.Path, file.Key, why)
-			found = append(found, finding.Warning(findingid.ServiceFiles, what, serviceWouldFail, fix))
+			found = append(found, finding.Warning(finding.ServiceFiles, what, serviceWouldFail, fix))
 		}
 	}
 
 	if len(found) == 0 {
-		return []kafkasync.Finding{finding.OK(findingid.ServiceFiles,
+		return []kafkasync.Finding{finding.OK(finding.ServiceFiles,
 			unit.Name+" has access to the files that the config file names")}
 	}
 	return found
@@ -134,7 +133,7 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 	for _, path := range unit.EnvironmentFiles() {
 		text, err := os.ReadFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return []kafkasync.Finding{finding.Warning(findingid.ServiceVariables,
+			return []kafkasync.Finding{finding.Warning(finding.ServiceVariables,
 				"the variables of the service cannot be checked: "+err.Error(),
 				"the service may lack a variable that this command has", "run the command as root")}
 		}
@@ -154,17 +153,17 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 		own, inProcess := os.LookupEnv(name)
 		switch {
 		case !inFile && !unit.Sets(name):
-			found = append(found, finding.Warning(findingid.ServiceVariables, "the service lacks the environment variable "+name,
+			found = append(found, finding.Warning(finding.ServiceVariables, "the service lacks the environment variable "+name,
 				serviceWouldFail, fmt.Sprintf("add the line %s='...' to %s", name, environmentFile)))
 		case inFile && inProcess && value != own:
-			found = append(found, finding.Warning(findingid.ServiceVariables,
+			found = append(found, finding.Warning(finding.ServiceVariables,
 				"the service has another value for "+name+" than this command",
 				"the value of the service was not checked", fmt.Sprintf("unset %s, and run the command again", name)))
 		}
 	}
 
 	if len(found) == 0 {
-		return []kafkasync.Finding{finding.OK(findingid.ServiceVariables,
+		return []kafkasync.Finding{finding.OK(finding.ServiceVariables,
 			unit.Name+" has the environment variables that the config file needs")}
 	}
 	return found
@@ -173,13 +172,13 @@ func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasyn
 // checkEnvironmentSyntax finds the lines that work in a shell, but not in systemd.
 func checkEnvironmentSyntax(path string, env systemd.Environment) (found []kafkasync.Finding) {
 	for _, line := range env.Ignored {
-		found = append(found, finding.Warning(findingid.ServiceVariables,
+		found = append(found, finding.Warning(finding.ServiceVariables,
 			fmt.Sprintf("systemd ignores line %d of %s", line, path),
 			"the line sets no variable, and systemd may copy it to the journal", "write NAME='value', without export"))
 	}
 
 	for _, name := range env.Commented {
-		found = append(found, finding.Warning(findingid.ServiceVariables,
+		found = append(found, finding.Warning(finding.ServiceVariables,
 			fmt.Sprintf("in %s, a # follows the value of %s", path, name),
 			"systemd takes a comment there for a part of the value", "move the comment to a line of its own, or quote the whole value"))
 	}

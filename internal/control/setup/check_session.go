@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
@@ -26,7 +25,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 		differences, err = one.Loader.DiffSessionFromDefaults(ctx, one.SourceQuery(), keys)
 	}
 	if err != nil {
-		f := finding.WarningOf(findingid.SessionSettings, err)
+		f := finding.WarningOf(finding.SessionSettings, err)
 		f.Why = "check could not test whether the query returns the same results in kafkasync's session (UTC) as in a SQL client"
 		return []kafkasync.Finding{f}
 	}
@@ -39,7 +38,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 			continue
 		}
 
-		found = append(found, finding.Warning(findingid.SessionSettings,
+		found = append(found, finding.Warning(finding.SessionSettings,
 			fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
 				d.Setting, d.Value, d.Default, d.Effect),
 			"documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
@@ -47,7 +46,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	}
 
 	if len(harmless) > 0 {
-		found = append(found, finding.OK(findingid.SessionSettings, fmt.Sprintf("kafkasync runs the query in UTC, "+
+		found = append(found, finding.OK(finding.SessionSettings, fmt.Sprintf("kafkasync runs the query in UTC, "+
 			"with different session settings than a SQL client (%s); this made no difference in the first %s",
 			strings.Join(harmless, ", "), human.Pluralize(len(keys), "row"))))
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -24,22 +23,22 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	var problems config.Problems
 	errors.As(cfg.StoresProblem, &problems)
 	for _, p := range problems {
-		found = append(found, finding.Error(findingid.StoreConfig,
+		found = append(found, finding.Error(finding.StoreConfig,
 			fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
 			"no store runs until this is fixed",
 			p.Fix))
 	}
 
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		found = append(found, kafkasync.FindingOf(findingid.StoreConfig, worker.MissingHTTPTokenFault()))
+		found = append(found, kafkasync.FindingOf(finding.StoreConfig, worker.MissingHTTPTokenFault()))
 	}
 	if many := api.TooManyStoresWarning(len(cfg.Stores)); many != nil {
-		found = append(found, finding.WarningOf(findingid.StoreConfig, many))
+		found = append(found, finding.WarningOf(finding.StoreConfig, many))
 	}
 
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
 	for _, err := range splitErrors(err) {
-		found = append(found, kafkasync.FindingOf(findingid.StoreConfig, err))
+		found = append(found, kafkasync.FindingOf(finding.StoreConfig, err))
 	}
 	defer opened.Close(ctx)
 
@@ -66,7 +65,7 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 		}
 
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: finding.OK(findingid.Dependencies,
+			found = append(found, Finding{Finding: finding.OK(finding.Dependencies,
 				"store "+s.Name+": measured lag from a table change to the store: "+
 					strings.Join(tables, ", "))})
 		}
@@ -90,11 +89,11 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	case errors.Is(err, target.ErrQueryColumns) && slices.ContainsFunc(found, isError):
 		return found // checkQuery has reported the cause
 	case err != nil:
-		return append(found, kafkasync.FindingOf(findingid.StoreTarget, err))
+		return append(found, kafkasync.FindingOf(finding.StoreTarget, err))
 	case trial.Body == nil:
-		return append(found, finding.OK(findingid.StoreTarget, "the "+one.Store.Target.Kind+" target responds"))
+		return append(found, finding.OK(finding.StoreTarget, "the "+one.Store.Target.Kind+" target responds"))
 	}
-	return append(found, finding.OK(findingid.StoreTarget,
+	return append(found, finding.OK(finding.StoreTarget,
 		"the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
@@ -114,5 +113,5 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 	if fit.Hazard == nil {
 		return nil
 	}
-	return []kafkasync.Finding{finding.WarningOf(findingid.StoreTarget, fit.Hazard)}
+	return []kafkasync.Finding{finding.WarningOf(finding.StoreTarget, fit.Hazard)}
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
@@ -63,7 +62,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 // For a search index it is a warning, because searches will miss the text. For other targets it is
 // merely a hint, because the application that reads the documents can decode the text.
 func textInBinaryColumnFinding(fields []string, isSearchIndex bool) kafkasync.Finding {
-	f := finding.OK(findingid.BinaryValues,
+	f := finding.OK(finding.BinaryValues,
 		"these fields come from binary columns, but contain text: "+joinFirstFewNames(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
@@ -88,7 +87,7 @@ func checkSpatialColumns(ctx context.Context, one *worker.Store, flavour string)
 		return nil
 	}
 
-	f := finding.OK(findingid.GeometryColumns,
+	f := finding.OK(finding.GeometryColumns,
 		"these fields come from geometry or geography columns: "+joinFirstFewNames(names))
 	f.Why = "documents hold their binary form, usually as hex digits, so a geo query does not find them"
 	f.Fix = "in the store's query, select " + query.AsGeoJSON("column", flavour) + " instead of the column"

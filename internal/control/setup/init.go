@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -113,7 +113,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == findingid.Brokers && isError(f.Finding) }); at >= 0 {
+	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == finding.Brokers && isError(f.Finding) }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
 	}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -77,7 +77,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
 	switch {
 	case errors.As(err, new(*source.DeniedError)):
-		found = append(diagnoseDeniedQuery(err, rules, q), kafkasync.FindingOf(findingid.StoreQuery, err))
+		found = append(diagnoseDeniedQuery(err, rules, q), kafkasync.FindingOf(finding.StoreQuery, err))
 	case err != nil:
 		return nil, err
 	default:

@@ -7,14 +7,14 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 )
 
 // offerToFollowCascades asks whether to follow cascades, if the check has found some that the
 // binlog lacks. It reports whether it has changed the draft.
 func (i *Init) offerToFollowCascades(ctx context.Context, d *configDraft, findings []Finding) (accepted bool, err error) {
 	isUnlogged := func(f Finding) bool {
-		return (f.ID == findingid.Cascades || f.ID == findingid.MariaDBCascades) && f.Severity == kafkasync.SeverityWarning
+		return (f.ID == finding.Cascades || f.ID == finding.MariaDBCascades) && f.Severity == kafkasync.SeverityWarning
 	}
 	if i.Ask == nil || i.Cascades != "" || !slices.ContainsFunc(findings, isUnlogged) {
 		return false, nil

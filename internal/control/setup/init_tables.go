@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -71,7 +71,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 	}
 
 	// Without finding T01, the database check failed before it listed the tables.
-	if !hasFinding(findings, findingid.CapturedTables) {
+	if !hasFinding(findings, finding.CapturedTables) {
 		return catalog{}, databaseCheckError(findings)
 	}
 
@@ -90,7 +90,7 @@ func databaseCheckError(findings []kafkasync.Finding) error {
 	}
 
 	err := configNotWrittenError(last)
-	if last.ID == findingid.Flavour {
+	if last.ID == finding.Flavour {
 		return &flavourError{err}
 	}
 	return err
@@ -101,8 +101,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
 	ofTables := []string{
-		findingid.RuleColumns, findingid.ReplicaIdentity, findingid.IdentityKey, findingid.WALColumns,
-		findingid.TableKind, findingid.TableEngine, findingid.NullableKey, findingid.KeyEquality, findingid.CompressedColumns,
+		finding.RuleColumns, finding.ReplicaIdentity, finding.IdentityKey, finding.WALColumns,
+		finding.TableKind, finding.TableEngine, finding.NullableKey, finding.KeyEquality, finding.CompressedColumns,
 	}
 
 	for _, f := range findings {
@@ -122,7 +122,7 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 
 	for _, table := range c.tables {
 		if _, err := router.Topics([]string{table}); err != nil && c.unpublishable[table].ID == "" {
-			c.unpublishable[table] = kafkasync.FindingOf(findingid.TopicAccess, err)
+			c.unpublishable[table] = kafkasync.FindingOf(finding.TopicAccess, err)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -45,7 +45,7 @@ func (s *draftStore) checkDestination(ctx context.Context, cfg config.Config, p 
 		err = opened.All[0].Target.Writer.TryWrite(ctx, embedSampleDocument(ctx, &opened.All[0]))
 	}
 	if err != nil {
-		return []Finding{{Finding: kafkasync.FindingOf(findingid.StoreTarget, err)}}
+		return []Finding{{Finding: kafkasync.FindingOf(finding.StoreTarget, err)}}
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
@@ -29,28 +28,28 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 
 	names, err := reader.Names(ctx)
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Tenants, err)}
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.Tenants, err)}
 	}
 
-	found := []kafkasync.Finding{finding.OK(findingid.Tenants, fmt.Sprintf("%s matches %s: %s",
+	found := []kafkasync.Finding{finding.OK(finding.Tenants, fmt.Sprintf("%s matches %s: %s",
 		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, maxListedTenants)))}
 
 	if slices.Contains(names, "public") {
-		found = append(found, finding.Warning(findingid.Tenants,
+		found = append(found, finding.Warning(finding.Tenants,
 			"the schema public counts as a tenant",
 			"its rows become documents",
 			"unless public is a tenant's schema, add it to tenants.except"))
 	}
 
 	if lenders := slicesx.Without(reader.Lenders(), "public"); len(lenders) > 0 {
-		found = append(found, finding.Warning(findingid.Tenants,
+		found = append(found, finding.Warning(finding.Tenants,
 			"the query uses a function or a type of "+human.DescribeTenants(lenders)+" for all tenants",
 			"dropping that schema would make the query fail for all tenants",
 			"move the function or the type to a schema that all tenants share"))
 	}
 
 	for _, refusal := range reader.Refusals() {
-		f := finding.WarningOf(findingid.Tenants, refusal.Err)
+		f := finding.WarningOf(finding.Tenants, refusal.Err)
 		f.What = "the query fails for " + human.DescribeTenants(refusal.Tenants) + ": " + f.What
 		f.Why = "those documents are not updated until this is fixed"
 		found = append(found, f)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -242,7 +242,7 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 	var found []kafkasync.Finding
 	report := func(severity kafkasync.Severity, why, fix, what string, args ...any) {
 		found = append(found, kafkasync.Finding{
-			ID:       findingid.Touches,
+			ID:       finding.Touches,
 			Severity: severity,
 			What:     fmt.Sprintf(what, args...),
 			Why:      why,

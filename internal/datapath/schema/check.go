@@ -9,18 +9,17 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 )
 
 // Check checks that the registry responds and would accept the payloads' schemas. It registers
 // nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.PayloadLayout) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf(findingid.Registry,
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.Registry,
 			r.client.wrapRequestError("querying supported formats", err))}
 	}
 
-	found := []kafkasync.Finding{finding.OK(findingid.Registry, "the schema registry at "+r.client.url+" responds")}
+	found := []kafkasync.Finding{finding.OK(finding.Registry, "the schema registry at "+r.client.url+" responds")}
 	for i := range payloads {
 		found = append(found, r.checkPayloadSchema(ctx, &payloads[i]))
 	}
@@ -53,7 +52,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 			continue
 		}
 
-		f := finding.Warning(findingid.Schemas,
+		f := finding.Warning(finding.Schemas,
 			fmt.Sprintf("%s shares the subject %s with a table that needs a different schema (%s)", p.Table, subject, changes),
 			"the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, "+
 				"the first row that does not fit the registered schema blocks the whole pipeline",
@@ -69,7 +68,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayout) kafkasync.Finding {
 	wanted, err := FromPayloadLayout(p)
 	if err != nil {
-		return kafkasync.FindingOf(findingid.Schemas, err)
+		return kafkasync.FindingOf(finding.Schemas, err)
 	}
 
 	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
@@ -85,9 +84,9 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 
 	switch {
 	case err != nil:
-		return kafkasync.FindingOf(findingid.Schemas, err)
+		return kafkasync.FindingOf(finding.Schemas, err)
 	case made.rejection != nil:
-		f := kafkasync.FindingOf(findingid.Schemas, made.rejection)
+		f := kafkasync.FindingOf(finding.Schemas, made.rejection)
 		f.Why = "kafkasync keeps encoding rows with the previous schema; " +
 			"the first row that does not fit that schema blocks the whole pipeline"
 		return f
@@ -95,7 +94,7 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 		names := made.schema.fieldNames()
 		for i, name := range names {
 			if at := slices.IndexFunc(names[:i], func(other string) bool { return protobufNamesCollide(other, name) }); at >= 0 {
-				return finding.Warning(findingid.Schemas,
+				return finding.Warning(finding.Schemas,
 					fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
 					"protoc rejects the schema, and so do consumers that use protoc to load it",
 					"if both fields are columns of the table, rename one under payload: in the table rule; "+
@@ -103,5 +102,5 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 			}
 		}
 	}
-	return finding.OK(findingid.Schemas, what)
+	return finding.OK(finding.Schemas, what)
 }

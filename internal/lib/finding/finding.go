@@ -1,4 +1,4 @@
-// Package finding builds the findings of `kafkasync check`. Package findingid has their ids.
+// Package finding declares the ids of the findings of `kafkasync check`, and builds findings.
 package finding
 
 import "github.com/kafkasync/kafkasync"

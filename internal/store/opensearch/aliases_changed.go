@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -100,7 +99,7 @@ func (ix *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
 	}
 
 	reset := fmt.Sprintf(`POST /_aliases {"actions": [{"add": {"index": %q, "alias": %q}}]}`, index.name, ix.alias)
-	return []kafkasync.Finding{finding.Warning(findingid.IndexMappings,
+	return []kafkasync.Finding{finding.Warning(finding.IndexMappings,
 		fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", ix.alias, strings.Join(added, " and ")),
 		"searches of the alias may miss documents that the query returns",
 		"if that is intended, define the alias in the settings file; otherwise: "+reset)}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -65,7 +64,7 @@ func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[strin
 		}
 
 		if isInteger(field.Type) {
-			found = append(found, finding.Warning(findingid.TruncatedFractions,
+			found = append(found, finding.Warning(finding.TruncatedFractions,
 				fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
 					subject, path, field.Type, fields[path].fraction),
 				"filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",

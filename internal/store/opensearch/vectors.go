@@ -10,7 +10,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -148,7 +147,7 @@ const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vect
 func (ix *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range ix.client.cfg.Vectors {
 		if ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
-			found = append(found, finding.Warning(findingid.IndexMappings,
+			found = append(found, finding.Warning(finding.IndexMappings,
 				fmt.Sprintf("the settings file does not map the vector %q", field),
 				"vector searches may fail on this field, unless an index template maps it",
 				fixVectorMapping))
@@ -167,7 +166,7 @@ func (ix *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync
 		}
 
 		if mapped := info.Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
-			found = append(found, finding.Warning(findingid.IndexMappings,
+			found = append(found, finding.Warning(finding.IndexMappings,
 				fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped),
 				"vector searches fail on this field",
 				fixVectorMapping+", and run 'kafkasync reload'"))

@@ -5,7 +5,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -16,7 +15,7 @@ func DiagnoseAggregates(sql, flavour string) (found []kafkasync.Finding) {
 	syntax := sqltree.Syntax{MySQL: flavour != ""}
 	tokens, _ := sqltree.Lex(sql, syntax) // the analysis of the dependencies reports such a query
 	for _, name := range sqltree.UnorderedAggregates(tokens, syntax) {
-		found = append(found, finding.Warning(findingid.SampleDocuments,
+		found = append(found, finding.Warning(finding.SampleDocuments,
 			"the query uses "+strings.ToUpper(name)+" without ORDER BY",
 			"the order of its values can change from one load to the next, so 'kafkasync store verify' reports differences, "+
 				"and reconciliation rewrites correct documents",

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -29,9 +29,9 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	for i, t := range dependency.ClassifyQueryTables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
-			add(findingid.Dependencies, ok, "a change to "+t.Name+" updates only the affected documents", "", "")
+			add(finding.Dependencies, ok, "a change to "+t.Name+" updates only the affected documents", "", "")
 		case t.Unseen:
-			add(findingid.Dependencies, ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents",
+			add(finding.Dependencies, ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents",
 				t.Reason, "")
 		default:
 			// One construct, such as LIMIT, can affect all tables. It gets only one hint.
@@ -39,11 +39,11 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 			if slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Fix == fix }) {
 				fix = ""
 			}
-			add(findingid.Dependencies, ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
+			add(finding.Dependencies, ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
 		}
 
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
-			add(findingid.QueryReadsIgnored, warning,
+			add(finding.QueryReadsIgnored, warning,
 				"the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",
 				"if an update changes only these columns, the documents stay stale until the next periodic reconciliation",
 				"remove "+columns+" from the rule's ignore list")
@@ -59,11 +59,11 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 			switch {
 			case a.Fix != "" && a.Fix == scan.Fix: // whoever follows both findings would create two indexes
 			case a.Kind == source.AdviceIdentity:
-				add(findingid.LookupIdentity, warning, a.What,
+				add(finding.LookupIdentity, warning, a.What,
 					"each change triggers a reconciliation pass, which reads every document and is slower than looking up the affected documents",
 					a.Fix, a.SQL)
 			default:
-				add(findingid.QueryIndexes, warning, a.What,
+				add(finding.QueryIndexes, warning, a.What,
 					fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are throttled; "+
 						"if loading one document scans a whole table of more than %d rows, the store stops updating", source.MaxScannedRows),
 					a.Fix, a.SQL)
@@ -76,28 +76,28 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		reconciled = "the documents of " + human.DescribeTenants(trace.VolatileIn) + " are"
 	}
 	for _, why := range trace.VolatileDespiteCascades() {
-		add(findingid.VolatileQuery, ok,
+		add(finding.VolatileQuery, ok,
 			"the query's results can change even if no captured table changes, so "+reconciled+" reconciled periodically", why, "")
 	}
 
 	for _, a := range trace.Warnings {
 		switch a.Kind {
 		case source.AdviceRows:
-			add(findingid.RowsOutsideTable, warning, a.What,
+			add(finding.RowsOutsideTable, warning, a.What,
 				"a row gets a document only if "+q.Table+" has a row with the same key, "+
 					"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
 		case source.AdviceNamesake:
-			add(findingid.NamesakeTable, warning, a.What,
+			add(finding.NamesakeTable, warning, a.What,
 				"the documents have the keys of "+q.Table+", but the data of the other table, "+
 					"which may belong to another tenant", a.Fix)
 		default:
-			add(findingid.IDsPlaceholder, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
+			add(finding.IDsPlaceholder, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
 				"and reconciliation does not correct the difference", a.Fix)
 		}
 	}
 
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == findingid.TableScan }) {
-		add(findingid.TableScan, ok, "loading one document needs no full scan of a large table", "", "")
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == finding.TableScan }) {
+		add(finding.TableScan, ok, "loading one document needs no full scan of a large table", "", "")
 	}
 	return found
 }
@@ -107,7 +107,7 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Finding {
 	index := firstFix(d, source.AdviceIndex)
 	f := kafkasync.Finding{
-		ID:       findingid.TableScan,
+		ID:       finding.TableScan,
 		Severity: kafkasync.SeverityError,
 		What:     fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
 		Why:      "the store is blocked until this is fixed, because every change would repeat that scan",
@@ -125,7 +125,7 @@ func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Findin
 // WarnsOfWrongDocuments reports whether a finding says that a store's documents are wrong or
 // missing, rather than slow to update.
 func WarnsOfWrongDocuments(f kafkasync.Finding) bool {
-	return slices.Contains([]string{findingid.IDsPlaceholder, findingid.RowsOutsideTable, findingid.NamesakeTable}, f.ID)
+	return slices.Contains([]string{finding.IDsPlaceholder, finding.RowsOutsideTable, finding.NamesakeTable}, f.ID)
 }
 
 // firstFix returns the first fix of a kind that is advised for a table, or "".

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -20,7 +19,7 @@ func (s *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 		return nil
 	}
 
-	return []kafkasync.Finding{finding.Error(findingid.StoreTarget,
+	return []kafkasync.Finding{finding.Error(finding.StoreTarget,
 		"the store depends on its own target: its query reads "+strings.Join(path, ", whose query reads "),
 		"the store is blocked, because each write could cause another write",
 		"set the store's postgres.table to a table that the query does not depend on, or remove the table from a query")}

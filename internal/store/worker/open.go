@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -181,7 +181,7 @@ func (s *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	failsOnlyTenants := s.runsForSomeTenants()
 
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
-		if f.ID == findingid.TableScan && failsOnlyTenants {
+		if f.ID == finding.TableScan && failsOnlyTenants {
 			return true
 		}
 		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
@@ -19,7 +18,7 @@ func (s *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Fi
 	s.learnKeyColumns(ctx)
 
 	for _, w := range s.overlapWarnings() {
-		found = append(found, finding.Warning(findingid.TargetOverlap, w.What, w.Risk, w.Fix))
+		found = append(found, finding.Warning(finding.TargetOverlap, w.What, w.Risk, w.Fix))
 	}
 	return found
 }

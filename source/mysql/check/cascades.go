@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/cascade"
@@ -17,7 +17,7 @@ const noCascades = "no cascading foreign key (CASCADE or SET NULL) changes the c
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *tableChecker) checkCascades(ctx context.Context, conn *server.Session) {
-	switch id := c.chooseByFlavour(findingid.Cascades, findingid.MariaDBCascades); {
+	switch id := c.chooseByFlavour(finding.Cascades, finding.MariaDBCascades); {
 	case c.server.LogsCascades():
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 	case c.dialer.FollowsCascades:

@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -84,7 +84,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 
 	var err error
 	if c.dialer, err = server.NewDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
-		c.reportFailure(findingid.MySQLConfig, err)
+		c.reportFailure(finding.MySQLConfig, err)
 		return
 	}
 	c.dumps = dump.NewDumper(c.dialer, probe.ServerID, "")
@@ -113,7 +113,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 
 	tables := &tableChecker{report: c.report, sel: c.sel, server: c.server}
 	if err := tables.load(ctx, c.conn); err != nil {
-		c.reportFailure(findingid.CapturedTables, err)
+		c.reportFailure(finding.CapturedTables, err)
 		return
 	}
 

@@ -3,7 +3,7 @@ package check
 import (
 	"context"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -38,8 +38,8 @@ func (c *checker) connect(ctx context.Context) bool {
 	}
 
 	if c.conn == nil {
-		if !c.HasProblem(findingid.MySQLPrivileges, findingid.Flavour, findingid.MySQLVersion) {
-			c.Errorf(findingid.MySQLReplica, "the pipeline waits for a writable server",
+		if !c.HasProblem(finding.MySQLPrivileges, finding.Flavour, finding.MySQLVersion) {
+			c.Errorf(finding.MySQLReplica, "the pipeline waits for a writable server",
 				"wait for the failover to finish, or add the primary to source."+
 					c.dialer.Flavour+".url; to read from a replica, list only that replica",
 				"no server in the URL accepts writes")
@@ -47,11 +47,11 @@ func (c *checker) connect(ctx context.Context) bool {
 		return false
 	}
 
-	c.Okf(findingid.Flavour,
+	c.Okf(finding.Flavour,
 		"the server is %s", map[string]string{server.MySQL: "MySQL", server.MariaDB: "MariaDB"}[c.dialer.Flavour])
-	c.Okf(findingid.MySQLVersion, "the server version is %s", c.server.Version)
+	c.Okf(finding.MySQLVersion, "the server version is %s", c.server.Version)
 	if server.IsReadOnly(c.server.Variables["read_only"]) {
-		c.Okf(findingid.MySQLReplica,
+		c.Okf(finding.MySQLReplica,
 			"the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
 
@@ -94,18 +94,18 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 
 	conn, err := c.dialer.Authenticate(limit, host)
 	if err != nil {
-		c.reportFailure(findingid.MySQLPrivileges, err)
+		c.reportFailure(finding.MySQLPrivileges, err)
 		return nil, checkedServer{}
 	}
 	if err := conn.Server.RequireFlavour(); err != nil {
-		c.reportFailure(findingid.Flavour, err)
+		c.reportFailure(finding.Flavour, err)
 		conn.Close()
 		return nil, checkedServer{}
 	}
 
 	facts, err := conn.Inspect(ctx)
 	if err != nil {
-		c.reportFailure(findingid.MySQLPrivileges, err) // for example, an expired password
+		c.reportFailure(finding.MySQLPrivileges, err) // for example, an expired password
 		conn.Close()
 		return nil, checkedServer{}
 	}
@@ -118,7 +118,7 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 
 	conn.Server.GTID = found.VariableIs("gtid_mode", "ON")
 	if found.role, err = c.dialer.QueryRoleAmongHosts(ctx, conn); err != nil {
-		c.reportFailure(findingid.MySQLReplica, err)
+		c.reportFailure(finding.MySQLReplica, err)
 	}
 
 	return conn, found
@@ -129,11 +129,11 @@ func (c settingsChecker) checkVersion(f checkedServer) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
 	case c.dialer.MariaDB && !f.VersionAtLeast(10, 6):
-		c.Errorf(findingid.MySQLVersion, "backfills cannot read tables on this version, so missed changes cannot be repaired",
+		c.Errorf(finding.MySQLVersion, "backfills cannot read tables on this version, so missed changes cannot be repaired",
 			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.Host, f.Version)
 		return false
 	case !c.dialer.MariaDB && !f.VersionAtLeast(8, 0):
-		c.Errorf(findingid.MySQLVersion, why, "upgrade the server to MySQL 8.0 or later",
+		c.Errorf(finding.MySQLVersion, why, "upgrade the server to MySQL 8.0 or later",
 			"the server at %s is MySQL %s", f.Host, f.Version)
 		return false
 	}
@@ -145,10 +145,10 @@ func (c settingsChecker) checkVersion(f checkedServer) bool {
 // that the clocks agree.
 func (c *checker) checkNetwork(ctx context.Context) {
 	if c.conn.Server.TLS == nil {
-		c.Hintf(findingid.Encryption, "others on the network can read the changes, and can impersonate the server",
+		c.Hintf(finding.Encryption, "others on the network can read the changes, and can impersonate the server",
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.dialer.Flavour+".url", "the connection is not encrypted")
 	}
-	c.Okf(findingid.Encryption, "the connection is encrypted")
+	c.Okf(finding.Encryption, "the connection is encrypted")
 
 	c.checkForLoadBalancer(ctx)
 	c.checkClock(ctx)
@@ -165,28 +165,28 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 	defer cancel()
 	second, err := c.dialer.ConnectTo(limit, c.server.Host)
 	if err != nil {
-		c.reportFailure(findingid.SameServer, err)
+		c.reportFailure(finding.SameServer, err)
 		return
 	}
 	defer second.Close()
 
 	if second.Server.Identity != c.conn.Server.Identity {
-		c.Errorf(findingid.SameServer,
+		c.Errorf(finding.SameServer,
 			"kafkasync would read the binlog from one server, but query the binlog position on a different server",
 			"replace the load balancer or proxy with the database server's own address in source."+c.dialer.Flavour+".url; "+
 				"if there are several servers, list all of them",
 			"two connections to %s reach different servers", c.server.Host)
 	}
 
-	c.Okf(findingid.SameServer, "all connections reach the same server")
+	c.Okf(finding.SameServer, "all connections reach the same server")
 }
 
 func (c *checker) checkClock(ctx context.Context) {
 	var clock source.Clock
 	if _, err := server.ObserveClock(ctx, c.conn, &clock); err != nil {
-		c.reportFailure(findingid.MySQLClock, err)
+		c.reportFailure(finding.MySQLClock, err)
 		return
 	}
 
-	c.CheckClock(findingid.MySQLClock, c.server.name, clock.Offset())
+	c.CheckClock(finding.MySQLClock, c.server.name, clock.Offset())
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -26,7 +26,7 @@ import (
 func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	grants, err := server.Query[string](ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
-		c.reportFailure(findingid.MySQLPrivileges, err)
+		c.reportFailure(finding.MySQLPrivileges, err)
 		return
 	}
 
@@ -35,12 +35,12 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 			strings.HasPrefix(grant, "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
 	})
 	if all {
-		c.Hintf(findingid.ExcessPrivileges, "the user's password is in the config file, and gives access to the whole server",
+		c.Hintf(finding.ExcessPrivileges, "the user's password is in the config file, and gives access to the whole server",
 			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.User)
 	}
 
-	c.Okf(findingid.ExcessPrivileges, "user %s does not have all privileges", c.server.User)
+	c.Okf(finding.ExcessPrivileges, "user %s does not have all privileges", c.server.User)
 }
 
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
@@ -70,7 +70,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 // that the binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is
 // not enough, because a proxy or a managed service may still refuse.
 func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Table) {
-	if c.HasProblem(findingid.LogBin, findingid.ServerID) {
+	if c.HasProblem(finding.LogBin, finding.ServerID) {
 		// There is nothing to read, but the administrator can grant the privileges at the same
 		// time.
 		if _, err := c.conn.BinlogEnd(ctx); server.IsMissingPrivilege(err) {
@@ -80,7 +80,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	}
 
 	if err := c.dialer.Identify(ctx, c.conn); err != nil {
-		c.reportFailure(findingid.BinlogAccess, err)
+		c.reportFailure(finding.BinlogAccess, err)
 		return
 	}
 
@@ -97,13 +97,13 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 		c.reportMissingStatusPrivilege()
 		return
 	case err != nil:
-		c.reportFailure(findingid.BinlogAccess, err)
+		c.reportFailure(finding.BinlogAccess, err)
 		return
 	}
 
 	c.checkBinlogDBFilters(ctx, captured)
 	from := c.checkCheckpoint(ctx, end)
-	if c.HasProblem(findingid.BinlogCheckpoint) {
+	if c.HasProblem(finding.BinlogCheckpoint) {
 		return
 	}
 
@@ -111,18 +111,18 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	defer cancel()
 	switch _, err := c.servers.ServerForSeek(limit, from); {
 	case server.IsMissingPrivilege(err):
-		c.ErrorWithSQLFixf(findingid.MySQLPrivileges, "the server sends its binlog only to users with this privilege",
+		c.ErrorWithSQLFixf(finding.MySQLPrivileges, "the server sends its binlog only to users with this privilege",
 			c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege REPLICATION SLAVE", c.server.User)
 	case err != nil:
-		c.reportFailure(findingid.BinlogAccess, err)
+		c.reportFailure(finding.BinlogAccess, err)
 	}
 
-	c.Okf(findingid.BinlogAccess, "the binlog can be read")
-	c.Okf(findingid.MySQLPrivileges, "user %s has the privileges that it needs", c.server.User)
+	c.Okf(finding.BinlogAccess, "the binlog can be read")
+	c.Okf(finding.MySQLPrivileges, "user %s has the privileges that it needs", c.server.User)
 }
 
 func (c *checker) reportMissingStatusPrivilege() {
-	c.ErrorWithSQLFixf(findingid.MySQLPrivileges, "the current binlog position cannot be queried",
+	c.ErrorWithSQLFixf(finding.MySQLPrivileges, "the current binlog position cannot be queried",
 		c.dialer.AdviceToGrantReplication(c.server.User),
 		"user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
 }
@@ -132,7 +132,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 	status, err := server.QueryRow[struct{ File, Offset, Only, Never string }](ctx, c.conn, "reading the binlog filters",
 		c.conn.Server.BinlogStatusSQL())
 	if err != nil {
-		c.reportFailure(findingid.BinlogFilters,
+		c.reportFailure(finding.BinlogFilters,
 			errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
 	}
@@ -141,21 +141,21 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 
 	for _, t := range captured {
 		if status.Only != "" && !lists(status.Only, t.Schema) || lists(status.Never, t.Schema) {
-			c.Errorf(findingid.BinlogFilters, "changes to the table are not published",
+			c.Errorf(finding.BinlogFilters, "changes to the table are not published",
 				"remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
 					", and restart the server; or stop capturing the tables of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, status.Only, status.Never)
 		}
 	}
 
-	c.Okf(findingid.BinlogFilters, "the databases of the captured tables are in the binlog")
+	c.Okf(finding.BinlogFilters, "the databases of the captured tables are in the binlog")
 }
 
 // checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
 // returns the position at which the pipeline would resume.
 func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binlog.Position {
 	if c.opts.Checkpoint == nil {
-		c.Okf(findingid.BinlogCheckpoint, "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
+		c.Okf(finding.BinlogCheckpoint, "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
 			"only a running node can report the checkpoint")
 		return end
 	}
@@ -163,11 +163,11 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 	checkpoint, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
-		c.Okf(findingid.BinlogCheckpoint, "kafkasync did not check whether the pipeline can resume from its checkpoint: %s",
+		c.Okf(finding.BinlogCheckpoint, "kafkasync did not check whether the pipeline can resume from its checkpoint: %s",
 			strings.Join(strings.Fields(err.Error()), " "))
 		return end
 	case checkpoint == "":
-		c.Okf(findingid.BinlogCheckpoint, "the pipeline has no checkpoint yet")
+		c.Okf(finding.BinlogCheckpoint, "the pipeline has no checkpoint yet")
 		return end
 	}
 
@@ -182,18 +182,18 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 	case errors.As(err, &behind) && errors.As(err, &lost):
 		// The server lacks transactions that the pipeline has read. It may still be applying them,
 		// or it may have lost them. A single check cannot decide, so the finding describes both.
-		c.Errorf(findingid.BinlogCheckpoint, "the pipeline waits while the server applies the missing transactions. "+
+		c.Errorf(finding.BinlogCheckpoint, "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+resume.CatchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
 			c.withPipelineName("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
 			"the server at %s lacks transactions that the pipeline has already read", behind.Host)
 		return end
 	case err != nil:
-		c.reportFailure(findingid.BinlogCheckpoint, err)
+		c.reportFailure(finding.BinlogCheckpoint, err)
 		return end
 	}
 
-	c.Okf(findingid.BinlogCheckpoint, "the server still has the binlog from the checkpoint onward")
+	c.Okf(finding.BinlogCheckpoint, "the server still has the binlog from the checkpoint onward")
 	return at
 }
 
@@ -223,7 +223,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		}
 
 		if err := r.Connect(ctx); err != nil { // the reader disconnects when a table cannot be read
-			c.reportFailure(findingid.BackfillAccess, c.dialer.WithPipelineName(err))
+			c.reportFailure(finding.BackfillAccess, c.dialer.WithPipelineName(err))
 			return
 		}
 
@@ -236,12 +236,12 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		switch {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
-			c.Hintf(findingid.BackfillAccess, "a backfill waits until the lock is released", "",
+			c.Hintf(finding.BackfillAccess, "a backfill waits until the lock is released", "",
 				"%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName)
 		case errors.As(err, &fault) && fault.Fix != "":
-			c.Warnf(findingid.BackfillAccess, findings.BackfillImpossible, fault.Fix, "%s", fault.What)
+			c.Warnf(finding.BackfillAccess, findings.BackfillImpossible, fault.Fix, "%s", fault.What)
 		default:
-			c.reportFailure(findingid.BackfillAccess, err)
+			c.reportFailure(finding.BackfillAccess, err)
 		}
 
 		if err == nil {
@@ -249,7 +249,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		}
 	}
 
-	c.Okf(findingid.BackfillAccess, "backfills can read the rows of the captured tables in key order")
+	c.Okf(finding.BackfillAccess, "backfills can read the rows of the captured tables in key order")
 }
 
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
@@ -271,7 +271,7 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.R
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
-		c.Warnf(findingid.BackfillAccess,
+		c.Warnf(finding.BackfillAccess,
 			"kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
 				t.FullName+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
@@ -282,22 +282,22 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.R
 // memory until they commit.
 func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 	if c.server.IsEnabled("binlog_transaction_compression") {
-		c.Hintf(findingid.BinlogCompression,
+		c.Hintf(finding.BinlogCompression,
 			"data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
 				"MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
-	c.Okf(findingid.BinlogCompression, "binlog_transaction_compression is not enabled")
+	c.Okf(finding.BinlogCompression, "binlog_transaction_compression is not enabled")
 
 	if used, err := queryStatusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
-		c.reportFailure(findingid.XATransactions, err)
+		c.reportFailure(finding.XATransactions, err)
 	} else if used != "0" {
-		c.Warnf(findingid.XATransactions, "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
+		c.Warnf(finding.XATransactions, "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
 			"If the changes are too large, the affected tables are resent",
 			"keep XA transactions short; to list the prepared transactions, run XA RECOVER;",
 			"XA transactions are in use: %s were prepared since the server started", used)
 	}
-	c.Okf(findingid.XATransactions, "no XA transaction was prepared since the server started")
+	c.Okf(finding.XATransactions, "no XA transaction was prepared since the server started")
 }
 
 // queryStatusVariable returns a global status variable, or "0" if the server does not have it.

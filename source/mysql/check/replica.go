@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
@@ -25,18 +25,18 @@ func (c *checker) checkReplica(ctx context.Context) {
 
 	switch {
 	case server.IsMissingPrivilege(err):
-		c.Hintf(findingid.MySQLReplica,
+		c.Hintf(finding.MySQLReplica,
 			"if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
 			"GRANT "+c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")+" ON *.* TO "+c.server.User+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
-		c.reportFailure(findingid.MySQLReplica, err)
+		c.reportFailure(finding.MySQLReplica, err)
 	case !replica:
-		c.Okf(findingid.MySQLReplica, "the server is not a replica")
+		c.Okf(finding.MySQLReplica, "the server is not a replica")
 	}
 
 	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.Hosts) > 1 && !c.server.IsEnabled("wsrep_on") && !replica {
-		c.Warnf(findingid.MySQLReplica, "while the server is a replica, its binlog omits the replicated changes. "+
+		c.Warnf(finding.MySQLReplica, "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.AdviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.name, name)
 	}
@@ -51,16 +51,16 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 	}
 
 	if warning := c.dialer.ReadOnlyPrimaryFault(f.Host, f.role); warning != nil {
-		c.Warnf(findingid.MySQLReplica, warning.Err.Error(), warning.Fix, "%s", warning.What)
+		c.Warnf(finding.MySQLReplica, warning.Err.Error(), warning.Fix, "%s", warning.What)
 	}
 
 	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
 	case found && f.standby:
-		c.Warnf(findingid.MySQLReplica, "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)
+		c.Warnf(finding.MySQLReplica, "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)
 	case found:
-		c.Errorf(findingid.MySQLReplica, "changes on the other servers are not published", fault.Fix, "%s", fault.What)
+		c.Errorf(finding.MySQLReplica, "changes on the other servers are not published", fault.Fix, "%s", fault.What)
 	case f.role.Group != "" && f.role.MissingGrant != "" && !f.standby:
-		c.WarnWithSQLFixf(findingid.MySQLReplica,
+		c.WarnWithSQLFixf(finding.MySQLReplica,
 			"if the server loses contact with its group, changes may go unpublished without a warning",
 			faults.SQLFix("GRANT "+f.role.MissingGrant+" TO "+f.User+";", ""),
 			"the user lacks the privilege to check whether the server is in the majority of its replication group")
@@ -80,23 +80,23 @@ func (s checkedServer) disabledReplicaLoggingVariable() string {
 // and commits them in their original order.
 func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
-		c.Errorf(findingid.MySQLReplica, "the primary's changes are not in the replica's binlog, and would not be published",
+		c.Errorf(finding.MySQLReplica, "the primary's changes are not in the replica's binlog, and would not be published",
 			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+server.BackfillHint),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.name, name)
 	}
-	c.Okf(findingid.MySQLReplica, "the server is a replica, and logs replicated changes")
+	c.Okf(finding.MySQLReplica, "the server is a replica, and logs replicated changes")
 
 	workers, count := f.FirstExistingVariable("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
 	order, _ := f.FirstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.IsEnabled(order) {
-		c.Hintf(findingid.CommitOrder,
+		c.Hintf(finding.CommitOrder,
 			"transactions that change different rows may be published out of commit order; changes to the same row stay in order",
 			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name, workers, n)
 	}
 
-	c.Okf(findingid.CommitOrder, "the server does not reorder replicated commits")
+	c.Okf(finding.CommitOrder, "the server does not reorder replicated commits")
 }
 
 // checkGaleraNode checks that a Galera node also logs the writes of the other nodes, and that GTIDs
@@ -107,20 +107,20 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 	}
 
 	if !f.IsEnabled("log_slave_updates") {
-		c.Errorf(findingid.Galera,
+		c.Errorf(finding.Galera,
 			"writes to the other servers of the cluster are not in this server's binlog, and would not be published",
 			c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name)
 	}
 
 	if !f.IsEnabled("wsrep_gtid_mode") {
-		c.Warnf(findingid.Galera, "each server of the cluster numbers transactions differently. After a failover, "+
+		c.Warnf(finding.Galera, "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, so it resends all tables or stops",
 			server.AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.name)
 	}
 
-	c.Okf(findingid.Galera, "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
+	c.Okf(finding.Galera, "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
 
 // checkSemiSync checks that a server commits a transaction only after a replica has received it.
@@ -130,7 +130,7 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 	case len(c.dialer.Hosts) == 1:
 		return
 	case f.IsEnabled("wsrep_on") || f.Variables["group_replication_group_name"] != "":
-		c.Okf(findingid.SemiSync, "the servers of the database cluster commit synchronously")
+		c.Okf(finding.SemiSync, "the servers of the database cluster commit synchronously")
 		return
 	}
 
@@ -140,24 +140,24 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 		"so consumers may keep values that the database no longer has"
 
 	if f.StoresBinlogInInnoDB() {
-		c.Hintf(findingid.SemiSync, why, "remove binlog_storage_engine from the server's option file, "+
+		c.Hintf(finding.SemiSync, why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/get-started/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name)
 		return
 	}
 
 	if f.IsEnabled(enabled) && !f.VariableIs(point, "AFTER_SYNC") {
-		c.Warnf(findingid.SemiSync, why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
+		c.Warnf(finding.SemiSync, why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name, point, waits)
 	}
 
 	if !f.IsEnabled(enabled) && !f.standby {
-		c.Hintf(findingid.SemiSync, why,
+		c.Hintf(finding.SemiSync, why,
 			"enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/get-started/mysql.md",
 			"%s does not wait for a replica before it commits", f.name)
 	}
 
-	c.Okf(findingid.SemiSync, "a transaction commits only after a replica has received it")
+	c.Okf(finding.SemiSync, "a transaction commits only after a replica has received it")
 }
 
 // checkServerIDConflicts checks that neither the server nor another binlog reader uses one of the
@@ -176,7 +176,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	}
 
 	if ours(c.server.Variables["server_id"]) {
-		c.Errorf(findingid.UniqueServerID, why, fix, "the pipeline and the database server both use the server_id %s",
+		c.Errorf(finding.UniqueServerID, why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.Variables["server_id"])
 	}
 
@@ -184,21 +184,21 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	rows, err := server.Query[struct{ ServerID, Host string }](ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case server.IsMissingPrivilege(err):
-		c.Okf(findingid.UniqueServerID,
+		c.Okf(finding.UniqueServerID,
 			"the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
 				"because the user lacks the privilege to list them")
 		return
 	case err != nil:
-		c.reportFailure(findingid.UniqueServerID, err)
+		c.reportFailure(finding.UniqueServerID, err)
 		return
 	}
 
 	for _, row := range rows {
 		if ours(row.ServerID) && row.Host != dump.ReportedReplicaHostName(c.opts.Application) {
-			c.Errorf(findingid.UniqueServerID, why, fix,
+			c.Errorf(finding.UniqueServerID, why, fix,
 				"another binlog reader (%q) uses the pipeline's server_id %s", row.Host, row.ServerID)
 		}
 	}
 
-	c.Okf(findingid.UniqueServerID, "no other binlog reader uses the pipeline's server_id")
+	c.Okf(finding.UniqueServerID, "no other binlog reader uses the pipeline's server_id")
 }

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -28,7 +28,7 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	kept, err := f.BinlogRetention()
 	if err != nil {
-		c.reportFailure(findingid.BinlogRetention, fmt.Errorf("reading the binlog retention period of %s: %w", f.name, err))
+		c.reportFailure(finding.BinlogRetention, fmt.Errorf("reading the binlog retention period of %s: %w", f.name, err))
 		return
 	}
 
@@ -47,35 +47,35 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	switch {
 	case f.PurgesBinlogImmediately():
-		c.Errorf(findingid.BinlogRetention, why, fix,
+		c.Errorf(finding.BinlogRetention, why, fix,
 			"Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name)
 	case kept > 0 && kept < minRetention:
-		c.Errorf(findingid.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
+		c.Errorf(finding.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case early && limit != "":
-		c.Warnf(findingid.BinlogRetention, why, more,
+		c.Warnf(finding.BinlogRetention, why, more,
 			"%s keeps only %s of binlog, which covers the last %s", f.name, limit, f.oldestBinlogAge)
 	case early:
-		c.Warnf(findingid.BinlogRetention, why,
+		c.Warnf(finding.BinlogRetention, why,
 			"if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/get-started/hosted.md). "+
 				"After a one-time purge, or if you recently raised the retention, ignore this warning",
 			"%s has binlog files for only the last %s, although its retention settings allow more", f.name, f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf(findingid.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
+		c.Warnf(finding.BinlogRetention, why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case limit != "":
-		c.Hintf(findingid.BinlogRetention,
+		c.Hintf(finding.BinlogRetention,
 			"after a period of heavy writes, the binlog covers less time than its retention period", more,
 			"%s keeps only %s of binlog", f.name, limit)
 	case kept == 0:
-		c.Okf(findingid.BinlogRetention, "the server keeps its binlog until it is purged manually")
+		c.Okf(finding.BinlogRetention, "the server keeps its binlog until it is purged manually")
 	default:
-		c.Okf(findingid.BinlogRetention, "the server keeps its binlog for %d days", int(kept/(24*time.Hour)))
+		c.Okf(finding.BinlogRetention, "the server keeps its binlog for %d days", int(kept/(24*time.Hour)))
 	}
 }
 
 // hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
 func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
 	if f.NeedsConnectedReplicasToPurge() {
-		c.Hintf(findingid.BinlogDiskUsage,
+		c.Hintf(finding.BinlogDiskUsage,
 			"if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
@@ -93,20 +93,20 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 	hours, err := strconv.Atoi(f.RDS.Hours)
 	switch {
 	case f.RDS.Hidden:
-		c.Hintf(findingid.RDSRetention, why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
+		c.Hintf(finding.RDSRetention, why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.Host)
 	case f.RDS.Hours == "" && f.DetectProvider() == server.Aurora:
-		c.Errorf(findingid.RDSRetention, why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
+		c.Errorf(finding.RDSRetention, why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.RDS.Hours == "":
-		c.Errorf(findingid.RDSRetention, why, fix,
+		c.Errorf(finding.RDSRetention, why, fix,
 			"RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
-		c.reportFailure(findingid.RDSRetention, fmt.Errorf("reading the binlog retention period of RDS: %w", err))
+		c.reportFailure(finding.RDSRetention, fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:
-		c.Warnf(findingid.RDSRetention, why, fix, "RDS keeps its binlog for only %d hours", hours)
+		c.Warnf(finding.RDSRetention, why, fix, "RDS keeps its binlog for only %d hours", hours)
 	default:
-		c.Okf(findingid.RDSRetention, "RDS keeps its binlog for %d hours", hours)
+		c.Okf(finding.RDSRetention, "RDS keeps its binlog for %d hours", hours)
 	}
 }
 

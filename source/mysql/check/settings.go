@@ -3,7 +3,7 @@ package check
 import (
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -24,33 +24,33 @@ type settingsChecker struct{ *report }
 // and is synced to disk.
 func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 	if !f.VariableIs("log_bin", "ON", "1") {
-		c.Errorf(findingid.LogBin, "there is no binlog to read", f.AdviceToEnableBinlog(), "%s writes no binary log", f.name)
+		c.Errorf(finding.LogBin, "there is no binlog to read", f.AdviceToEnableBinlog(), "%s writes no binary log", f.name)
 		return // the other binlog settings are irrelevant
 	}
-	c.Okf(findingid.LogBin, "the server writes a binary log")
+	c.Okf(finding.LogBin, "the server writes a binary log")
 
 	if format := f.Variables["binlog_format"]; !f.VariableIs("binlog_format", "ROW", "") && format != "" {
-		c.ErrorWithSQLFixf(findingid.BinlogFormat,
+		c.ErrorWithSQLFixf(finding.BinlogFormat,
 			"the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 				"the whole table to be resent or stops the pipeline",
 			f.AdviceToSetVariables("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
 			"binlog_format of %s is %s", f.name, format)
 	}
-	c.Okf(findingid.BinlogFormat, "the binlog is in row format")
+	c.Okf(finding.BinlogFormat, "the binlog is in row format")
 
 	if image := f.Variables["binlog_row_metadata"]; !f.VariableIs("binlog_row_metadata", "FULL") {
-		c.WarnWithSQLFixf(c.chooseByFlavour(findingid.RowMetadata,
-			findingid.MariaDBRowMetadata), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.WarnWithSQLFixf(c.chooseByFlavour(finding.RowMetadata,
+			finding.MariaDBRowMetadata), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs may be recorded as a gap (missed changes)",
 			f.AdviceToSetVariables("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", f.name, image)
 	}
-	c.Okf(c.chooseByFlavour(findingid.RowMetadata, findingid.MariaDBRowMetadata), "the binlog includes column names")
+	c.Okf(c.chooseByFlavour(finding.RowMetadata, finding.MariaDBRowMetadata), "the binlog includes column names")
 
 	if f.VariableIs("server_id", "0") {
-		c.Errorf(findingid.ServerID, "a server with server_id 0 refuses to send its binlog",
+		c.Errorf(finding.ServerID, "a server with server_id 0 refuses to send its binlog",
 			f.AdviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", f.name)
 	}
-	c.Okf(findingid.ServerID, "the server has a server_id")
+	c.Okf(finding.ServerID, "the server has a server_id")
 
 	flush := "sync_binlog"
 	if f.StoresBinlogInInnoDB() {
@@ -58,12 +58,12 @@ func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 	}
 
 	if !f.VariableIs(flush, "1") {
-		c.Hintf(findingid.SyncBinlog,
+		c.Hintf(finding.SyncBinlog,
 			"if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
 				"all tables are resent or the pipeline stops", f.AdviceToSetVariables("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
 			"%s does not sync its binlog to disk at each commit: %s is %s", f.name, flush, f.Variables[flush])
 	}
-	c.Okf(findingid.SyncBinlog, "the binlog is synced to disk at each commit")
+	c.Okf(finding.SyncBinlog, "the binlog is synced to disk at each commit")
 }
 
 // checkGTIDSettings checks the GTID settings that are needed to resume on another server after a
@@ -73,25 +73,25 @@ func (c settingsChecker) checkGTIDSettings(f checkedServer) {
 
 	if c.dialer.MariaDB {
 		if !f.IsEnabled("gtid_strict_mode") {
-			c.Warnf(findingid.GTIDStrictMode,
+			c.Warnf(finding.GTIDStrictMode,
 				"two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
 				f.AdviceToSetVariables("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.name)
 		}
-		c.Okf(findingid.GTIDStrictMode, "GTID sequence numbers only increase")
+		c.Okf(finding.GTIDStrictMode, "GTID sequence numbers only increase")
 		return
 	}
 
 	if f.VariableIs("gtid_mode", "ON") {
-		c.Okf(findingid.GTIDMode, "every transaction has a GTID")
+		c.Okf(finding.GTIDMode, "every transaction has a GTID")
 		return
 	}
 
 	fix := f.AdviceToEnableGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.dialer.Hosts) > 1 {
-		c.ErrorWithSQLFixf(findingid.GTIDMode, why, fix, "gtid_mode of %s is %s", f.name, f.Variables["gtid_mode"])
+		c.ErrorWithSQLFixf(finding.GTIDMode, why, fix, "gtid_mode of %s is %s", f.name, f.Variables["gtid_mode"])
 		return
 	}
 
-	c.WarnWithSQLFixf(findingid.GTIDMode, why, fix, "gtid_mode of %s is %s", f.name, f.Variables["gtid_mode"])
+	c.WarnWithSQLFixf(finding.GTIDMode, why, fix, "gtid_mode of %s is %s", f.name, f.Variables["gtid_mode"])
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -61,20 +61,20 @@ func (c *tableChecker) checkTableRules() {
 
 	switch {
 	case len(c.captured) > 0:
-		c.Okf(findingid.CapturedTables, "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
+		c.Okf(finding.CapturedTables, "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorWithSQLFixf(findingid.CapturedTables, "nothing is published until a table matches a rule",
+		c.ErrorWithSQLFixf(finding.CapturedTables, "nothing is published until a table matches a rule",
 			adviceToGrantSelect(c.sel, c.server.User), "no table is visible to user %s: "+
 				"either no table exists, or the user lacks the privilege SELECT", c.server.User)
-	case !c.HasProblem(findingid.CapturedTables, findingid.TableEngine): // these findings would have the same cause
+	case !c.HasProblem(finding.CapturedTables, finding.TableEngine): // these findings would have the same cause
 		fix := adviceToGrantSelect(c.sel, c.server.User)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
-		c.ErrorWithSQLFixf(findingid.CapturedTables, "nothing is published until a table matches a rule", fix,
+		c.ErrorWithSQLFixf(finding.CapturedTables, "nothing is published until a table matches a rule", fix,
 			"no rule matches any table that is visible to user %s", c.server.User)
 	}
 
 	if len(left) > 0 {
-		c.Okf(findingid.UncapturedTables, "not captured: %s", findings.JoinNames(left))
+		c.Okf(finding.UncapturedTables, "not captured: %s", findings.JoinNames(left))
 	}
 }
 
@@ -83,7 +83,7 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 
 	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName == name }); i >= 0 {
-		c.Errorf(findingid.TableEngine, "the binlog contains changes of base tables only",
+		c.Errorf(finding.TableEngine, "the binlog contains changes of base tables only",
 			"capture the underlying tables instead, "+
 				"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
 		return
@@ -95,7 +95,7 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 		fix = faults.Fix{Text: misspelled}
 	}
 
-	c.ErrorWithSQLFixf(findingid.CapturedTables, why, fix,
+	c.ErrorWithSQLFixf(finding.CapturedTables, why, fix,
 		"there is no table %s, or user %s has no privileges on it", name, c.server.User)
 }
 
@@ -105,29 +105,29 @@ func (c *tableChecker) checkTables() {
 	for _, t := range c.captured {
 		switch {
 		case strings.EqualFold(t.Engine, "MEMORY"):
-			c.Warnf(findingid.TableEngine,
+			c.Warnf(finding.TableEngine,
 				"a server restart empties the table, and the binlog records that only when the table is next used",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s is kept in memory (ENGINE=%s)", t.FullName, t.Engine)
 		case t.Engine != "" && !slices.ContainsFunc(c.transactionalEngines, func(e string) bool { return strings.EqualFold(e, t.Engine) }):
-			c.Warnf(findingid.TableEngine,
+			c.Warnf(finding.TableEngine,
 				"the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s uses the engine %s", t.FullName, t.Engine)
 		}
 
 		if t.Kind == "SYSTEM VERSIONED" {
-			c.Warnf(findingid.SystemVersioning,
+			c.Warnf(finding.SystemVersioning,
 				"each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
 				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName)
 		}
 
 		if t.Partitioned {
-			c.Hintf(findingid.PartitionedTable,
+			c.Hintf(finding.PartitionedTable,
 				"TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
 					"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName)
 		}
 
 		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
-			c.WarnWithSQLFixf(findingid.MySQLPrivileges,
+			c.WarnWithSQLFixf(finding.MySQLPrivileges,
 				"the binlog does not include column names, so kafkasync reads them from the table definition. "+
 					"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
@@ -137,12 +137,12 @@ func (c *tableChecker) checkTables() {
 		c.checkColumns(t)
 	}
 
-	c.Okf(findingid.TableEngine, "the tables are transactional")
-	c.Okf(findingid.RuleColumns, "the tables have the columns that the rules require")
-	c.Okf(findingid.NullableKey, "the key columns are NOT NULL, and no primary key uses a column prefix")
-	c.Okf(findingid.KeyEquality, "key values that the database treats as equal produce the same Kafka message key")
+	c.Okf(finding.TableEngine, "the tables are transactional")
+	c.Okf(finding.RuleColumns, "the tables have the columns that the rules require")
+	c.Okf(finding.NullableKey, "the key columns are NOT NULL, and no primary key uses a column prefix")
+	c.Okf(finding.KeyEquality, "key values that the database treats as equal produce the same Kafka message key")
 	if c.dialer.MariaDB {
-		c.Okf(findingid.CompressedColumns, "the columns that the rules require can be read")
+		c.Okf(finding.CompressedColumns, "the columns that the rules require can be read")
 	}
 }
 
@@ -190,7 +190,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName, strings.Join(t.ColumnNames(), ", "))
 	}
 
-	c.Errorf(findingid.RuleColumns, c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
+	c.Errorf(finding.RuleColumns, c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
 }
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
@@ -212,7 +212,7 @@ func adviceToAddPrimaryKey(t *catalog.Table) string {
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
-		c.Errorf(findingid.CompressedColumns, c.consequenceOfUnpublishableTable(t, true),
+		c.Errorf(finding.CompressedColumns, c.consequenceOfUnpublishableTable(t, true),
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 				t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName)
@@ -234,13 +234,13 @@ func stripCompressedComment(columnType string) string {
 // database produce equal message keys.
 func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) {
 	if column.Nullable {
-		c.Errorf(findingid.NullableKey, "a row without a key cannot be published",
+		c.Errorf(finding.NullableKey, "a row without a key cannot be published",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 				t.QuotedName, server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName)
 	}
 
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
-		c.Hintf(findingid.NullableKey, "the Kafka message key contains the whole column value, not just the prefix", "",
+		c.Hintf(finding.NullableKey, "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
 	}
 
@@ -251,11 +251,11 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
 	case column.DataType == "float":
-		c.Warnf(findingid.KeyEquality,
+		c.Warnf(finding.KeyEquality,
 			"a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName, server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName, column.DataType)
 	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
-		c.Warnf(findingid.KeyEquality,
+		c.Warnf(finding.KeyEquality,
 			"'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 				"An update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName, server.QuoteName(column.Name), column.Type, column.Charset)+binary,
@@ -295,7 +295,7 @@ func (c *tableChecker) checkRowImages() {
 		lost := common(lacks, key)
 		unknown := common(lacks, touches)
 		if len(unknown) > 0 {
-			c.ErrorWithSQLFixf(findingid.RowImage,
+			c.ErrorWithSQLFixf(finding.RowImage,
 				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 					"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
@@ -306,25 +306,25 @@ func (c *tableChecker) checkRowImages() {
 		lacks = c.warnOfMissingOldValues(t, lacks, full)
 		switch {
 		case len(lost) > 0:
-			c.ErrorWithSQLFixf(findingid.RowImage, "a change without the key column cannot be published, "+
+			c.ErrorWithSQLFixf(finding.RowImage, "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
 				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName)
 		case len(lacks) > 0:
-			c.WarnWithSQLFixf(findingid.RowImage,
+			c.WarnWithSQLFixf(finding.RowImage,
 				"the column is missing from the message payload of deletes, and of updates that do not change the column", full,
 				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName)
 		}
 
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
-			c.WarnWithSQLFixf(findingid.RowImage,
+			c.WarnWithSQLFixf(finding.RowImage,
 				"the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
 					"only the ignored columns (%s)", image, t.FullName, strings.Join(ignored, ", "))
 		}
 
 		if partial && len(json) > 0 {
-			c.Errorf(findingid.PartialJSON,
+			c.Errorf(finding.PartialJSON,
 				"a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
@@ -332,8 +332,8 @@ func (c *tableChecker) checkRowImages() {
 		}
 	}
 
-	c.Okf(findingid.RowImage, "the binlog contains the columns that the rules require")
-	c.Okf(findingid.PartialJSON, "the binlog contains whole column values, not partial JSON updates")
+	c.Okf(finding.RowImage, "the binlog contains the columns that the rules require")
+	c.Okf(finding.PartialJSON, "the binlog contains whole column values, not partial JSON updates")
 }
 
 // warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
@@ -347,7 +347,7 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 
 	compared := common(rules.ColumnsNeedingOldValue(t.FullName), omitted)
 	if len(compared) > 0 {
-		c.WarnWithSQLFixf(findingid.RowImage,
+		c.WarnWithSQLFixf(finding.RowImage,
 			"each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 				"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -86,15 +86,15 @@ func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.
 			fault := faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, root),
 				"change the rule to match: "+root)
-			found = append(found, Problem{findingid.CapturedTables, fault})
+			found = append(found, Problem{finding.CapturedTables, fault})
 		case kind != "":
 			fault := faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")
-			found = append(found, Problem{findingid.TableKind, fault})
+			found = append(found, Problem{finding.TableKind, fault})
 		default:
 			fault := faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, pb.database),
 				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))
-			found = append(found, Problem{findingid.CapturedTables, fault})
+			found = append(found, Problem{finding.CapturedTables, fault})
 		}
 	}
 	return found, nil

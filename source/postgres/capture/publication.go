@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -196,11 +196,11 @@ func (p *Publication) Problems() (found []Problem) {
 	}
 
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
-		add(findingid.Publication, "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE",
+		add(finding.Publication, "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE",
 			"the omitted operations are not published")
 	}
 	if !p.ViaRoot {
-		add(findingid.PartitionRoot, "publishes partitions under their own names",
+		add(finding.PartitionRoot, "publishes partitions under their own names",
 			"changes of partitions are not published, "+
 				"because rules match only the parent table")
 	}

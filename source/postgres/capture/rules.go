@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -117,7 +117,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 	heaps := t.LeafPartitionsOrSelf()
 	for _, h := range heaps {
 		if h.Persistence == 'u' {
-			add(findingid.TableKind, h, "it is an unlogged table",
+			add(finding.TableKind, h, "it is an unlogged table",
 				faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 					"true in a rule for the table", h.QuotedName())})
 		}
@@ -125,7 +125,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		// Do not report the replica identity if its only problem is a missing primary key that the
 		// config needs anyway. The missing key is reported below, and adding it fixes both.
 		if why := h.ReplicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add(findingid.ReplicaIdentity, h,
+			add(finding.ReplicaIdentity, h,
 				"adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
@@ -133,7 +133,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 	primary := t.PrimaryKey()
 	wanted, err := t.WantedColumns(pb.selector)
 	if err != nil {
-		return append(found, Problem{findingid.RuleColumns, invalidTableRuleFault(t, err, keyFix)})
+		return append(found, Problem{finding.RuleColumns, invalidTableRuleFault(t, err, keyFix)})
 	}
 
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
@@ -144,12 +144,12 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		case len(missing) > 0:
 			// Without the old values of these columns, consumers would silently keep a deleted row,
 			// or a row under its old key.
-			add(findingid.IdentityKey, h, "its replica identity lacks "+strings.Join(missing, ", "),
+			add(finding.IdentityKey, h, "its replica identity lacks "+strings.Join(missing, ", "),
 				h.AdviseReplicaIdentity(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
 		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.InReplicaIdentity(name) }):
-			add(findingid.IdentityKey, h, "the partition's replica identity has fewer columns than the parent table's",
+			add(finding.IdentityKey, h, "the partition's replica identity has fewer columns than the parent table's",
 				h.AdviseReplicaIdentity(wanted))
 		}
 	}
@@ -176,7 +176,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	unfilter := removePublicationFiltersSQL(p.Name, t)
 
 	if m != nil && m.Filter != "" {
-		found = append(found, Problem{findingid.PublicationFilters, &kafkasync.Fault{
+		found = append(found, Problem{finding.PublicationFilters, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
@@ -193,7 +193,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 		Risk: "the table's messages lack part of their key or payload", Fix: unfilter, SQL: unfilter,
 	}
 	if m != nil && m.Columns != nil {
-		return append(found, Problem{findingid.PublicationFilters, fault})
+		return append(found, Problem{finding.PublicationFilters, fault})
 	}
 
 	// There is no column list, so the omitted columns must be generated columns.
@@ -203,7 +203,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = PublishGeneratedColumnsSQL(p.Name)
 	}
-	return append(found, Problem{findingid.WALColumns, fault})
+	return append(found, Problem{finding.WALColumns, fault})
 }
 
 // requiredColumns returns the columns that the publication must send: the columns in the table's

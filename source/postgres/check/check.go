@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -49,7 +49,7 @@ func Run(ctx context.Context, cfg server.Config, sel source.Selector, opts Optio
 	c := &checker{sel: sel, opts: opts}
 
 	dialer, err := server.NewDialer(cfg, "kafkasync check")
-	if c.failed(findingid.ReplicationRole, err) {
+	if c.failed(finding.ReplicationRole, err) {
 		return c.All()
 	}
 
@@ -133,30 +133,30 @@ func (c *checker) run(ctx context.Context) {
 // loadServerState reads what the checks need, and reports whether they can run.
 func (c *checker) loadServerState(ctx context.Context) bool {
 	var err error
-	if c.server, err = server.Inspect(ctx, c.conn); c.failed(findingid.PostgresVersion, err) {
+	if c.server, err = server.Inspect(ctx, c.conn); c.failed(finding.PostgresVersion, err) {
 		return false
 	}
 	if !checkIsSupportedPrimary(c) {
 		return false
 	}
 
-	if _, c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed(findingid.CapturedTables, err) {
+	if _, c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed(finding.CapturedTables, err) {
 		return false
 	}
-	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed(findingid.Publication, err) {
+	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed(finding.Publication, err) {
 		return false
 	}
 
 	isTable := slicesx.Set(catalog.Names(c.tables))
 	c.publishedPartitions, err = c.pub.ListPartitionsAmongMembers(ctx, c.conn, func(name string) bool { return isTable[name] })
-	if c.failed(findingid.Publication, err) {
+	if c.failed(finding.Publication, err) {
 		return false
 	}
 
 	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	c.captured = slicesx.Filter(c.tables, func(t catalog.Table) bool { return c.sel.Captures(t.Name) })
 
-	if c.slot, err = c.own.Find(ctx, c.conn); c.failed(findingid.SlotOwner, err) {
+	if c.slot, err = c.own.Find(ctx, c.conn); c.failed(finding.SlotOwner, err) {
 		return false
 	}
 	if c.slot != nil {

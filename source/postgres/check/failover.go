@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -21,7 +21,7 @@ import (
 // the standbys have received it. A slot without the failover option causes a warning. It causes
 // only a hint if the URL lists just one server, because failover may not be in use.
 func checkFailover(ctx context.Context, c *checker) {
-	if c.HasProblem(findingid.SlotOwner) || c.slot != nil && c.slot.Plugin != "pgoutput" {
+	if c.HasProblem(finding.SlotOwner) || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
 	if c.server.DetectProvider().Name == server.Neon { // Neon's storage acts as a standby, and keeps slots
@@ -43,7 +43,7 @@ func checkFailover(ctx context.Context, c *checker) {
 	}
 
 	physical, listed, err := slot.ListPhysical(ctx, c.conn)
-	if c.failed(findingid.SlotFailover, err) {
+	if c.failed(finding.SlotFailover, err) {
 		return
 	}
 
@@ -59,7 +59,7 @@ func checkFailover(ctx context.Context, c *checker) {
 		checkStandby(c, s)
 	}
 	if len(standbys) > 0 {
-		c.Okf(findingid.SlotFailover,
+		c.Okf(finding.SlotFailover,
 			"the slot is synchronized to %s for failover", human.PluralizeWithoutCommas(len(standbys), "standby server"))
 	}
 }
@@ -73,7 +73,7 @@ func checkOtherHosts(ctx context.Context, c *checker) {
 
 	watch := &slot.HostWatch{Slot: c.own, Settings: c.settings, Own: own}
 	for _, f := range watch.Check(ctx, time.Now()) {
-		c.Warnf(findingid.Timeline, f.Risk, f.Fix, "%s", f.What)
+		c.Warnf(finding.Timeline, f.Risk, f.Fix, "%s", f.What)
 	}
 }
 
@@ -85,10 +85,10 @@ func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
-		c.Warnf(findingid.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
+		c.Warnf(finding.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
 		return
 	}
-	c.Hintf(findingid.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
+	c.Hintf(finding.SlotFailover, riskSlotNotOnStandby, fix, "%s", what)
 }
 
 // conninfoOfPrimary returns the libpq parameters that lead to the primary at the given address. If
@@ -134,7 +134,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
-			c.Errorf(findingid.SlotFailover, "the server sends no changes to kafkasync until a standby reads that slot",
+			c.Errorf(finding.SlotFailover, "the server sends no changes to kafkasync until a standby reads that slot",
 				waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
@@ -147,12 +147,12 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 		"and their rows have to be repaired"
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
-		c.Warnf(findingid.SlotFailover, why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
+		c.Warnf(finding.SlotFailover, why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
 			"-- then set primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' on the primary",
 			"%s, and no standby has a slot", what)
 		return
 	}
-	c.Warnf(findingid.SlotFailover, why, waitFor(""), "%s", what)
+	c.Warnf(finding.SlotFailover, why, waitFor(""), "%s", what)
 }
 
 // standby describes a server in the URL other than the primary.
@@ -176,32 +176,32 @@ func checkStandby(c *checker, s standby) {
 	}
 
 	if s.Err != nil {
-		warnOfUnreachableStandby(c, findingid.SlotFailover, s)
+		warnOfUnreachableStandby(c, finding.SlotFailover, s)
 		return
 	}
 
-	abandoned := warnOfAbandonedSlot(c, findingid.SlotFailover, s)
+	abandoned := warnOfAbandonedSlot(c, finding.SlotFailover, s)
 	switch {
 	case s.SyncOff:
-		c.Warnf(findingid.SlotFailover, why, switchOn("sync_replication_slots"),
+		c.Warnf(finding.SlotFailover, why, switchOn("sync_replication_slots"),
 			"sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.hasDurableSlotCopy() && c.slot != nil && c.slot.Failover && !s.lacksSlotSyncSettings():
-		c.Warnf(findingid.SlotFailover, why,
+		c.Warnf(finding.SlotFailover, why,
 			"no action is needed if the standby was just set up (it copies slots every few seconds); "+
 				"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 
 	if !s.Feedback {
-		c.Warnf(findingid.SlotFailover, why, switchOn("hot_standby_feedback"),
+		c.Warnf(finding.SlotFailover, why, switchOn("hot_standby_feedback"),
 			"hot_standby_feedback is off on the standby %s", s.Address)
 	}
 	if s.SlotName == "" {
-		c.Warnf(findingid.SlotFailover, why,
+		c.Warnf(finding.SlotFailover, why,
 			"SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then set primary_slot_name = 'standby_1' on "+s.Address,
 			"primary_slot_name is not set on the standby %s", s.Address)
 	}
 	if s.Shown && !s.HasDatabase {
-		c.Warnf(findingid.SlotFailover, why,
+		c.Warnf(finding.SlotFailover, why,
 			`SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
 				`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+server.ManagedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
@@ -260,12 +260,12 @@ func checkSlotCopiesOnStandbys(c *checker, standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
-			warnOfUnreachableStandby(c, findingid.StandbySlot, s)
+			warnOfUnreachableStandby(c, finding.StandbySlot, s)
 		case s.Slot == nil:
-			c.Warnf(findingid.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
+			c.Warnf(finding.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
 				"slot %s was not found on the standby %s", c.own.Name, s.Address)
-		case !warnOfAbandonedSlot(c, findingid.StandbySlot, s):
-			c.Okf(findingid.StandbySlot, "the standby %s has slot %s", s.Address, s.Slot.Name)
+		case !warnOfAbandonedSlot(c, finding.StandbySlot, s):
+			c.Okf(finding.StandbySlot, "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
 	}
 }
@@ -289,8 +289,8 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 // which the primary cannot see.
 func hintIfStandbysMayLackSlot(ctx context.Context, c *checker) {
 	followed, err := server.QueryValue[bool](ctx, c.conn, "looking for standbys", hasStandbySQL)
-	if !c.failed(findingid.StandbySlot, err) && followed {
-		c.Hintf(findingid.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
+	if !c.failed(finding.StandbySlot, err) && followed {
+		c.Hintf(finding.StandbySlot, riskSlotNotOnStandby, fixSlotNotOnStandby,
 			"the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.own.Name)
 	}
@@ -315,10 +315,10 @@ func checkPatroni(c *checker) {
 	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.Name, c.server.Database)
 	if c.server.Version >= server.FailoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
-		c.Hintf(findingid.PatroniFailover, why, fix,
+		c.Hintf(finding.PatroniFailover, why, fix,
 			"Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 		return
 	}
-	c.Warnf(findingid.PatroniFailover, why, fix,
+	c.Warnf(finding.PatroniFailover, why, fix,
 		"Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -44,7 +44,7 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 	var memory string
 	var raised bool
 	err := c.conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised)
-	if c.failed(findingid.DecodingSpill, server.Classify(err, "reading the slot's decoding statistics")) {
+	if c.failed(finding.DecodingSpill, server.Classify(err, "reading the slot's decoding statistics")) {
 		return
 	}
 
@@ -56,7 +56,7 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 		// The advice puts the setting inside the URL's options parameter. kafkasync would also
 		// accept ?logical_decoding_work_mem=256MB, but other Postgres clients that use the same URL
 		// may not.
-		c.Warnf(findingid.DecodingSpill,
+		c.Warnf(finding.DecodingSpill,
 			"large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
@@ -65,7 +65,7 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), slot.FormatBytes(spilled), slot.FormatBytes(total), memory)
 	}
 
-	c.Okf(findingid.DecodingSpill,
+	c.Okf(finding.DecodingSpill,
 		"logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
 }
 
@@ -79,8 +79,8 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
 	// publication or slot, or if the server is waiting for a standby.
 	blocked := c.HasProblem(
-		findingid.WALLevel, findingid.ReplicationRole, findingid.Publication, findingid.SlotOwner,
-		findingid.SlotHealth, findingid.SlotReader, findingid.SlotPosition, findingid.Timeline,
+		finding.WALLevel, finding.ReplicationRole, finding.Publication, finding.SlotOwner,
+		finding.SlotHealth, finding.SlotReader, finding.SlotPosition, finding.Timeline,
 	)
 	if blocked || c.heldByStandby || c.slot != nil && c.pub == nil {
 		return
@@ -90,26 +90,26 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	err := c.conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.ErrorWithSQLFixf(findingid.Heartbeat,
+		c.ErrorWithSQLFixf(finding.Heartbeat,
 			"without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
 			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+server.QuoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.failed(findingid.Heartbeat, server.Classify(err, "checking the privilege to write the heartbeat"))
+		c.failed(finding.Heartbeat, server.Classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 
 	switch {
 	case c.slot == nil:
-		c.Okf(findingid.Heartbeat, "role %s can write the heartbeat", c.server.Role)
+		c.Okf(finding.Heartbeat, "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
 		checkRunningNodeAcksHeartbeat(ctx, c)
 	case c.slot.ActivePID != 0:
-		c.Okf(findingid.Heartbeat, "role %s can write the heartbeat; the heartbeat was not tested, "+
+		c.Okf(finding.Heartbeat, "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
-		c.Okf(findingid.Heartbeat,
+		c.Okf(finding.Heartbeat,
 			"role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
 		checkSlotDeliversHeartbeat(ctx, c)
@@ -124,7 +124,7 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 	for err == nil && time.Since(started) < probeWait {
 		var confirmed pglogrepl.LSN
 		if confirmed, err = c.queryConfirmedLSN(ctx); confirmed >= at {
-			c.Okf(findingid.Heartbeat,
+			c.Okf(finding.Heartbeat,
 				"the running node confirmed a heartbeat within %s", time.Since(started).Round(time.Millisecond))
 			return
 		}
@@ -133,10 +133,10 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 		}
 	}
 
-	if c.failed(findingid.Heartbeat, err) {
+	if c.failed(finding.Heartbeat, err) {
 		return
 	}
-	c.Warnf(findingid.Heartbeat, "the node is lagging or blocked", "kafkasync status # shows the cause",
+	c.Warnf(finding.Heartbeat, "the node is lagging or blocked", "kafkasync status # shows the cause",
 		"the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
@@ -169,7 +169,7 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 
 	started := time.Now()
 	replication, err := c.dialer.ConnectReplication(ctx)
-	if c.failed(findingid.Heartbeat, err) {
+	if c.failed(finding.Heartbeat, err) {
 		return
 	}
 	defer c.releaseSlot(ctx, replication)
@@ -179,10 +179,10 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 		err = c.awaitMessage(ctx, replication, content)
 	}
 
-	if c.failed(findingid.Heartbeat, err) {
+	if c.failed(finding.Heartbeat, err) {
 		return
 	}
-	c.Okf(findingid.Heartbeat,
+	c.Okf(finding.Heartbeat,
 		"a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -33,13 +33,13 @@ func checkSelectPrivilege(ctx context.Context, c *checker) {
 
 	switch f, err := backfill.UnreadableTablesFault(ctx, c.conn, c.sel, found); {
 	case err != nil:
-		c.failed(findingid.SelectPrivilege, err)
+		c.failed(finding.SelectPrivilege, err)
 	case f != nil:
-		c.Warnf(findingid.SelectPrivilege, findings.BackfillImpossible, f.Fix, "%s", f.What)
+		c.Warnf(finding.SelectPrivilege, findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
 		checkTouchQueryPrivileges(ctx, c, found)
 	}
-	c.Okf(findingid.SelectPrivilege, "role %s can read the tables", c.server.Role)
+	c.Okf(finding.SelectPrivilege, "role %s can read the tables", c.server.Role)
 }
 
 // checkTouchQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
@@ -64,7 +64,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	}
 
 	reader, err := backfill.Open(ctx, c.settings, c.sel)
-	if c.failed(findingid.SelectPrivilege, err) {
+	if c.failed(finding.SelectPrivilege, err) {
 		return
 	}
 	defer func() { server.Close(ctx, reader.Conn()) }()
@@ -72,7 +72,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	for _, page := range tried {
 		var f *kafkasync.Fault
 		if _, err := reader.Next(ctx, page, new(source.Batch)); server.HasSQLState(err, "42501") && errors.As(err, &f) {
-			c.Warnf(findingid.SelectPrivilege, "the touches[].where condition cannot be evaluated, "+
+			c.Warnf(finding.SelectPrivilege, "the touches[].where condition cannot be evaluated, "+
 				"so each change resends all rows of "+page.Table+" instead", f.Fix, "%s", f.Summary())
 		}
 	}
@@ -90,8 +90,8 @@ func checkPaginationIndexes(c *checker) {
 		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
 			// A table without any key does not get here: another check (T03) reports it.
 			f := t.NoUsableIndexFault(key)
-			c.Warnf(findingid.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
+			c.Warnf(finding.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
 		}
 	}
-	c.Okf(findingid.KeyOrder, "the tables can be read in key order")
+	c.Okf(finding.KeyOrder, "the tables can be read in key order")
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -26,17 +26,17 @@ const (
 // can run.
 func checkIsSupportedPrimary(c *checker) bool {
 	s := c.server
-	if c.reportFaultIfAny(findingid.PostgresVersion, s.RequireVersion()) {
+	if c.reportFaultIfAny(finding.PostgresVersion, s.RequireVersion()) {
 		return false
 	}
 	if server.HasConcurrentDDLDecodingBug(s.Version) {
-		c.Warnf(findingid.PostgresVersion, "after a schema change that runs while other transactions are open, "+
+		c.Warnf(finding.PostgresVersion, "after a schema change that runs while other transactions are open, "+
 			"logical decoding may fail permanently, which stops the pipeline", server.FixDDLDecodingBug,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
-	c.Okf(findingid.PostgresVersion, "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
+	c.Okf(finding.PostgresVersion, "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
 
-	if c.reportFaultIfAny(findingid.Primary, server.RejectStandby(s.Recovery)) {
+	if c.reportFaultIfAny(finding.Primary, server.RejectStandby(s.Recovery)) {
 		return false
 	}
 	if s.ReadOnly {
@@ -46,40 +46,40 @@ func checkIsSupportedPrimary(c *checker) bool {
 		if p := s.DetectProvider(); p.Name != "" {
 			fix = p.FormatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
-		c.Errorf(findingid.Primary, "the publication cannot be created or changed", fix,
+		c.Errorf(finding.Primary, "the publication cannot be created or changed", fix,
 			"the server is read-only: default_transaction_read_only is on in its configuration")
 	}
-	c.Okf(findingid.Primary, "the server is a primary")
+	c.Okf(finding.Primary, "the server is a primary")
 	return true
 }
 
 func checkSettings(c *checker) {
 	s := c.server
-	c.reportFaultIfAny(findingid.WALLevel, s.RequireLogicalWAL())
-	c.Okf(findingid.WALLevel, "wal_level is logical")
+	c.reportFaultIfAny(finding.WALLevel, s.RequireLogicalWAL())
+	c.Okf(finding.WALLevel, "wal_level is logical")
 
 	if s.Encoding == "SQL_ASCII" {
-		c.Warnf(findingid.Encoding, "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
+		c.Warnf(finding.Encoding, "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then copy the data into the new database with pg_dump",
 				server.QuoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
-	c.Okf(findingid.Encoding, "the database is encoded in %s", s.Encoding)
+	c.Okf(finding.Encoding, "the database is encoded in %s", s.Encoding)
 }
 
 // checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
 func checkReplicationLimits(c *checker) {
 	s := c.server
-	c.reportFaultIfAny(findingid.FreeSlots, s.RequireFreeSlotAndSender(c.slot != nil))
-	c.Okf(findingid.FreeSlots,
+	c.reportFaultIfAny(finding.FreeSlots, s.RequireFreeSlotAndSender(c.slot != nil))
+	c.Okf(finding.FreeSlots,
 		"%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
-		c.Warnf(findingid.SenderTimeout,
+		c.Warnf(finding.SenderTimeout,
 			"the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", server.QuoteName(s.Role), server.QuoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
-	c.Okf(findingid.SenderTimeout, "wal_sender_timeout is %v", s.SenderTimeout)
+	c.Okf(finding.SenderTimeout, "wal_sender_timeout is %v", s.SenderTimeout)
 }
 
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
@@ -89,7 +89,7 @@ func checkRetention(c *checker) {
 	keep := c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
 
 	if p.DropsSlotWhen != "" {
-		c.Hintf(findingid.WALRetention, "if the slot is dropped, changes are missed, and all tables have to be resent",
+		c.Hintf(finding.WALRetention, "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
 			"%s drops an inactive slot %s", p.Name, p.DropsSlotWhen)
 	}
@@ -97,27 +97,27 @@ func checkRetention(c *checker) {
 	switch {
 	case s.SlotKeepMB < 0 && p.DropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
-		c.Warnf(findingid.WALRetention, "while kafkasync is down, the server retains WAL until the disk is full", keep,
+		c.Warnf(finding.WALRetention, "while kafkasync is down, the server retains WAL until the disk is full", keep,
 			"max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
-		c.Warnf(findingid.WALRetention,
+		c.Warnf(finding.WALRetention,
 			"if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
-	c.Okf(findingid.WALRetention, "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
+	c.Okf(finding.WALRetention, "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
 
 	if s.Version < 180000 {
 		return
 	}
 
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
-		c.Warnf(findingid.IdleSlotTimeout,
+		c.Warnf(finding.IdleSlotTimeout,
 			"if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
 			s.AdviseSetting("idle_replication_slot_timeout", "259200", "259200 seconds is three days; or use 0 (no timeout), "+
 				"and rely on max_slot_wal_keep_size"),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
-	c.Okf(findingid.IdleSlotTimeout, "the server keeps an inactive slot for at least a day")
+	c.Okf(finding.IdleSlotTimeout, "the server keeps an inactive slot for at least a day")
 }
 
 // reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
@@ -126,10 +126,10 @@ func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, server.ErrPooled) || server.HasSQLState(err, "08P01") {
 		// SQLSTATE 08P01 means that a pooler rejected a startup parameter, which Postgres itself
 		// always accepts.
-		c.failed(findingid.Pooler, err)
+		c.failed(finding.Pooler, err)
 		return
 	}
-	c.failed(findingid.ReplicationRole, err)
+	c.failed(finding.ReplicationRole, err)
 }
 
 // checkReplicationConnection opens a replication connection, as the pipeline does, and returns
@@ -151,21 +151,21 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	}
 	if err != nil {
 		c.reportConnectError(err)
-		return !c.HasProblem(findingid.Pooler)
+		return !c.HasProblem(finding.Pooler)
 	}
 
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.settings.Password != "" {
-		c.Warnf(findingid.ReplicationRole,
+		c.Warnf(finding.ReplicationRole,
 			"once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			server.SQLToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
-	c.Okf(findingid.ReplicationRole, "role %s has the replication privilege", c.server.Role)
+	c.Okf(finding.ReplicationRole, "role %s has the replication privilege", c.server.Role)
 
 	if server.IsProxied(conn) {
-		c.Okf(findingid.Pooler, "the proxy in front of the server gives each connection a dedicated backend")
+		c.Okf(finding.Pooler, "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
-		c.Okf(findingid.Pooler, "the connection is direct")
+		c.Okf(finding.Pooler, "the connection is direct")
 	}
 	return true
 }
@@ -174,12 +174,12 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 // works.
 func hintIfSuperuser(c *checker) {
 	if !c.server.Superuser {
-		c.Okf(findingid.Superuser, "role %s is not a superuser", c.server.Role)
+		c.Okf(finding.Superuser, "role %s is not a superuser", c.server.Role)
 		return
 	}
 
 	const role = "kafkasync"
-	c.Hintf(findingid.Superuser, "the role's password is in the config file, and gives access to the whole server",
+	c.Hintf(finding.Superuser, "the role's password is in the config file, and gives access to the whole server",
 		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+server.QuoteName(c.server.Database)+" TO "+role+"; "+
 			"-- then make the new role the owner of the tables, or have their owner create the publication",
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
@@ -197,12 +197,12 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 	var standbys, awaited string
 	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
-	if c.failed(findingid.SyncReplication, server.Classify(err, "reading the synchronous replication settings")) {
+	if c.failed(finding.SyncReplication, server.Classify(err, "reading the synchronous replication settings")) {
 		return
 	}
 
 	if strings.Contains(standbys, "*") {
-		c.Warnf(findingid.SyncReplication,
+		c.Warnf(finding.SyncReplication,
 			"another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
 			"replace * with the application_name of each standby: "+c.server.AdviseSetting("synchronous_standby_names", "FIRST 1 (...)", ""),
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
@@ -210,7 +210,7 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 	}
 
 	if standbys == "" || awaited != "" {
-		c.Okf(findingid.SyncReplication, "rows become visible to queries at about the time that their messages are published")
+		c.Okf(finding.SyncReplication, "rows become visible to queries at about the time that their messages are published")
 		return
 	}
 
@@ -220,17 +220,17 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 		fix = "set synchronized_standby_slots to the slots of these standbys, " +
 			"so that changes are published only after the standbys have received them; or " + fix
 	}
-	c.Hintf(findingid.SyncReplication,
+	c.Hintf(finding.SyncReplication,
 		"while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
 }
 
 func checkClock(ctx context.Context, c *checker) {
 	var clock source.Clock
-	if err := server.ObserveClock(ctx, c.conn, &clock); c.failed(findingid.PostgresClock, err) {
+	if err := server.ObserveClock(ctx, c.conn, &clock); c.failed(finding.PostgresClock, err) {
 		return
 	}
-	c.CheckClock(findingid.PostgresClock, "the server", clock.Offset())
+	c.CheckClock(finding.PostgresClock, "the server", clock.Offset())
 }
 
 // adviseWALRetention returns the advice to set max_slot_wal_keep_size.

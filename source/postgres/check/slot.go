@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -32,7 +32,7 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 
 	if at == "" && c.own.IsMadeForUsByPatroni(&c.server, c.slot, c.pub != nil) {
 		c.adoptsSlot = true
-		c.Okf(findingid.PatroniSlot, "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
+		c.Okf(finding.PatroniSlot, "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
 		return
 	}
 	if !known {
@@ -55,31 +55,31 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 func checkSlot(c *checker) {
 	s := c.slot
 	switch {
-	case c.reportFaultIfAny(findingid.SlotOwner, c.slotConflict):
+	case c.reportFaultIfAny(finding.SlotOwner, c.slotConflict):
 		return
 	case s == nil:
-		c.Okf(findingid.SlotOwner, "slot %s will be created", c.own.Name)
+		c.Okf(finding.SlotOwner, "slot %s will be created", c.own.Name)
 		return
 	}
 
-	c.reportFaultIfAny(findingid.SlotOwner, s.RequireTwoPhaseDisabled())
-	c.Okf(findingid.SlotOwner,
+	c.reportFaultIfAny(finding.SlotOwner, s.RequireTwoPhaseDisabled())
+	c.Okf(finding.SlotOwner,
 		"slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
 
-	if !c.failed(findingid.SlotHealth, s.RequireNotInvalidated()) {
+	if !c.failed(finding.SlotHealth, s.RequireNotInvalidated()) {
 		checkWALHeadroom(c)
 	}
-	c.Okf(findingid.SlotHealth, "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
+	c.Okf(finding.SlotHealth, "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
 
 	switch {
 	case s.ActivePID == 0:
-		c.Okf(findingid.SlotReader, "slot %s is inactive", s.Name)
+		c.Okf(finding.SlotReader, "slot %s is inactive", s.Name)
 	case strings.HasPrefix(s.Application, applicationPrefix):
 		// The slot's reader is a running kafkasync node, or a stale connection that the pipeline
 		// terminates when it next starts.
-		c.Okf(findingid.SlotReader, "slot %s is read by %s", s.Name, s.Application)
+		c.Okf(finding.SlotReader, "slot %s is read by %s", s.Name, s.Application)
 	default:
-		c.reportFaultIfAny(findingid.SlotReader, s.InUseFault(""))
+		c.reportFaultIfAny(finding.SlotReader, s.InUseFault(""))
 	}
 }
 
@@ -92,7 +92,7 @@ func checkWALHeadroom(c *checker) {
 
 	switch slot.RiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case slot.Unreserved:
-		c.Warnf(findingid.SlotHealth, "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
+		c.Warnf(finding.SlotHealth, "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
 			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, slot.FormatBytes(s.Retained))
 	case slot.LowHeadroom:
@@ -100,7 +100,7 @@ func checkWALHeadroom(c *checker) {
 		if d := s.TimeToInvalidation(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
 		}
-		c.Warnf(findingid.WALRetention, "once the slot is invalidated, its unread changes are lost and recorded as a gap",
+		c.Warnf(finding.WALRetention, "once the slot is invalidated, its unread changes are lost and recorded as a gap",
 			raise(4*c.server.SlotKeepMB),
 			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, slot.FormatBytes(s.Retained), left)
 	case slot.NoDanger, slot.Pinned, slot.Extended: // no WAL is lost in these states
@@ -121,7 +121,7 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 	if c.opts.Checkpoint == nil || c.serverPosition.System == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
-			c.Okf(findingid.SlotPosition,
+			c.Okf(finding.SlotPosition,
 				"the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
 		}
 		return
@@ -149,10 +149,10 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 		if h, err = slot.ReadHistory(ctx, c.dialer); err == nil {
 			err = h.Prove(c.slot, slot.Progress{Checkpoint: at}).Err
 		}
-		c.Okf(findingid.SlotPosition, "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
+		c.Okf(finding.SlotPosition, "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
 	}
 
-	c.Okf(findingid.Timeline,
+	c.Okf(finding.Timeline,
 		"the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.Timeline, at.Timeline)
 	if err == nil {
 		return
@@ -160,11 +160,11 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 
 	switch descends := c.serverPosition.System == at.System && c.serverPosition.Timeline >= at.Timeline; {
 	case descends && c.slot == nil:
-		c.failed(findingid.SlotOwner, err)
+		c.failed(finding.SlotOwner, err)
 	case descends && c.slot.ConfirmedFlush > at.LSN:
-		c.failed(findingid.SlotPosition, err)
+		c.failed(finding.SlotPosition, err)
 	default:
-		c.failed(findingid.Timeline, err)
+		c.failed(finding.Timeline, err)
 	}
 }
 
@@ -173,16 +173,16 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 func (c *checker) fetchCheckpoint(ctx context.Context) (server.Position, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf(findingid.SlotPosition, "the slot was not compared with the pipeline's checkpoint: %s", server.OneLine(err))
+		c.Okf(finding.SlotPosition, "the slot was not compared with the pipeline's checkpoint: %s", server.OneLine(err))
 		return server.Position{}, false
 	}
 	if position == "" {
-		c.Okf(findingid.SlotPosition, "the pipeline has no checkpoint yet")
+		c.Okf(finding.SlotPosition, "the pipeline has no checkpoint yet")
 		return server.Position{}, false
 	}
 
 	at, err := server.ParseCheckpoint(position)
-	if c.failed(findingid.SlotPosition, err) {
+	if c.failed(finding.SlotPosition, err) {
 		return server.Position{}, false
 	}
 	return at, true
@@ -208,12 +208,12 @@ func checkOpenTransactions(ctx context.Context, c *checker) {
 		}
 	}
 
-	c.failed(findingid.OpenTransactions, err)
-	c.Okf(findingid.OpenTransactions, "no open transaction blocks the creation of the slot")
+	c.failed(finding.OpenTransactions, err)
+	c.Okf(finding.OpenTransactions, "no open transaction blocks the creation of the slot")
 }
 
 func reportOpenTransaction(c *checker, t server.Transaction) {
-	c.Warnf(findingid.OpenTransactions, "the slot cannot be created until the transaction ends", t.EndSQL(),
+	c.Warnf(finding.OpenTransactions, "the slot cannot be created until the transaction ends", t.EndSQL(),
 		"a transaction is open: %s", t.Holder)
 }
 
@@ -227,7 +227,7 @@ func reportOpenTransaction(c *checker, t server.Transaction) {
 // only a few times a day.
 func checkInactiveSlots(ctx context.Context, c *checker) {
 	names, err := c.own.InactiveOthers(ctx, c.conn)
-	if c.failed(findingid.InactiveSlots, err) {
+	if c.failed(finding.InactiveSlots, err) {
 		return
 	}
 
@@ -243,7 +243,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 		if slices.Contains(c.opts.Pipelines, pipeline) {
 			// Do not suggest `pipeline drop`: the pipeline now uses another slot, and the command
 			// would drop the new slot.
-			c.Warnf(findingid.InactiveSlots, why,
+			c.Warnf(finding.InactiveSlots, why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
 					"unless another kafkasync instance reads the old slot%s: SELECT pg_drop_replication_slot(%s);",
 					c.server.PatroniReminder(), server.QuoteText(name)),
@@ -251,7 +251,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 			continue
 		}
 
-		c.Warnf(findingid.InactiveSlots, why,
+		c.Warnf(finding.InactiveSlots, why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
 				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
 				pipeline, c.server.PatroniReminder()),
@@ -259,9 +259,9 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 	}
 
 	if len(others) > 0 {
-		c.Hintf(findingid.InactiveSlots, why,
+		c.Hintf(finding.InactiveSlots, why,
 			"start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.PatroniReminder(),
 			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))
 	}
-	c.Okf(findingid.InactiveSlots, "there are no inactive slots of other pipelines")
+	c.Okf(finding.InactiveSlots, "there are no inactive slots of other pipelines")
 }

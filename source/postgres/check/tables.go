@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/findingid"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -30,7 +30,7 @@ func checkTableRules(ctx context.Context, c *checker) {
 	}
 
 	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, catalog.Names(c.tables))
-	if c.failed(findingid.CapturedTables, err) {
+	if c.failed(finding.CapturedTables, err) {
 		return
 	}
 	for _, u := range unmatched {
@@ -38,13 +38,13 @@ func checkTableRules(ctx context.Context, c *checker) {
 	}
 
 	if len(c.captured) > 0 {
-		c.Okf(findingid.CapturedTables, "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
+		c.Okf(finding.CapturedTables, "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
-		c.failed(findingid.CapturedTables, c.publisher.NoMatchingTablesFault())
+		c.failed(finding.CapturedTables, c.publisher.NoMatchingTablesFault())
 	}
 
 	if len(left) > 0 {
-		c.Okf(findingid.UncapturedTables, "not captured: %s", findings.JoinNames(left))
+		c.Okf(finding.UncapturedTables, "not captured: %s", findings.JoinNames(left))
 	}
 }
 
@@ -71,17 +71,17 @@ func checkTables(c *checker) {
 	uncaptured := slicesx.Filter(c.tables, func(t catalog.Table) bool { return !c.sel.Captures(t.Name) })
 	for _, t := range slices.Concat(uncaptured, c.publishedPartitions) {
 		if c.isInPublication(&t) && !t.HasUsableReplicaIdentity() {
-			c.reportFaultIfAny(findingid.ReplicaIdentity, c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
+			c.reportFaultIfAny(finding.ReplicaIdentity, c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
 		}
 	}
 
 	hintIfPostgres18BreaksDML(c)
 
-	c.Okf(findingid.RuleColumns, "the tables have the columns that the rules require")
-	c.Okf(findingid.ReplicaIdentity, "the tables have a replica identity")
-	c.Okf(findingid.IdentityKey, "each table's replica identity includes its key columns")
-	c.Okf(findingid.WALColumns, "the WAL contains the columns that the rules require")
-	c.Okf(findingid.TableKind, "the tables are WAL-logged")
+	c.Okf(finding.RuleColumns, "the tables have the columns that the rules require")
+	c.Okf(finding.ReplicaIdentity, "the tables have a replica identity")
+	c.Okf(finding.IdentityKey, "each table's replica identity includes its key columns")
+	c.Okf(finding.WALColumns, "the WAL contains the columns that the rules require")
+	c.Okf(finding.TableKind, "the tables are WAL-logged")
 }
 
 // setFaultRisk sets f.Risk, the consequence shown to the operator, which depends on
@@ -105,7 +105,7 @@ func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.
 func checkForeignPartitions(c *checker, t *catalog.Table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
-			c.Warnf(findingid.TableKind, "the partition's changes are in another server's WAL, and are not published",
+			c.Warnf(finding.TableKind, "the partition's changes are in another server's WAL, and are not published",
 				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.QuotedName(), h.QuotedName()),
 				"the partition %s of %s is a foreign table", h.Name, t.Name)
 		}
@@ -125,7 +125,7 @@ func hintIfPostgres18BreaksDML(c *checker) {
 	}
 
 	if len(names) > 0 && c.server.Version < 180000 {
-		c.Hintf(findingid.ReplicaIdentity,
+		c.Hintf(finding.ReplicaIdentity,
 			"in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 				"its generated columns",
 			"after you upgrade to Postgres 18, run this before you start the application: "+capture.PublishGeneratedColumnsSQL(c.publisher.Name)+capture.OtherPublicationsNote,
@@ -141,7 +141,7 @@ func (c *checker) isInPublication(t *catalog.Table) bool {
 // key, but stops at the first row whose key is NULL.
 func checkKeyNotNull(c *checker, t *catalog.Table) {
 	for _, a := range t.NullableColumns(t.MessageKey(c.sel)) {
-		c.Errorf(findingid.IdentityKey, "a row without a key cannot be published", t.EnforceNotNullSQL(a),
+		c.Errorf(finding.IdentityKey, "a row without a key cannot be published", t.EnforceNotNullSQL(a),
 			"the key column %q of %s may be NULL", a.Name, t.Name)
 	}
 }
@@ -152,13 +152,13 @@ func checkKeyNotNull(c *checker, t *catalog.Table) {
 func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf(findingid.TouchOldValues, "the replica identities include the columns that the touches settings require")
+		c.Okf(finding.TouchOldValues, "the replica identities include the columns that the touches settings require")
 	}
 
 	for _, h := range t.LeafPartitionsOrSelf() {
 		missing := slicesx.WithoutFunc(columns, h.InReplicaIdentity)
 		if len(missing) > 0 && h.ReplicaIdentityProblem() == "" {
-			c.ErrorWithSQLFixf(findingid.TouchOldValues,
+			c.ErrorWithSQLFixf(finding.TouchOldValues,
 				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 					"and resends all rows of the related tables instead",
 				h.AdviseReplicaIdentity(slices.Concat(t.MessageKey(c.sel), columns)),
@@ -174,7 +174,7 @@ func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	if !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf(findingid.IgnoreOldValues, "the WAL contains the old row values that the table rules' ignore lists require")
+	c.Okf(finding.IgnoreOldValues, "the WAL contains the old row values that the table rules' ignore lists require")
 	warnOfMissingOldRow(c, t, "ignore", "the rule's ignore list has no effect: updates that change only these columns are still published",
 		"changed only the ignored columns ("+strings.Join(ignored, ", ")+")")
 }
@@ -187,7 +187,7 @@ func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
 	}
-	c.Okf(findingid.IgnoreOldValues, "the WAL contains the old row values that the changed settings under touches require")
+	c.Okf(finding.IgnoreOldValues, "the WAL contains the old row values that the changed settings under touches require")
 	warnOfMissingOldRow(c, t, "changed", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 		"has changed "+strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
 }
@@ -197,7 +197,7 @@ func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown string) {
 	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
-			c.WarnWithSQLFixf(findingid.IgnoreOldValues, risk, h.AdviseLoggingFullOldRows(option),
+			c.WarnWithSQLFixf(finding.IgnoreOldValues, risk, h.AdviseLoggingFullOldRows(option),
 				"the WAL does not show whether an update of %s %s", h.Name, unknown)
 		}
 	}
@@ -210,14 +210,14 @@ func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown str
 // UPDATE or DELETE fails if its WHERE clause rules out every partition.
 func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 	if t.Kind == 'p' && t.ReplicaIdentityProblem() != "" && c.server.Version < 140006 {
-		c.Warnf(findingid.ReplicaIdentity,
+		c.Warnf(finding.ReplicaIdentity,
 			"while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 				"of affecting zero rows",
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 
 	if t.Kind == 'p' && len(t.PrimaryKey()) == 0 {
-		c.Hintf(findingid.ReplicaIdentity,
+		c.Hintf(finding.ReplicaIdentity,
 			"if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 				"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.QuotedName()+" (PRIMARY KEY (...)) ...",
@@ -240,7 +240,7 @@ type childTable struct {
 // the children.
 func checkInheritanceChildren(ctx context.Context, c *checker) {
 	found, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[childTable], childTablesSQL, catalog.OIDs(c.captured))
-	if c.failed(findingid.TableKind, server.Classify(err, "listing child tables")) {
+	if c.failed(finding.TableKind, server.Classify(err, "listing child tables")) {
 		return
 	}
 
@@ -252,11 +252,11 @@ func checkInheritanceChildren(ctx context.Context, c *checker) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		filled, err := c.findUncapturedChildWithRows(ctx, t, children[t.OID])
-		if c.failed(findingid.TableKind, err) {
+		if c.failed(finding.TableKind, err) {
 			return
 		}
 		if filled != "" {
-			c.Warnf(findingid.TableKind,
+			c.Warnf(finding.TableKind,
 				"Postgres logs the changes under the names of the child tables, so no change is published",
 				fmt.Sprintf("add a rule that matches the child tables; or set skip: true for %s", t.Name),
 				"%s is empty: its rows are in tables that inherit from it, such as %s, and no rule captures these child tables", t.Name, filled)
@@ -301,21 +301,21 @@ func checkPublication(c *checker) {
 
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
-		c.failed(findingid.Publication, capture.MissingPublicationError(name))
+		c.failed(finding.Publication, capture.MissingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFaultIfAny(findingid.Publication, c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
-		c.Okf(findingid.Publication, "publication %s will be created", name)
+		c.reportFaultIfAny(finding.Publication, c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
+		c.Okf(finding.Publication, "publication %s will be created", name)
 		return
 	}
 
 	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.IncludesTable(&t) })
 	if len(missing) == 0 {
-		c.Okf(findingid.PublishedTables, "publication %s includes the captured tables", name)
-	} else if !c.reportFaultIfAny(findingid.PublishedTables, p.RequirePermissionToAddTables(missing)) {
-		c.Okf(findingid.PublishedTables,
+		c.Okf(finding.PublishedTables, "publication %s includes the captured tables", name)
+	} else if !c.reportFaultIfAny(finding.PublishedTables, p.RequirePermissionToAddTables(missing)) {
+		c.Okf(finding.PublishedTables,
 			"publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
 	}
 
@@ -323,9 +323,9 @@ func checkPublication(c *checker) {
 		c.reportFaultIfAny(found.ID, found.Fault)
 	}
 
-	c.Okf(findingid.Publication, "publication %s includes all operations", name)
-	c.Okf(findingid.PublicationFilters, "the publication does not filter out any required columns or rows")
-	c.Okf(findingid.PartitionRoot, "partitions are published under the name of their parent table")
+	c.Okf(finding.Publication, "publication %s includes all operations", name)
+	c.Okf(finding.PublicationFilters, "the publication does not filter out any required columns or rows")
+	c.Okf(finding.PartitionRoot, "partitions are published under the name of their parent table")
 }
 
 // ownersSQL returns the owners of tables, and whether they are superusers.
@@ -362,11 +362,11 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 		}
 		return nil
 	})
-	if c.failed(findingid.NewTables, server.Classify(err, "querying the owners of the tables")) {
+	if c.failed(finding.NewTables, server.Classify(err, "querying the owners of the tables")) {
 		return
 	}
 
-	c.Hintf(findingid.NewTables, "a new table is not published until an administrator adds "+
+	c.Hintf(finding.NewTables, "a new table is not published until an administrator adds "+
 		"it to the publication", strings.Join(append(fixes, remark), " "),
 		"role %s is not allowed to add tables to publication %s", c.server.Role, p.Name)
 }

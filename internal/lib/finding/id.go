@@ -1,7 +1,6 @@
-// Package findingid declares the id of every finding of `kafkasync check`.
-//
+package finding
+
 // Scripts depend on the ids, so an id keeps its meaning. docs/reference/check.md describes each.
-package findingid
 
 // The rules' tables, on any database.
 const (

@@ -1,4 +1,4 @@
-package findingid_test
+package finding_test
 
 import (
 	"io/fs"
@@ -42,7 +42,7 @@ func quotedIDs(t *testing.T, path string) (ids []string) {
 }
 
 func TestIDs_AreDistinct(t *testing.T) {
-	declared := quotedIDs(t, "findingid.go")
+	declared := quotedIDs(t, "id.go")
 	if len(declared) < 100 {
 		t.Fatalf("got %d ids, want more than 100", len(declared))
 	}
@@ -55,7 +55,7 @@ func TestIDs_AreDistinct(t *testing.T) {
 }
 
 func TestIDs_MatchManual(t *testing.T) {
-	declared := quotedIDs(t, "findingid.go")
+	declared := quotedIDs(t, "id.go")
 	page := readText(t, filepath.Join(moduleRoot, "docs/reference/check.md"))
 	documented := anyID.FindAllString(strings.Join(firstCell.FindAllString(page, -1), ""), -1)
 
@@ -79,11 +79,11 @@ func TestIDs_AreDeclaredNowhereElse(t *testing.T) {
 		}
 
 		name := entry.Name()
-		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || name == "findingid.go" {
+		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.HasSuffix(path, "/finding/id.go") {
 			return nil
 		}
 		if ids := quotedIDs(t, path); ids != nil {
-			t.Errorf("%s: got the literals %q, want constants of package findingid", path, ids)
+			t.Errorf("%s: got the literals %q, want constants of package finding", path, ids)
 		}
 		return nil
 	}
