@@ -78,13 +78,11 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 
 	var all []kafkasync.Finding
 	if compacted && t.Truncates {
-		all = append(all, kafkasync.Finding{
-			ID:       finding.TopicCompaction,
-			Severity: kafkasync.SeverityWarning, // many tables are never truncated
-			What:     fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
-			Why:      whyTruncateWouldStop,
-			Fix:      a.adviceForTruncateOnCompactedTopic(t.Name),
-		})
+		// This is no error, because many tables are never truncated.
+		all = append(all, finding.Warning(finding.TopicCompaction,
+			fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
+			whyTruncateWouldStop,
+			a.adviceForTruncateOnCompactedTopic(t.Name)))
 	}
 
 	found := kafkasync.Finding{ID: finding.TopicCompaction, Severity: kafkasync.SeverityWarning}
@@ -199,18 +197,15 @@ func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *ka
 		return nil
 	}
 
-	found := &kafkasync.Finding{
-		ID:       finding.TopicRetention,
-		Severity: kafkasync.SeverityWarning,
-		What:     fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
-		Why:      fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
-		Fix:      a.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
-	}
+	found := finding.Warning(finding.TopicRetention,
+		fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
+		fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
+		a.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())))
 	if retention <= t.Delay {
 		found.Severity = kafkasync.SeverityError
 		found.Why = "messages are deleted before their delay messages are sent"
 	}
-	return found
+	return &found
 }
 
 // checkRetentionBytes checks whether retention.bytes deletes messages before their delay
@@ -224,12 +219,10 @@ func (a *topicAdmin) checkRetentionBytes(
 		return nil
 	}
 
-	found := &kafkasync.Finding{
-		ID:       finding.TopicRetention,
-		Severity: kafkasync.SeverityError,
-		What:     fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
-		Fix:      a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
-	}
+	found := new(finding.Error(finding.TopicRetention,
+		fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
+		"messages are deleted before their delay messages are sent",
+		a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1")))
 
 	if limit < DefaultInFlight {
 		found.Why = fmt.Sprintf("a bulk update can publish %d bytes in one burst, which exceeds the topic's size limit. "+
@@ -242,7 +235,6 @@ func (a *topicAdmin) checkRetentionBytes(
 	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
 			trimmed, human.PluralizeWithoutCommas(len(described.Partitions), "partition"), t.Delay)
-		found.Why = "messages are deleted before their delay messages are sent"
 		return found
 	}
 

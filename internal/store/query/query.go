@@ -106,14 +106,11 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 // number of columns in a document's key.
 func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Finding {
 	index := firstFix(d, source.AdviceIndex)
-	f := kafkasync.Finding{
-		ID:       finding.TableScan,
-		Severity: kafkasync.SeverityError,
-		What:     fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
-		Why:      "the store is blocked until this is fixed, because every change would repeat that scan",
-		Fix:      cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, key)),
-		SQL:      index,
-	}
+	f := finding.Error(finding.TableScan,
+		fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
+		"the store is blocked until this is fixed, because every change would repeat that scan",
+		cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, key)))
+	f.SQL = index
 
 	if d.ScannedIn != nil {
 		f.What = "in " + human.DescribeTenants(d.ScannedIn) + ", " + f.What
