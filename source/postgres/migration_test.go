@@ -191,32 +191,6 @@ func TestMigration_OlderTransactionMayFillNewPartition(t *testing.T) {
 	}
 }
 
-// The row takes space in the partition before the WAL has it.
-func TestMigration_UncommittedRowDidNotComeWithPartition(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	selector := columns{"public.t": nil, "public.other": nil}
-	db := newDatabase(t, partitionedTable,
-		"CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
-	p := db.startStream(t, selector)
-	awaitVerdicts(t, db, p)
-	db.closeRecorder(t, p)
-
-	// The horizon does not pass an open transaction, so the gap of other shows when t is judged.
-	db.run(t, attachSpare, "ALTER TABLE other ALTER code TYPE text")
-	connectTo(t, db.url, "BEGIN", "INSERT INTO t VALUES (31)")
-	p = db.resumeStream(t, selector, p)
-
-	eventually(t, func() bool {
-		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
-		p.readLines(t, len(p.lines)+1)
-		return outcomeOf(p.memory, "public.other") == gap
-	})
-
-	if got := outcomeOf(p.memory, "public.t"); got != nothing {
-		t.Errorf("got %s, want %s", got, nothing)
-	}
-}
-
 func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := columns{"public.t": nil, "public.rekeyed": nil}
@@ -240,30 +214,64 @@ func TestMigration_FirstDefinitionsResendOnlyMovedKey(t *testing.T) {
 	}
 }
 
-func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
-	tier.Set(t, tier.Integration)
+// resumeBesideTransaction migrates t while the stream is down, and resumes the stream while a
+// transaction that has run a statement stays open. It returns once the migration could be judged.
+func resumeBesideTransaction(t *testing.T, migration, statement string) (db, open *database, p *streamRecorder) {
+	t.Helper()
+
 	selector := columns{"public.t": nil, "public.other": nil}
-	db := newDatabase(t, partitionedTable,
+	db = newDatabase(t, partitionedTable,
 		"CREATE TABLE other (id int PRIMARY KEY, code int); INSERT INTO other VALUES (1, 1)")
-	p := db.startStream(t, selector)
+	p = db.startStream(t, selector)
 	awaitVerdicts(t, db, p)
 	db.closeRecorder(t, p)
 
-	db.run(t, "VACUUM FULL low", "ALTER TABLE other ALTER code TYPE text")
-	locker := connectTo(t, db.url, "BEGIN", "LOCK low")
+	db.run(t, migration, "ALTER TABLE other ALTER code TYPE text")
+	open = connectTo(t, db.url, "BEGIN", statement)
 	p = db.resumeStream(t, selector, p)
 
+	// awaitVerdicts would wait for the open transaction. The gap of other is from the same reading.
 	eventually(t, func() bool {
 		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
 		p.readLines(t, len(p.lines)+1)
 		return outcomeOf(p.memory, "public.other") == gap
 	})
+	return db, open, p
+}
 
-	locker.run(t, "COMMIT")
-	awaitVerdicts(t, db, p)
+// The row takes space in the partition before the WAL has it.
+func TestMigration_UncommittedRowDidNotComeWithPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
+
+	_, _, p := resumeBesideTransaction(t, attachSpare, "INSERT INTO t VALUES (31)")
 
 	if got := outcomeOf(p.memory, "public.t"); got != nothing {
-		t.Errorf("got %s after VACUUM FULL, want %s", got, nothing)
+		t.Errorf("got %s, want %s", got, nothing)
+	}
+}
+
+func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
+	tier.Set(t, tier.Integration)
+
+	tests := []struct {
+		name, migration, locked string
+		want                    outcome
+	}{
+		{"VACUUM FULL", "VACUUM FULL low", "low", nothing},
+		{"an attached table with rows", "INSERT INTO spare VALUES (31); " + attachSpare, "spare", gap},
+	}
+
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			db, locker, p := resumeBesideTransaction(t, tt.migration, "LOCK "+tt.locked)
+
+			locker.run(t, "COMMIT")
+			awaitVerdicts(t, db, p)
+
+			if got := outcomeOf(p.memory, "public.t"); got != tt.want {
+				t.Errorf("got %s, want %s", got, tt.want)
+			}
+		})
 	}
 }
 

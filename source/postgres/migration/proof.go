@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// errBusy puts off a table's verdict: DDL holds a lock on one of its files, or has just dropped it.
+// errBusy puts off a table's verdict: DDL holds a lock on one of its files or has just dropped it,
+// or other tables have used up the time.
 var errBusy = errors.New("the table is being altered")
 
 // prover looks for proof that the new files of one table hold just the rows that the WAL has shown.
@@ -36,6 +37,9 @@ func (p *prover) examineAttached(ctx context.Context) error {
 	attached := slicesx.Filter(relationsOf(p.observed.Files), func(relation uint32) bool {
 		return former[relation].Node == 0 && !p.observed.origins[relation].cameEmpty
 	})
+	if len(attached) > 0 && time.Now().After(p.deadline) {
+		return errBusy
+	}
 
 	sizes, err := queryFileSizes(ctx, p.conn, attached)
 	if err != nil {

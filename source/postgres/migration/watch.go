@@ -258,12 +258,7 @@ func (w *Watch) examineAttached(ctx context.Context, conn *pgx.Conn, r *reading)
 
 	for oid, o := range r.tables {
 		p := prover{conn: conn, observed: o, before: w.definitions.Get(idOf(oid)), deadline: deadline}
-		err := errBusy
-		if time.Now().Before(deadline) {
-			err = p.examineAttached(ctx)
-		}
-
-		if errors.Is(err, errBusy) {
+		if err := p.examineAttached(ctx); errors.Is(err, errBusy) {
 			delete(r.tables, oid)
 			r.partial = true
 		} else if err != nil {
