@@ -40,7 +40,8 @@ const zoneRows = 24 // some in each partition
 // time for which the fault would last by itself.
 func TestClusters_Zones(t *testing.T) {
 	tier.Set(t, tier.Clusters)
-	for _, kind := range []struct {
+
+	databases := []struct {
 		name  string
 		start func(*zones) (source string)
 	}{
@@ -50,29 +51,41 @@ func TestClusters_Zones(t *testing.T) {
 				"gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
 		}},
 		{"mariadb", func(z *zones) string { return z.startMySQL(devstack.ComponentMariaDB, "binlog_format = ROW\n") }},
-	} {
-		t.Run(kind.name, func(t *testing.T) {
-			z := newZones(t)
-			z.begin(kind.start(z))
+	}
 
-			for _, fault := range []struct {
-				name string
-				run  func() time.Duration
-			}{
-				{"the leader loses the database", z.leaderLosesDatabase},
-				{"a store process loses the database", func() time.Duration { return z.storeLoses("s1", "db") }},
-				{"a store process loses the target", func() time.Duration { return z.storeLoses("s2", "redis") }},
-				{"the leader's path to the database drops large packets", z.leaderLosesLargePackets},
-				{"the leader vanishes in a large transaction", z.leaderVanishesInLargeTransaction},
-				{"the leader vanishes with a message in flight", z.leaderVanishesWithMessageInFlight},
-				{"a store process vanishes during a load, and its lock stays for", z.storeVanishesDuringLoad},
-			} {
+	for _, database := range databases {
+		t.Run(database.name, func(t *testing.T) {
+			z := newZones(t)
+			source := database.start(z)
+			z.createTables()
+			z.startProcesses(z.configText(source))
+
+			for _, fault := range z.faults() {
 				z.heal()
 				z.awaitSteadyState()
-				t.Logf("PAUSE %s: %s: %.1f s", kind.name, fault.name, fault.run().Seconds())
+
+				pause := fault.run()
+				t.Logf("PAUSE %s: %s: %.1f s", database.name, fault.name, pause.Seconds())
 			}
 			z.nodes.logWarnings(t) // a pause is longer if an earlier handover's holding time still lasts
 		})
+	}
+}
+
+type zoneFault struct {
+	name string
+	run  func() (pause time.Duration)
+}
+
+func (z *zones) faults() []zoneFault {
+	return []zoneFault{
+		{"the leader loses the database", z.leaderLosesDatabase},
+		{"a store process loses the database", func() time.Duration { return z.storeLoses("s1", "db") }},
+		{"a store process loses the target", func() time.Duration { return z.storeLoses("s2", "redis") }},
+		{"the leader's path to the database drops large packets", z.leaderLosesLargePackets},
+		{"the leader vanishes in a large transaction", z.leaderVanishesInLargeTransaction},
+		{"the leader vanishes with a message in flight", z.leaderVanishesWithMessageInFlight},
+		{"a store process vanishes during a load, and its lock stays for", z.storeVanishesDuringLoad},
 	}
 }
 
@@ -90,19 +103,32 @@ func newZones(t *testing.T) *zones {
 	for _, name := range []string{"a", "b", "c", "s1", "s2", "db", "kafka", "redis"} {
 		z.hosts[name] = z.lan.add("to-" + name)
 	}
-
 	z.nft("add table bridge zones; add chain bridge zones lost { type filter hook forward priority 0; }")
-	front := z.hosts["kafka"].ip + ":9092"
-	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Fronts: []string{front}})
-	must(t, err)
-	t.Cleanup(func() { must(t, broker.Close()) })
-	z.hosts["kafka"].forward(t, front, broker.BrokerAddrForProxy(front))
-	z.hosts["redis"].forward(t, z.hosts["redis"].ip+":6379", devtest.Redis(t).Addr())
 
-	z.brokers = broker.Brokers()
-	z.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
-	t.Cleanup(func() { noError(t, z.cache.Close()) })
+	z.startKafka()
+	z.startRedis()
 	return z
+}
+
+func (z *zones) startKafka() {
+	host := z.hosts["kafka"]
+	front := host.ip + ":9092"
+
+	broker, err := devstack.StartKafka(z.t.Context(), devstack.KafkaConfig{Fronts: []string{front}})
+	must(z.t, err)
+	z.t.Cleanup(func() { must(z.t, broker.Close()) })
+
+	host.forward(z.t, front, broker.BrokerAddrForProxy(front))
+	z.brokers = broker.Brokers()
+}
+
+func (z *zones) startRedis() {
+	host := z.hosts["redis"]
+	address := devtest.Redis(z.t).Addr()
+	host.forward(z.t, host.ip+":6379", address)
+
+	z.cache = goredis.NewClient(&goredis.Options{Addr: address})
+	z.t.Cleanup(func() { noError(z.t, z.cache.Close()) })
 }
 
 func (z *zones) startPostgres() string {
@@ -115,6 +141,7 @@ func (z *zones) startPostgres() string {
 		echo host all all samenet trust >> data/pg_hba.conf &&
 		exec "$0/postgres" -D data -h "$1" -k "" -c wal_level=logical -c fsync=off -c dynamic_shared_memory_type=sysv`,
 		bin, z.db.ip)
+
 	z.blocked = "SELECT count(*) FROM pg_stat_activity WHERE client_addr = '%s' AND wait_event = 'ClientWrite'"
 	return fmt.Sprintf("{postgres: {url: 'postgres://postgres@%s/postgres'}}", z.db.ip)
 }
@@ -129,6 +156,7 @@ func (z *zones) startMySQL(flavour devstack.Component, settings string) string {
 	server := &binlogCluster{z.dbMachines, string(flavour), map[*dbMember]devstack.MySQLDaemon{z.db: daemon}}
 	server.configure(z.db, 1, "", settings)
 	server.start(z.db)
+
 	z.blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE host LIKE '%s:%%' " +
 		"AND command <> 'Sleep' AND time > 1"
 	return server.source()
@@ -141,10 +169,9 @@ func (z *zones) exec(statements ...string) [][]string {
 	return rows
 }
 
-// begin creates the tables, and starts the nodes and the store processes.
-func (z *zones) begin(source string) {
-	t := z.t
+func (z *zones) createTables() {
 	z.await(func(ctx context.Context) error { return z.db.expect(ctx, "SELECT 1", "1") })
+
 	z.exec("CREATE SCHEMA shop", "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)",
 		"CREATE TABLE shop.wide (id INT PRIMARY KEY, n INT NOT NULL)",
 		"CREATE TABLE shop.bulk (id INT PRIMARY KEY, pad TEXT)")
@@ -152,12 +179,16 @@ func (z *zones) begin(source string) {
 		z.exec(fmt.Sprintf("INSERT INTO shop.items VALUES (%d, 0)", id),
 			fmt.Sprintf("INSERT INTO shop.wide VALUES (%d, 0)", id))
 	}
+}
 
-	var list []string
+// configText returns the config file of all processes, without data_dir.
+func (z *zones) configText(source string) string {
+	var nodes []string
 	for _, id := range nodeIDs {
-		list = append(list, fmt.Sprintf("{id: %s, raft: '%s:7400', http: '%[2]s:7480'}", id, z.hosts[id].ip))
+		nodes = append(nodes, fmt.Sprintf("{id: %s, raft: '%s:7400', http: '%[2]s:7480'}", id, z.hosts[id].ip))
 	}
-	config := fmt.Sprintf(`http: {token: %s}
+
+	return fmt.Sprintf(`http: {token: %s}
 cluster: {nodes: [%s]}
 kafka: {brokers: ['%s:9092'], topics: {partitions: 4}}
 pipelines:
@@ -169,32 +200,38 @@ pipelines:
 stores:
 - {name: cache, table: shop.items, query: 'SELECT id, n FROM shop.items', redis: {url: 'redis://%[6]s', prefix: '%[5]s:'}}
 - {name: wide, table: shop.wide, query: "SELECT id, repeat('x', n) AS body FROM shop.wide", redis: {url: 'redis://%[6]s', prefix: '%[5]s-wide:'}}
-`, operatorToken, strings.Join(list, ", "), z.hosts["kafka"].ip, source, z.prefix, z.hosts["redis"].ip)
+`, operatorToken, strings.Join(nodes, ", "), z.hosts["kafka"].ip, source, z.prefix, z.hosts["redis"].ip)
+}
 
+// startProcesses starts the nodes, and then the store processes.
+func (z *zones) startProcesses(config string) {
 	z.nodes = &testCluster{sandboxes: map[string]*sandbox{}, nodes: map[string]*node{}}
-	run := func(name string, args ...string) (process, *sandbox) {
-		h := z.hosts[name]
-		s := &sandbox{
-			binary: binary(t, plainBuild),
-			dir:    h.dir,
-			http:   h.ip + ":7480",
-			file:   h.write(t, "kafkasync.yaml", config+"data_dir: "+filepath.Join(h.dir, "data")),
-		}
-		line := slices.Concat([]string{"--target", h.pid, "--net", s.binary}, args, []string{"-c", s.file})
-		return launch(t, name, exec.CommandContext(context.WithoutCancel(t.Context()), "nsenter", line...)), s
-	}
-
 	for _, id := range nodeIDs {
-		p, s := run(id, "run", "--node", id)
+		p, s := z.launchOn(id, config, "run", "--node", id)
 		z.nodes.sandboxes[id] = s
 		z.nodes.nodes[id] = &node{p, s}
 		z.nodes.ran = append(z.nodes.ran, z.nodes.nodes[id])
 	}
-	z.nodes.awaitHealthy(t)
+	z.nodes.awaitHealthy(z.t)
 
 	for _, name := range []string{"s1", "s2"} {
-		z.stores[name], _ = run(name, "stores")
+		z.stores[name], _ = z.launchOn(name, config, "stores")
 	}
+}
+
+// launchOn runs kafkasync in the network namespace of a host.
+func (z *zones) launchOn(name, config string, args ...string) (process, *sandbox) {
+	host := z.hosts[name]
+	s := &sandbox{
+		binary: binary(z.t, plainBuild),
+		dir:    host.dir,
+		http:   host.ip + ":7480",
+		file:   host.write(z.t, "kafkasync.yaml", config+"data_dir: "+filepath.Join(host.dir, "data")),
+	}
+
+	line := slices.Concat([]string{"--target", host.pid, "--net", s.binary}, args, []string{"-c", s.file})
+	cmd := exec.CommandContext(context.WithoutCancel(z.t.Context()), "nsenter", line...)
+	return launch(z.t, name, cmd), s
 }
 
 func (z *zones) nft(script string) {
