@@ -190,8 +190,7 @@ func Change(topic, table string, id any) kafkasync.Message {
 // Twin returns the delay message for m: the second copy that kafkasync sends once a published
 // message's delay has passed.
 func Twin(m kafkasync.Message) kafkasync.Message {
-	m.Delayed = m.Delay
-	m.Delayed = cmp.Or(m.Delayed, 5*time.Minute)
+	m.Delayed = cmp.Or(m.Delay, 5*time.Minute)
 	m.Delay = 0
 	return m
 }

@@ -53,9 +53,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		return dec.handleCommit(ctx, b, e)
 
 	case ddl.Rollback:
-		dec.prepared.drop(dec.tx.xid)
-		dec.cascades.observeRollback(ctx)
-		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
+		dec.rollBack(ctx, b)
 		return dec.endTransaction(e)
 
 	case ddl.RollbackTo:

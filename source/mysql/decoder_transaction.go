@@ -211,11 +211,16 @@ func (dec *decoder) freeCompressedTransaction() {
 	dec.payload = nil
 }
 
-// discardOpenTransaction discards an unterminated transaction.
-func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch) {
+// rollBack takes back the changes of the open transaction, and queues a gap for the published ones.
+func (dec *decoder) rollBack(ctx context.Context, b *source.Batch) {
 	dec.prepared.drop(dec.tx.xid)
 	dec.cascades.observeRollback(ctx)
 	dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
+}
+
+// discardOpenTransaction discards an unterminated transaction.
+func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch) {
+	dec.rollBack(ctx, b)
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
 }

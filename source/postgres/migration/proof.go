@@ -116,7 +116,7 @@ func (p *prover) examineFile(ctx context.Context, was definition.File, is *defin
 	case isNew && from.cameEmpty && isFirstFile:
 		is.Logged = true
 	case isNew && !from.cameEmpty:
-		// The reading has found rows. Unless the WAL has had one since, all came with the partition.
+		// Unless the WAL has had a row of the partition, all its rows came with it.
 		if was.Filled && isFirstFile {
 			is.Logged, err = p.ask(ctx, from.onlyLaterRowsSQL(), size.Name, from.attachedBy)
 		}

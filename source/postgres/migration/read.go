@@ -90,14 +90,14 @@ func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *
 	after := o.Clone()
 	after.Inherit(before)
 
-	former := before.FilesByRelation()
-	for _, was := range former {
+	for _, was := range before.Files {
 		_, exists := o.origins[was.Relation]
 		if was.Node == 0 && !exists && !snapshot.HasEnded(was.Writer) {
 			after.Files = append(after.Files, was)
 		}
 	}
 
+	former := before.FilesByRelation()
 	for i := range after.Files {
 		after.Files[i].Filled = former[after.Files[i].Relation].Filled
 	}
