@@ -29,3 +29,10 @@ type Restatement struct {
 	// Copied means that an online schema change has copied the rows, and left out duplicates.
 	Copied bool `json:"copied,omitempty"`
 }
+
+// Revision is the definition that a table had in the transactions up to a position of the binlog.
+type Revision struct {
+	ID    string          `json:"id"`
+	Until source.Position `json:"until"`
+	Table *Table          `json:"-"` // nil if it is unknown
+}

@@ -28,6 +28,8 @@ type Storage interface {
 type Set struct {
 	// Position is how far the binlog had been read when the definitions were last saved.
 	Position source.Position
+	// History holds the latest definitions that the binlog has outdated, oldest first.
+	History []Revision
 
 	storage Storage
 	tables  map[string]*Table
@@ -37,14 +39,20 @@ type Set struct {
 
 // storedSet is the format in Raft, which holds it as gzipped JSON in base64.
 type storedSet struct {
-	Position source.Position        `json:"position,omitempty"`
-	Columns  [][]Column             `json:"columns"`
-	Tables   map[string]storedTable `json:"tables"`
+	Position source.Position         `json:"position,omitempty"`
+	Columns  [][]Column              `json:"columns"`
+	Tables   map[string]*storedTable `json:"tables"`
+	History  []storedRevision        `json:"history,omitempty"`
 }
 
 type storedTable struct {
 	Table
 	ColumnList int `json:"columns"` // index in storedSet.Columns
+}
+
+type storedRevision struct {
+	Revision
+	Before *storedTable `json:"table,omitempty"`
 }
 
 // Load returns the stored definitions. There may be none.
@@ -60,14 +68,31 @@ func Load(storage Storage) (*Set, error) {
 	}
 
 	for id, t := range stored.Tables {
-		if t.ColumnList < 0 || t.ColumnList >= len(stored.Columns) {
-			return nil, fmt.Errorf("reading the stored table definitions: the columns of table %s are missing", id)
+		if s.tables[id], err = stored.withColumns(id, t); err != nil {
+			return nil, err
 		}
+	}
 
-		t.Columns = stored.Columns[t.ColumnList]
-		s.tables[id] = &t.Table
+	for _, r := range stored.History {
+		if r.Table, err = stored.withColumns(r.ID, r.Before); err != nil {
+			return nil, err
+		}
+		s.History = append(s.History, r.Revision)
 	}
 	return s, nil
+}
+
+// withColumns returns the definition that t stands for. Both may be nil.
+func (stored *storedSet) withColumns(id string, t *storedTable) (*Table, error) {
+	if t == nil {
+		return nil, nil
+	}
+	if t.ColumnList < 0 || t.ColumnList >= len(stored.Columns) {
+		return nil, fmt.Errorf("reading the stored table definitions: the columns of table %s are missing", id)
+	}
+
+	t.Columns = stored.Columns[t.ColumnList]
+	return &t.Table, nil
 }
 
 // Get returns a table's definition, or nil.
@@ -130,11 +155,13 @@ func (s *Set) Save(ctx context.Context) error {
 }
 
 func (s *Set) toStored() storedSet {
-	stored := storedSet{Position: s.Position, Tables: make(map[string]storedTable, len(s.tables))}
+	stored := storedSet{Position: s.Position, Tables: make(map[string]*storedTable, len(s.tables))}
 	indexes := map[*Column]int{} // by the first column of a shared list
 
-	for _, id := range slices.Sorted(maps.Keys(s.tables)) {
-		t := s.tables[id]
+	shareColumns := func(t *Table) *storedTable {
+		if t == nil {
+			return nil
+		}
 
 		var first *Column
 		if len(t.Columns) > 0 {
@@ -145,7 +172,14 @@ func (s *Set) toStored() storedSet {
 			indexes[first] = len(stored.Columns)
 			stored.Columns = append(stored.Columns, t.Columns)
 		}
-		stored.Tables[id] = storedTable{Table: *t, ColumnList: indexes[first]}
+		return &storedTable{Table: *t, ColumnList: indexes[first]}
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(s.tables)) {
+		stored.Tables[id] = shareColumns(s.tables[id])
+	}
+	for _, r := range s.History {
+		stored.History = append(stored.History, storedRevision{r, shareColumns(r.Table)})
 	}
 	return stored
 }

@@ -61,6 +61,23 @@ func TestSet_LoadsWhatWasSaved(t *testing.T) {
 	}
 }
 
+func TestSet_LoadsItsHistory(t *testing.T) {
+	want := []definition.Revision{
+		{ID: "products", Until: "mariadb:0-1-5"},
+		{ID: "products", Until: "mariadb:0-1-9", Table: products()},
+	}
+
+	raft := &storage{}
+	set := load(t, raft)
+	set.History = want
+	set.Put("orders", &definition.Table{Columns: []definition.Column{{Name: "number", ID: 1}}})
+	save(t, set)
+
+	if got := load(t, raft).History; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestSet_SavesOnlyChanges(t *testing.T) {
 	raft := &storage{}
 	set := load(t, raft)

@@ -119,6 +119,10 @@ func (r *streamReader) wantResent(t *testing.T, want ...string) {
 	}
 }
 
+// stepsBeforeCrash is how many steps of each case the definitions have, and the checkpoint lacks, in
+// the mode "crashed": mostly a write, an ALTER TABLE and another write.
+const stepsBeforeCrash = 3
+
 // runMigrations runs the cases side by side, and checks which tables are resent. mode says what
 // the pipeline does meanwhile.
 func runMigrations(t *testing.T, server *devstack.MySQL, mode string, cases []migrationCase) {
@@ -143,6 +147,7 @@ func runMigrations(t *testing.T, server *devstack.MySQL, mode string, cases []mi
 	if mode == "down" {
 		_ = p.stream.Close()
 	}
+	checkpoint := p.pos
 
 	for i := range steps {
 		for _, c := range cases {
@@ -150,12 +155,13 @@ func runMigrations(t *testing.T, server *devstack.MySQL, mode string, cases []mi
 				db.run(t, strings.ReplaceAll(c.steps[i], "$", c.name))
 			}
 		}
-		if mode == "running" {
+		if mode == "running" || mode == "crashed" && i < stepsBeforeCrash {
 			db.catchUp(t, p)
 		}
 	}
 
-	if mode == "down" {
+	if mode == "down" || mode == "crashed" {
+		p.pos = checkpoint
 		restart()
 	}
 	db.catchUp(t, p)
@@ -171,7 +177,7 @@ func runMigrations(t *testing.T, server *devstack.MySQL, mode string, cases []mi
 
 func testMigrations(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
-	for _, mode := range []string{"running", "behind", "down"} {
+	for _, mode := range []string{"running", "behind", "down", "crashed"} {
 		t.Run(mode, func(t *testing.T) { runMigrations(t, server, mode, migrationCases()) })
 	}
 }

@@ -10,8 +10,8 @@ import (
 // them. It returns nil if they are unknown. A text column that a statement has just added or
 // restated may lack its character set, and then cannot be decoded.
 func (f *Follower) Describe(table string) *rows.TableInfo {
-	t := f.definitions.Get(table)
-	if t == nil || f.isRereading() || f.isAhead(table) {
+	t := f.definitionInTransaction(table)
+	if t == nil {
 		return nil
 	}
 

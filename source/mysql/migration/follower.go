@@ -6,6 +6,9 @@
 // restates. The Follower then reads the catalog, and waits for the stream to reach the position of
 // that reading (reading.go). If no other statement has changed the table meanwhile, the catalog has
 // shown the result, and the types are compared (catalog.go, types.go).
+//
+// A binlog without column names also needs the definitions to decode rows (describe.go), even those
+// that are read again after a crash (history.go).
 package migration
 
 import (
@@ -114,7 +117,7 @@ func (f *Follower) followEditedRules(ctx context.Context) error {
 		}
 
 		j.moveToSameValues(t.Clone())
-		f.definitions.Put(table, j.table)
+		f.put(table, j.table)
 		if err := f.report(ctx, j); err != nil {
 			return err
 		}
@@ -167,7 +170,13 @@ func (f *Follower) ObserveRemoval(isGone func(table string) bool) {
 		return
 	}
 
-	f.definitions.DeleteFunc(func(table string) bool { return isGone(table) && !f.isAhead(table) })
+	f.definitions.DeleteFunc(func(table string) bool {
+		if !isGone(table) || f.isAhead(table) {
+			return false
+		}
+		f.addRevision(table)
+		return true
+	})
 	maps.DeleteFunc(f.awaiting, func(table string, _ *reading) bool { return f.definitions.Get(table) == nil })
 	maps.DeleteFunc(f.due, func(table string, _ bool) bool { return isGone(table) })
 }
@@ -241,7 +250,7 @@ func (f *Follower) adoptAndConfirmLater(ctx context.Context, j *judge) error {
 
 	delete(f.awaiting, j.name)
 	f.due[j.name] = true
-	f.definitions.Put(j.name, j.table)
+	f.put(j.name, j.table)
 	return f.report(ctx, j)
 }
 
@@ -266,9 +275,7 @@ func (f *Follower) Flush(ctx context.Context, now bool) (bool, error) {
 		return false, nil
 	}
 
-	if at := f.Cursor.ReadPosition(); !f.savedAt.HasReached(at) {
-		f.definitions.Position = at.Encode()
-	}
+	f.advancePosition()
 
 	began := time.Now()
 	err := f.definitions.Save(ctx)

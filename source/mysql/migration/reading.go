@@ -74,7 +74,7 @@ func (f *Follower) readCatalog(ctx context.Context, tables []string, awaitDDL bo
 
 			j.define(now)
 			j.table.Binlog.ReadAt = readAt
-			f.definitions.Put(table, j.table)
+			f.put(table, j.table)
 			f.await(r, table, nil)
 		}
 	}
@@ -140,10 +140,10 @@ func (f *Follower) finish(ctx context.Context, r *reading, table string, result 
 	if result == nil {
 		reached := f.definitions.Get(table).Clone()
 		reached.Binlog.ReadAt = ""
-		f.definitions.Put(table, reached)
+		f.put(table, reached)
 		return nil
 	}
 
-	f.definitions.Put(table, result.table)
+	f.put(table, result.table)
 	return f.report(ctx, result)
 }
