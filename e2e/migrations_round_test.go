@@ -207,6 +207,10 @@ func (f *migrationFixture) note(text string) {
 // causedByCapture matches the errors that a publication or a lock of kafkasync would cause.
 var causedByCapture = regexp.MustCompile("(?i)replica identity|publication|lock timeout|lock wait")
 
+// writesRows matches the statements that no write may race with in InnoDB. Row locks can deadlock
+// there, and the victim may be the migration. A deadlock with DDL always fails the write.
+var writesRows = regexp.MustCompile("^(UPDATE|DELETE) ")
+
 func (f *migrationFixture) runSteps(steps []migrationStep) {
 	for _, step := range steps {
 		table := step.table
@@ -220,6 +224,9 @@ func (f *migrationFixture) runSteps(steps []migrationStep) {
 		table.copy.loading.RLock()
 		if step.write != "" {
 			racing.Go(func() { _, writeErr = f.writer(step.write) })
+		}
+		if !table.onPostgres() && writesRows.MatchString(step.statement) {
+			racing.Wait()
 		}
 		if step.statement != "" {
 			_, err = f.migrator(step.statement)
