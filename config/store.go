@@ -45,10 +45,11 @@ func (s *Store) SourceQuery() source.Query {
 // TargetTableIn returns the table that the store writes in a pipeline's database; "" if the store's
 // target is elsewhere.
 func (s *Store) TargetTableIn(p *Pipeline) string {
-	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !server.SameDatabase(s.Target.TextSetting("url"), p.Postgres.URL) {
+	key := targets.Named(s.Target.Kind).TableKey
+	if key == "" || p.Postgres.URL == "" || !server.SameDatabase(s.Target.TextSetting("url"), p.Postgres.URL) {
 		return ""
 	}
-	return route.UnquoteTableName(s.Target.TextSetting("table"))
+	return route.UnquoteTableName(s.Target.TextSetting(key))
 }
 
 // ChunkTablesIn is like TargetTableIn, for the tables that hold the chunks of the store's texts.

@@ -236,6 +236,7 @@ func postgresTargetKind() Kind {
 		Tenants:     true,
 		Chunks:      true,
 		Namespace:   []string{"table"},
+		TableKey:    "table",
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 

@@ -41,6 +41,9 @@ type Kind struct {
 	// documents are kept. Two stores with the same url must differ in one of these settings.
 	// Namespace is empty if the parser lets stores share a url. Footprint finds further overlaps.
 	Namespace []string
+	// TableKey is the config key that names the target's table, if its url is that of a Postgres
+	// database. A pipeline may read the same database.
+	TableKey string
 
 	// Template is a text/template for the config lines that `kafkasync init` writes below "url".
 	// .Name is the name of the store.
