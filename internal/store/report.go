@@ -98,7 +98,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Started = s.loaded.Load().at
 	r.PassShare = s.cfg.PassShare
 	r.Verifiable = s.cfg.Target.Reader != nil
-	r.Derives = s.cfg.Trace != nil
+	r.Derives = true
 	r.KnowsTenants = true
 
 	r.Reach = *s.reach.Load()

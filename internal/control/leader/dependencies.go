@@ -100,7 +100,7 @@ func (l *Leader) pollOtherNodes(ctx context.Context) map[string]cluster.Reply[cl
 // store (see record.Reports.InCharge).
 func (l *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if gen.Trace == nil {
-		return r.Derives && gen.Passes.Regular == ""
+		return r.Release() >= record.TracesSince && gen.Passes.Regular == ""
 	}
 
 	followed, since := m.Dependencies.TablesTrackedForGeneration(l.stores.Group(name, gen.Name))

@@ -119,6 +119,8 @@ func untrackedRemedy() remedy {
 
 		s.requests.editReport.Store(new(func(r *record.Report) {
 			r.Derives = false
+			r.Analyzed = nil
+			r.Paused = nil
 			if r.Event != nil {
 				r.Event.Trace = nil
 			}

@@ -66,7 +66,7 @@ func releasedSituations() []situation {
 			reporting(func(r *record.Report) { r.LastError = record.FaultFor(errors.New("out of memory")) }),
 		},
 		{"warning", reporting(func(r *record.Report) { r.Warnings = []kafkasync.Fault{warning} })},
-		{"untracked", reporting(func(r *record.Report) { r.Derives = true })},
+		{"untracked", func(*scriptedStore) {}}, // see simulateSituations
 		{"handed-over", reporting(func(r *record.Report) {
 			r.Reach.HandedOver = &kafkasync.Fault{What: "process 1 has handed over", Fix: "check it"}
 		})},
@@ -165,7 +165,11 @@ func simulateSituations(t *testing.T, situations func() []situation, scenario fu
 			p := s.startScripted(one.name, "1")
 			defer func() { p.stop() }()
 
-			p.finishLoad()
+			if one.name == "untracked" {
+				p.finishUntrackedLoad()
+			} else {
+				p.finishLoad()
+			}
 			one.arrange(p)
 		}
 
@@ -266,8 +270,8 @@ func (s *simCluster) commandOutcomes(store string) (lines []string) {
 		{"verify", "verify", api.ManageStore{DryRun: true}},
 		{"adopt", "adopt", api.ManageStore{DryRun: true}},
 		{"drop", "drop", api.ManageStore{DryRun: true}},
-		{"wait", "wait", api.WaitForStore{TimeoutSeconds: 7.5}},
-		{"wait --strict", "wait", api.WaitForStore{TimeoutSeconds: 7.5, Strict: true}},
+		{"wait", "wait", api.WaitForStore{TimeoutSeconds: 9.5}},
+		{"wait --strict", "wait", api.WaitForStore{TimeoutSeconds: 9.5, Strict: true}},
 	} {
 		result, err := s.newClient().Execute(s.t.Context(), "/api/stores/"+store+"/"+c.do, c.command)
 

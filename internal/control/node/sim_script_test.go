@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // scriptedStore stands in for a store process. It does no work: it reports what a test has given
@@ -79,6 +80,7 @@ func (s *simCluster) startScripted(name, process string) *scriptedStore {
 			Hash: "1", Pipeline: "shop", Table: "public.items", Topic: "items", Place: "index " + name,
 		},
 		Verifiable:   true,
+		Derives:      true,
 		KnowsTenants: true,
 		Paused:       new(false),
 	}
@@ -104,6 +106,7 @@ func (s *scriptedStore) send(e *record.Event) {
 	r := s.report
 	r.Event = e
 	r.CaughtUp = s.answer.CatchUp
+	r.Analyzed = new(s.answer.Analyze)
 	r.Paused = new(s.answer.Record.IsPaused())
 	r.Generations = map[string]record.Progress{}
 	for _, gen := range s.answer.Record.ActiveGenerations() {
@@ -160,10 +163,22 @@ func (s *scriptedStore) sendEvents(events ...record.Event) {
 	}
 }
 
-// finishLoad takes the store through its initial load.
+// finishLoad takes the store through its initial load. Its query joins no tables.
 func (s *scriptedStore) finishLoad() {
 	s.editReport(func(r *record.Report) { r.Ready = true })
-	s.sendEvents(record.Event{Live: true})
+	s.sendEvents(record.Event{Trace: &source.Trace{}})
+	for s.storeRecord().Next.Followed == "" {
+		sleep(record.ReportEvery)
+	}
+
+	s.finishUntrackedLoad()
+}
+
+// finishUntrackedLoad loads the store as a release does that reports no trace. The load counts as
+// slow, or 'store wait' would wait for passes, which this process does not run by itself.
+func (s *scriptedStore) finishUntrackedLoad() {
+	s.editReport(func(r *record.Report) { r.Ready = true })
+	s.sendEvents(record.Event{Live: true, LoadWork: time.Hour})
 }
 
 // startReindex starts a reindex, which never ends.

@@ -45,8 +45,8 @@ func TestReport_RevealsReleaseOfProcess(t *testing.T) {
 		want   int
 	}{
 		{"v0.3.0", reportOfV3, 0},
-		{"v0.4.0", reportOfV4, 0},
-		{"v0.5.0", reportOfV5, 0},
+		{"v0.4.0", reportOfV4, 4},
+		{"v0.5.0", reportOfV5, 5},
 		{"v0.6.0 to v0.8.0", reportOfV6, 6},
 		{"v0.6.0 during a pause", reportOfV5 + `,"paused":true`, 6},
 		{"v0.9.0", reportOfV9, 9},

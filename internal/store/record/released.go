@@ -13,7 +13,9 @@ import (
 // The first release that has a feature, by its minor version: 9 is v0.9.0. Compare these with
 // Report.Release for a store process, and with Answer.Release for a leader.
 const (
-	// BackgroundSince has background passes.
+	// TracesSince finds the tables that a query reads.
+	TracesSince = 4
+	// BackgroundSince has background passes, Answer.Analyze and Answer.Hurry.
 	BackgroundSince = 5
 	// PausesSince has pauses, Answer.Explain and Progress.Backfilled.
 	PausesSince = 6
@@ -29,13 +31,17 @@ const (
 
 // Release returns the release of the process, rounded down to one that the leader tells apart. No
 // release sends its version, so the fields that it always sets stand for it. The result is 0 before
-// PausesSince, and for a process that could not set the store up, which sets none of those fields.
+// TracesSince, and for a process that could not set the store up, which sets none of those fields.
 func (r *Report) Release() int {
 	switch {
 	case r.Paused != nil && r.KnowsTenants:
 		return TenantsSince
 	case r.Paused != nil:
 		return PausesSince
+	case r.Analyzed != nil:
+		return BackgroundSince
+	case r.Derives:
+		return TracesSince
 	}
 	return 0
 }

@@ -44,10 +44,8 @@ type Report struct {
 	// Ready is set if the target is reachable, and the query may run.
 	Ready      bool `json:"ready"`
 	Verifiable bool `json:"verifiable"` // the target can be read back
-	// Derives is set if the process can determine which tables the query reads. Earlier releases
-	// cannot.
-	Derives bool `json:"derives,omitempty"`
-	// KnowsTenants marks a release: see Release.
+	// Derives and KnowsTenants each mark a release: see Release.
+	Derives      bool `json:"derives,omitempty"`
 	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
@@ -95,8 +93,8 @@ type Report struct {
 	// Kafka broker shuts down. The process copies the request's ID (Answer.Drain) here once they
 	// are applied.
 	Drained int64 `json:"drained,omitempty"`
-	// Analyzed echoes Answer.Analyze once this process has analyzed the query again. It is nil from
-	// a process of an earlier release, which also does not support Answer.Hurry.
+	// Analyzed echoes Answer.Analyze once this process has analyzed the query again. It is nil
+	// before BackgroundSince.
 	Analyzed *int64 `json:"analyzed,omitempty"`
 	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
 	// return it in Answer.Seq. A document's version normally comes from its message. The process

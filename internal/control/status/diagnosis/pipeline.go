@@ -28,8 +28,8 @@ func stalledPipeline(f *Facts) condition.Set {
 // warning of their own about joined tables.
 func untracked(f *Facts) condition.Set {
 	gen := f.Record.Live
-	derives := slices.ContainsFunc(f.Reports, func(r record.Report) bool { return r.Derives })
-	if !derives || gen == nil || gen.Followed != "" || gen.Passes.Regular != "" || gen.Definition.Queue {
+	analyzes := slices.ContainsFunc(f.Reports, func(r record.Report) bool { return r.Release() >= record.TracesSince })
+	if !analyzes || gen == nil || gen.Followed != "" || gen.Passes.Regular != "" || gen.Definition.Queue {
 		return nil
 	}
 
