@@ -17,7 +17,9 @@ const MaxTenantFaults = 5
 // maxDroppedTenants is how many drops a generation remembers after their census, for late messages.
 const maxDroppedTenants = 1000
 
-// Tenants is what a generation knows about its tenants.
+// Tenants is what a generation knows about its tenants. They can be most of a record, but must stay
+// in it: a leader of v0.9.0 or v0.10.0 looks nowhere else, and one write stores a tenant together
+// with its pass.
 type Tenants struct {
 	// Known holds each tenant that may have documents. Its value changes with DDL on the tenant's
 	// tables, and is "" if only a message has revealed the tenant.
