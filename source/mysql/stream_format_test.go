@@ -88,8 +88,18 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 				db.run(t, change)
 			}
 
-			// Rows of a table that is gone have no definition, so they are skipped.
+			// After a crash, the history of the definitions describes the table that is gone.
 			s := db.newSource(t, db.selector(wanted))
+			p = db.openStream(t, s, before, p.memory)
+			p.wantLines(t,
+				"t c id=1 n=1 kind=a code=",
+				"t c id=5 n=10 kind=a code=", "t c id=5 n=11 kind=a code=", "t c id=5 n=12 kind=a code=")
+			p.close(t)
+
+			// Without stored definitions, its rows are skipped.
+			if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
+				t.Fatal(err)
+			}
 			p = db.openStream(t, s, before, p.memory)
 			db.run(t, "CREATE TABLE t (n int, kind int, id int PRIMARY KEY, code int)", "INSERT INTO t VALUES (2, 3, 1, 4)")
 			p.wantLines(t, "t c id=1 n=2 kind=3 code=4")
@@ -104,7 +114,7 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 
 			// The stored definition describes the older row.
 			p.wantLines(t, "t c id=2 n=2 kind=3 code=4", "t c id=3 n=2 kind=3 code=4")
-			p.wantGaps(t, "t") // for the recreated table
+			p.wantGaps(t, "t", "t") // each time that rows have come for the dropped table
 
 			wantHiddenColumnsSkipped(t, server)
 			wantMismatchedRowsOmitted(t, server)
