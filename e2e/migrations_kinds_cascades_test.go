@@ -29,7 +29,9 @@ func withCascades(kinds []migrationKind) []migrationKind {
 	)
 }
 
-// cascade gives a table a parent for a while. The format gets the parent's name.
+// cascade gives a table's oldest rows a parent for a while. The format gets the parent's name, and
+// deletes a third of those rows. As in the other kinds, new rows make up for them, because the
+// sweep of a table that has shrunk to half waits for an operator.
 func cascade(format string) func(*tableModel) []string {
 	return func(m *tableModel) []string {
 		parent := m.fresh("parent")
@@ -37,11 +39,12 @@ func cascade(format string) func(*tableModel) []string {
 		key := m.fresh("fk")
 
 		return []string{
+			m.fill(m.name, m.parts[0]),
 			fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY); INSERT INTO %[1]s VALUES (0), (1), (2)", parent),
 			m.alter("ADD %s int", column),
 			m.alter("ADD CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (id) ON DELETE CASCADE ON UPDATE CASCADE",
 				key, column, parent),
-			fmt.Sprintf("UPDATE %s SET %s = code %% 3", m.name, column),
+			fmt.Sprintf("UPDATE %s SET %s = code %% 3 ORDER BY code LIMIT %d", m.name, column, 3*rowsPerPart),
 			fmt.Sprintf(format, parent),
 			m.alter("DROP FOREIGN KEY %s", key),
 			m.alter("DROP %s", column),

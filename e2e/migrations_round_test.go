@@ -209,7 +209,7 @@ var causedByCapture = regexp.MustCompile("(?i)replica identity|publication|lock 
 
 // writesRows matches the statements that no write may race with in InnoDB. Row locks can deadlock
 // there, and the victim may be the migration. A deadlock with DDL always fails the write.
-var writesRows = regexp.MustCompile("^(UPDATE|DELETE) ")
+var writesRows = regexp.MustCompile("^(INSERT|UPDATE|DELETE) ")
 
 func (f *migrationFixture) runSteps(steps []migrationStep) {
 	for _, step := range steps {
