@@ -167,9 +167,7 @@ func (s *scriptedStore) sendEvents(events ...record.Event) {
 func (s *scriptedStore) finishLoad() {
 	s.editReport(func(r *record.Report) { r.Ready = true })
 	s.sendEvents(record.Event{Trace: &source.Trace{}})
-	for s.storeRecord().Next.Followed == "" {
-		sleep(record.ReportEvery)
-	}
+	s.await(time.Minute, "a tracked query", func(api.Status) bool { return s.storeRecord().Next.Followed != "" })
 
 	s.finishUntrackedLoad()
 }
