@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -57,5 +58,30 @@ func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
 					i, displaced, err, r.Warnings)
 			}
 		}
+	}
+}
+
+// The report that uses up the consent is sent before the task has ended. If it still asked for an
+// approval, 'store wait' would fail right after 'store adopt'.
+func TestCheckAlias_ReportsNoConflictOnceAliasIsMoved(t *testing.T) {
+	e := newFakeSearchEngine(t, 0)
+	e.generation.target.Switch = &contestedAlias{holder: "a", displaced: true}
+	s := e.generation.store
+	check := (&monitor{gen: e.generation}).checkAlias
+
+	s.setLastError(taskKey{"monitor", e.generation.name}, e.run(t.Context(), check))
+	if _, err := s.leader.Poll(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.leader.reported.Load().Conditions; got.OfKind(condition.AliasTaken) == nil {
+		t.Fatalf("before the consent: got the conditions %v, want a taken alias", got)
+	}
+
+	e.Record.Live.AdoptAlias = "a"
+	if err := e.run(t.Context(), check); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.leader.reported.Load().Conditions; len(got) > 0 {
+		t.Errorf("after the move: got the conditions %v, want none", got)
 	}
 }

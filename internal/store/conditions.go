@@ -73,8 +73,12 @@ func (s *Store) taskConditionsLocked() (all condition.Set) {
 		}
 	}
 
-	// This condition must agree with Report.Ready, and cannot wait for its task's next run.
-	all = slices.DeleteFunc(all, func(c condition.Condition) bool { return c.Kind == condition.HeldQuery })
+	// Two conditions cannot wait for the end of their task's next run. HeldQuery must agree with
+	// Report.Ready. AliasTaken must be gone from the report that uses up the operator's consent, so
+	// only generation.warnings has it.
+	all = slices.DeleteFunc(all, func(c condition.Condition) bool {
+		return c.Kind == condition.HeldQuery || c.Kind == condition.AliasTaken
+	})
 	if _, held := s.mayReindexWithNewQuery(); held {
 		all = all.With(condition.Of("", s.queryChangeCheck.blockedErr)...)
 	}
