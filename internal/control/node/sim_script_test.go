@@ -28,6 +28,8 @@ type scriptedStore struct {
 	name string
 	stop func()
 
+	sending wait.Mutex // or a periodic report could arrive after a later edit, and undo it
+
 	mu     sync.Mutex
 	report record.Report
 	answer record.Answer
@@ -102,6 +104,9 @@ func (s *simCluster) startScripted(name, process string) *scriptedStore {
 
 // send reports to the leader, with an event unless e is nil.
 func (s *scriptedStore) send(e *record.Event) {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+
 	s.mu.Lock()
 	r := s.report
 	r.Event = e
