@@ -80,7 +80,16 @@ func (c *SpotChecker) enoughMissing(sampled int) int {
 	if answer.StateOf(c.cfg.Generation).Damage.IsRecent(answer.Now) {
 		return 1
 	}
+	if !c.isSampleRepresentative() {
+		return minMissing
+	}
 	return max(1, min(minMissing, sampled))
+}
+
+// isSampleRepresentative reports whether a small sample means that there are few documents. Before
+// a draw, it may hold just those that this process has written.
+func (c *SpotChecker) isSampleRepresentative() bool {
+	return c.hasBegunDraw.Load() || c.cfg.Sample.snapshot().Drawn
 }
 
 // Check is the periodic spot check, which takes one request to the target and no query. It reports
@@ -125,7 +134,7 @@ func (c *SpotChecker) RunDue(ctx context.Context, answer *record.Answer, known *
 
 	status, _ := c.Status()
 	requested := answer.SpotCheck != 0 && answer.SpotCheck != status.Request
-	awaited := requested && (c.hasBegunDraw.Load() || c.cfg.Sample.snapshot().Drawn)
+	awaited := requested && c.isSampleRepresentative()
 	if !c.suspicious.Swap(false) && !awaited {
 		return c.reportDamage(ctx)
 	}

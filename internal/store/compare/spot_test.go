@@ -99,6 +99,31 @@ func TestSpotCheck_RunsNoQueryWhileSampleIsNearlyWhole(t *testing.T) {
 	})
 }
 
+// Another process may have loaded all other documents.
+func TestSpotCheck_TakesNoStoreForTinyBeforeDraw(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		r.Record.Live.Trace = nil
+		r.catchUp = func() error { return nil }
+		r.cfg.Sample.set(memtest.Key(0), true)
+		r.deleteDocuments(1)
+
+		if r.spotCheck(NewSpotChecker(r.cfg)) {
+			t.Error("got damage, want none for one missing document")
+		}
+	})
+}
+
+func TestSpotCheck_FindsLossOfTinyStore(t *testing.T) {
+	withFixture(t, 1, func(t *testing.T, r *fixture) {
+		c := r.drawSample()
+		r.deleteDocuments(1)
+
+		if !r.spotCheck(c) {
+			t.Error("got no damage, want it for the only document")
+		}
+	})
+}
+
 func TestSpotCheck_RequestsPassFromEarlierLeader(t *testing.T) {
 	withFixture(t, 1000, func(t *testing.T, r *fixture) {
 		c := r.drawSample()
