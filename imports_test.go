@@ -299,16 +299,16 @@ func mayImport() map[string][]string {
 		"internal/datapath/route/routetest": {"source", "internal/datapath/route", "internal/datapath/schema"},
 
 		// The control plane of a node.
-		"internal/control/cluster":             {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
-		"internal/datapath/backfill/raftstore": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
-		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
-		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
+		"internal/control/cluster":    {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/raftstore":  {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
+		"internal/control/supervisor": {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/delays":     {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
 		"internal/control/database": {
 			".", "config", "internal/control/api", "internal/datapath/backfill", "internal/datapath/route",
 			"internal/datapath/schema", "internal/lib/slicesx", "internal/lib/finding", "source", "source/mysql", "source/postgres",
 			"source/sqltree", "source/tenant",
 		},
-		"internal/control/status": {"internal/lib/slicesx", ".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
+		"internal/control/status": {"internal/lib/slicesx", ".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/events": {
 			"internal/lib/slicesx", "internal/control/api", "internal/control/cluster", "internal/control/status/diagnosis",
 			"internal/control/status/health", "internal/lib/human", "internal/lib/wait", "internal/lib/timex", "internal/store/condition",
@@ -345,14 +345,14 @@ func mayImport() map[string][]string {
 			"internal/lib/typo", "internal/lib/wait", "internal/lib/timex", "internal/store/condition", "internal/store/record", "source",
 		},
 		"internal/control/leader/leadertest": {
-			"internal/control/supervisor", "internal/datapath/backfill", "internal/datapath/backfill/raftstore",
+			"internal/control/supervisor", "internal/datapath/backfill", "internal/control/raftstore",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/dev/devstack/devtest", "raftstate",
 		},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
-		"internal/control/node": append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/control/events", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
-		"internal/store/worker": {
+		"internal/control/node": append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/control/raftstore", "internal/control/cluster", "internal/control/delays", "internal/control/events", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
+		"internal/control/worker": {
 			".", "config", "internal/control/api", "internal/control/api/client", "internal/control/database",
 			"internal/datapath/route", "internal/lib/human", "internal/lib/wait", "internal/lib/finding", "internal/store",
 			"internal/store/condition", "internal/store/embedding", "internal/store/query", "internal/store/record",
@@ -360,7 +360,7 @@ func mayImport() map[string][]string {
 		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", "internal/lib/flock", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait", "internal/lib/slicesx"},
-		"internal/control/setup":           {"delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "internal/lib/flock", "source/tenant"},
+		"internal/control/setup":           {"delayer", "internal/lib/slicesx", "internal/lib/systemd", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/control/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "internal/lib/finding", "internal/lib/flock", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka, "github.com/prometheus/procfs"},
 		"internal/dev/devstack/devaws":     {pgx, embedded, "internal/lib/timex"},
@@ -369,9 +369,9 @@ func mayImport() map[string][]string {
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/site":                {"internal/dev/devstack"},
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/lib/wait", "internal/lib/slicesx", "internal/dev/proctree", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term", "github.com/prometheus/procfs"},
-		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/systemd", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/systemd", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/control/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
-		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
+		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/control/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
 		"e2e":                              append(everyone, "internal/control/node", "internal/dev/devstack", "internal/kafka/tail", pgx, kafka, embedded),
 
 		// The benchmarks: what they share, their parts, and the command.

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/control/reload"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 )
 
 func newRunCmd() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/reload"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 )
 
 func newRunStoresCmd() *cobra.Command {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
-	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"

@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 // warnIfTargetHasOtherOwner warns if a store's target, such as its index, belongs to another store

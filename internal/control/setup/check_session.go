@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 // checkStores checks the configured stores: their settings, their queries, sample documents, and

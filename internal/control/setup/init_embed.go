@@ -5,10 +5,10 @@ import (
 	"os"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 // draftEmbed holds the embedding settings that `kafkasync init` writes under a store's embed key.

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 // writeMappingForNewStore writes the index mapping file for the store that init is creating, and

@@ -6,9 +6,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
-	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 // checkDestination makes a test write to a new store's Postgres table, and returns findings with

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
-	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
