@@ -39,6 +39,9 @@ func mayImport() map[string][]string {
 		// Glob patterns.
 		"internal/lib/glob": nil,
 
+		// The number of the format.
+		"internal/lib/format": nil,
+
 		// The functions on slices and times that the standard library lacks.
 		"internal/lib/slicesx": nil,
 		"internal/lib/timex":   nil,
