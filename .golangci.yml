@@ -82,84 +82,12 @@ linters:
           msg: librdkafka aborts the process if this request times out; use rdkafka.GroupAdmin
         - pattern: ^context\.(Background|TODO)$
           msg: only cmd and tests start a context; everyone else is handed one
-    # imports_test.go has the complete import rules. This is the subset that an editor should flag
-    # immediately: forbidden dependencies, and imports of the composition root.
+    # The rules between layers are in internal/dev/layers.
     depguard:
       rules:
-        core:
-          list-mode: strict
-          files: ["${config-path}/*.go", "${config-path}/source/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/kafkasync/kafkasync$
-            - github.com/kafkasync/kafkasync/internal/lib/glob$
-            - github.com/kafkasync/kafkasync/internal/lib/slicesx$
-            - github.com/kafkasync/kafkasync/internal/lib/timex$
-        inner:
-          list-mode: strict
-          files: ["${config-path}/sink/*.go", "${config-path}/internal/datapath/route/*.go", "${config-path}/internal/datapath/pipeline/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/kafkasync/kafkasync$
-            - github.com/kafkasync/kafkasync/source$
-            - github.com/kafkasync/kafkasync/sink$
-            - github.com/kafkasync/kafkasync/internal/datapath/route$
-            - github.com/kafkasync/kafkasync/internal/lib/finding$
-            - github.com/kafkasync/kafkasync/internal/lib/histogram$
-            - github.com/kafkasync/kafkasync/internal/lib/glob$
-            - github.com/kafkasync/kafkasync/internal/lib/slicesx$
-            - github.com/kafkasync/kafkasync/internal/lib/timex$
-            - github.com/kafkasync/kafkasync/internal/lib/wait$
-        source-adapters:
-          files: ["${config-path}/source/*/**", "!$test", "!${config-path}/source/postgres/internal/pgtest/*"]
-          list-mode: lax
-          allow:
-            - github.com/kafkasync/kafkasync/internal/lib/awsiam
-            - github.com/kafkasync/kafkasync/internal/lib/finding
-            - github.com/kafkasync/kafkasync/internal/lib/gtid # MySQL positions, shared with consumer
-            - github.com/kafkasync/kafkasync/internal/lib/human
-            - github.com/kafkasync/kafkasync/internal/lib/pace
-            - github.com/kafkasync/kafkasync/internal/lib/redial
-            - github.com/kafkasync/kafkasync/internal/lib/renewed
-            - github.com/kafkasync/kafkasync/internal/lib/slicesx
-            - github.com/kafkasync/kafkasync/internal/lib/timex
-            - github.com/kafkasync/kafkasync/internal/lib/typo
-            - github.com/kafkasync/kafkasync/internal/lib/visibility
-            - github.com/kafkasync/kafkasync/internal/lib/wait
-          deny:
-            - {pkg: github.com/kafkasync/kafkasync/internal, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/config, desc: "config imports the adapters"}
-            - {pkg: github.com/kafkasync/kafkasync/raftstate, desc: "an adapter knows nothing of the cluster"}
-            - {pkg: github.com/kafkasync/kafkasync/sink, desc: "a source knows nothing of the way out"}
-        sink-adapters:
-          files: ["${config-path}/sink/*/*.go", "${config-path}/delayer/*.go", "!$test"]
-          deny:
-            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/route, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/pipeline, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/control/web, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/config, desc: "config imports the adapters"}
-            - {pkg: github.com/kafkasync/kafkasync/raftstate, desc: "an adapter knows nothing of the cluster"}
-            - {pkg: github.com/kafkasync/kafkasync/source, desc: "a sink knows nothing of the way in"}
-        library:
-          files: ["${config-path}/consumer/**", "!$test"]
-          deny:
-            - {pkg: github.com/aws, desc: "an application that imports consumer stays free of the AWS SDK"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/lib/awsiam, desc: "an application that imports consumer stays free of the AWS SDK"}
-            - {pkg: github.com/hashicorp, desc: "an application that imports consumer stays free of Raft"}
-            - {pkg: github.com/jackc, desc: "an application that imports consumer stays free of database drivers"}
-            - {pkg: github.com/go-mysql-org, desc: "an application that imports consumer stays free of database drivers"}
-            - {pkg: github.com/kafkasync/kafkasync/source, desc: "consumer knows messages, not databases"}
-            - {pkg: github.com/kafkasync/kafkasync/raftstate, desc: "consumer knows nothing of the cluster"}
-            - {pkg: github.com/kafkasync/kafkasync/sink, desc: "consumer reads"}
-            - {pkg: github.com/kafkasync/kafkasync/delayer, desc: "consumer reads for an application"}
-            - {pkg: github.com/kafkasync/kafkasync/config, desc: "an application has no file of ours"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/pipeline, desc: "of internal, consumer knows librdkafka and positions only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/route, desc: "of internal, consumer knows librdkafka and positions only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/control/web, desc: "of internal, consumer knows librdkafka and positions only"}
-        root-of-composition:
+        superseded:
           files: ["$all", "!${config-path}/cmd/**", "!${config-path}/e2e/**", "!$test"]
           deny:
-            - {pkg: github.com/kafkasync/kafkasync/internal/control/node, desc: "only cmd starts a node"}
             - {pkg: gopkg.in/yaml.v3, desc: "no longer maintained; use github.com/goccy/go-yaml"}
             - {pkg: math/rand$, desc: "use math/rand/v2"}
             - {pkg: github.com/pkg/errors, desc: "use errors and fmt.Errorf"}

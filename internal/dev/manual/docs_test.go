@@ -1,4 +1,4 @@
-package kafkasync_test
+package manual
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"testing"
 )
 
+const repoRoot = "../../.."
+
 var (
 	markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading      = regexp.MustCompile(`(?m)^#+ (.+)$`)
@@ -19,6 +21,8 @@ var (
 )
 
 func TestDocs_LinksResolve(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	pages := map[string]string{}
 	for _, path := range matching(repoPaths(t), "*.md") {
 		text, err := os.ReadFile(path)
@@ -56,6 +60,8 @@ func TestDocs_LinksResolve(t *testing.T) {
 
 // The examples' tests run these files, so the manual must show them unchanged.
 func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	page, err := os.ReadFile("docs/guides/testing.md")
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +84,8 @@ func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 // A file name without its directory must be unique, or be in a directory that its section has named
 // before.
 func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	paths := repoPaths(t)
 	text, err := os.ReadFile("docs/architecture.md")
 	if err != nil {
@@ -117,6 +125,8 @@ func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 // "go test -run" passes if its pattern matches no test, so a renamed test would silently stop
 // running.
 func TestDocs_GoTestCommandsNameExistingTests(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	documents, _ := filepath.Glob("docs/*/*.md")
 	command := regexp.MustCompile(`(?m)go test .*-run '?([^\s'/` + "`" + `]+).*$`)
 	checked := 0
@@ -172,6 +182,8 @@ func matching(paths []string, pattern string) (found []string) {
 }
 
 func TestDocs_ListEveryMetric(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	names := func(file, pattern string) []string {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -205,6 +217,8 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 
 // Error messages, alerts and the dashboard name pages by their path in the repository.
 func TestDocs_PrintedLinksResolve(t *testing.T) {
+	t.Chdir(repoRoot)
+
 	address := regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md)#?([\w-]*)`)
 	links := 0
 	for _, file := range repoPaths(t) {
