@@ -25,9 +25,6 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
-		return api.Result{}, err
-	}
 
 	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	view := m.Backfills.View()
@@ -77,8 +74,8 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 				"'kafkasync backfill list' shows the IDs")
 		}
 
-		// Table is empty if a later release stored the backfill in a format that this release
-		// cannot decode. Such a backfill shows as failed, but must not be changed.
+		// Table is empty if the stored backfill cannot be decoded. Such a backfill shows as failed,
+		// but must not be changed.
 		failed := bf.State == backfill.Failed && bf.Table != ""
 		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "",
@@ -170,9 +167,6 @@ func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result
 	}
 
 	if err := cluster.RequireLeader(op.Peers); err != nil {
-		return api.Result{}, err
-	}
-	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return api.Result{}, err
 	}
 	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)

@@ -92,10 +92,6 @@ func (op *Operator) executeOnLeader(ctx context.Context, cmd api.Command) (api.R
 	if cluster.IsLeader(s) {
 		return op.executeAsLeader(ctx, cmd)
 	}
-
-	if err := op.requireSupportOnAllNodes(ctx, cmd); err != nil {
-		return api.Result{}, err
-	}
 	return op.forwardToLeader(ctx, cmd)
 }
 
@@ -114,30 +110,6 @@ func (op *Operator) executeAsLeader(ctx context.Context, cmd api.Command) (api.R
 		return api.Result{}, interruptedError(cmd, raftstate.ErrLeadershipLost)
 	}
 	return result, err
-}
-
-// requireSupportOnAllNodes rejects a pause, backfill or gap command if some node runs a release
-// that is too old for the command. If that node were the leader, the command would fail without a
-// useful error.
-func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Command) error {
-	var pipeline string
-	switch o := cmd.(type) {
-	case api.StartBackfill:
-		pipeline = o.Pipeline
-	case api.CloseGap:
-		pipeline = o.Pipeline
-	case api.Pause:
-		_, err := op.checkPauseSupport(ctx)
-		return err
-	default:
-		return nil
-	}
-
-	m, err := op.Pipelines.Require(op.Peers, pipeline)
-	if err != nil {
-		return nil //nolint:nilerr // the leader's file may have the pipeline although this node's has not
-	}
-	return m.Backfills.RequireSupportOnAllNodes(ctx)
 }
 
 // executeLocally executes a command on this node, and logs the outcome.

@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -41,18 +40,10 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
 		return result, cluster.RequireLeader(op.Peers)
 	case pause:
-		unreachable, err := op.checkPauseSupport(ctx)
-		if err != nil {
-			return api.Result{}, err
-		}
 		text = "Pipeline %s is paused at %s. The pause survives restarts. " +
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
 			"'kafkasync status' shows whether the WAL or binlog is at risk. " +
 			"Any stores keep reading the database; 'kafkasync store pause --all' stops them."
-		if len(unreachable) > 0 {
-			text += " There was no response from " + human.FormatNodeIDs(unreachable) + ". Older releases ignore the pause, " +
-				"so do not let a node that runs an older release become the leader."
-		}
 		since = time.Now()
 	default:
 		since = time.Time{}
@@ -63,16 +54,4 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		return l.SetPipelinePausedSince(ctx, since)
 	})
 	return result, err
-}
-
-// checkPauseSupport rejects a pause if any node runs an earlier release, which would run the
-// pipeline if it became the leader. It returns the unreachable nodes. They do not block the pause,
-// because they may be down for the same maintenance.
-func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelfReport, nil)
-	if older := cluster.OutdatedNodes(raftstate.PausesSince, replies); len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "the release on "+human.FormatNodeIDs(older)+" does not support pausing", "",
-			"upgrade "+human.FormatNodeIDs(older)+", so that all nodes run the same release")
-	}
-	return cluster.SilentNodes(replies), nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -22,7 +21,7 @@ import (
 // unknown kind with an error.
 const (
 	// AskStatus asks the leader for the status of the whole cluster. If the body is true, the
-	// summary suffices. Earlier releases ignore the body.
+	// summary suffices.
 	AskStatus = "status/1"
 	// AskCommand asks the leader to execute a forwarded command. It returns an admin.Outcome.
 	AskCommand = "order/1"
@@ -97,8 +96,8 @@ const (
 	// covers a stall of two seconds and the election that follows.
 	LeaderTimeout = 5 * time.Second
 	// StatusPollTimeout is how long the status waits for the other nodes. It must be shorter than
-	// the LeaderTimeout of every release, so that the leader still answers a follower in time when
-	// another node hangs. It is too short for a decision; see PollNodes.
+	// LeaderTimeout, so that the leader still answers a follower in time when another node hangs.
+	// It is too short for a decision; see PollNodes.
 	StatusPollTimeout = time.Second
 )
 
@@ -116,7 +115,6 @@ type SelfReport struct {
 	Committed uint64      `json:"committed"` // its commit index
 	Lacks     Tables      `json:"lacks"`     // captured tables that its config file omits
 	Delays    []api.Delay `json:"delays"`
-	Level     int         `json:"level"` // see raftstate.Level
 
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	Problem       *kafkasync.Fault  `json:"problem,omitempty"`
@@ -161,32 +159,6 @@ func PollNodesWithTimeout[T any](
 // SilentNodes returns the sorted IDs of the nodes whose request failed.
 func SilentNodes[T any](replies map[string]Reply[T]) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool { return replies[id].Err == nil })
-}
-
-// OutdatedNodes returns the sorted IDs of the responding nodes below a feature level.
-func OutdatedNodes(level int, replies map[string]Reply[SelfReport]) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool {
-		return replies[id].Err != nil || replies[id].Answer.Level >= level
-	})
-}
-
-// OutdatedNodesFault returns a Fault that names the responding nodes below the given feature level,
-// or nil if there are none. feature describes what they lack.
-func OutdatedNodesFault(level int, feature string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
-	older := OutdatedNodes(level, replies)
-	if len(older) == 0 {
-		return nil
-	}
-
-	who := "node " + older[0] + " runs"
-	if len(older) > 1 {
-		who = "nodes " + human.List(older) + " run"
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What:  who + " a release that does not support " + feature,
-		Fix:   "upgrade the older nodes, so that all nodes run the same release",
-	}
 }
 
 // CommandTimeout bounds an admin command from its arrival to its response. If the command has to

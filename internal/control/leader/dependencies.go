@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,34 +63,6 @@ func (l *Leader) RequestPass(
 			same.RequestPassForLog(why, txn, scope, time.Now().UTC())
 		}
 	})
-}
-
-// dropUnsupportedDependencies discards the reported query dependencies (e.Trace) while any node
-// runs a release that does not support them. Dependencies make the pipeline capture tables that no
-// table rule matches. If such an old node became the leader, it would stall on those tables. Until
-// all nodes are upgraded, periodic reconciliation keeps a new generation up to date.
-func (l *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e *record.Event) {
-	if e == nil || e.Trace == nil {
-		return
-	}
-
-	known, _ := l.stores.Record(name)
-	gen := known.Generation(e.Generation)
-	if gen == nil || gen.Trace != nil {
-		return
-	}
-
-	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", l.pollOtherNodes(ctx)); older != nil {
-		e.Trace = nil
-		if !gen.HasStartedLoading() {
-			e.Regular = &older.What
-		}
-	}
-}
-
-// pollOtherNodes asks the other nodes about themselves, to learn which features they support.
-func (l *Leader) pollOtherNodes(ctx context.Context) map[string]cluster.Reply[cluster.SelfReport] {
-	return cluster.PollNodes[cluster.SelfReport](ctx, l.records, cluster.OtherNodeIDs(l.records.Status()), cluster.AskSelfReport, nil)
 }
 
 // mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline

@@ -1,41 +1,18 @@
 package leader
 
 import (
-	"context"
-	"encoding/json"
 	"log/slog"
-	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// withPeer is a cluster with one more node, which reports a given feature level.
-type withPeer struct {
-	Records
-	level int
-}
-
-func (p *withPeer) Status() raftstate.Status {
-	s := p.Records.Status()
-	s.Nodes = append(s.Nodes, raftstate.Member{ID: "b"})
-	return s
-}
-
-func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
-	return json.Marshal(cluster.SelfReport{Level: p.level})
-}
-
 func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	w := newLeaderFixture(t)
-	peer := &withPeer{w.records, raftstate.PausesSince}
 	shop := &w.pipelines[0]
-	w.records = peer
 	shop.Dependencies = dependency.New(dependency.Config{
 		Router: new(route.Router), Logger: slog.New(slog.DiscardHandler),
 	})
@@ -48,13 +25,6 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	}
 
 	r.Event = &record.Event{Generation: gen.Name, Trace: &source.Trace{Fingerprint: "a"}}
-	gen = w.sendReport(r).Record.Next
-	if gen.Trace != nil || !strings.Contains(gen.Passes.Regular, "node b") ||
-		w.mustWaitForTableCapture("search", gen, &r, shop) {
-		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", gen)
-	}
-
-	peer.level = raftstate.Level
 	gen = w.sendReport(r).Record.Next
 	if gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)

@@ -52,11 +52,6 @@ func (l *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 }
 
 func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
-	knowsTenants, err := l.supportsTenants(ctx, name, r)
-	if err != nil {
-		return record.Answer{}, err
-	}
-
 	live := l.receive(name, r)
 	defer l.stores.Lock(name)()
 
@@ -66,7 +61,7 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		Background:   true,
 		SpotChecks:   true,
 		Processes:    len(live),
-		KnowsTenants: knowsTenants,
+		KnowsTenants: true,
 		KeepsTrace:   true,
 	}
 	addPeerReach(&answer, r, live)
@@ -75,8 +70,8 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = l.tryDeleteOldConsumerGroup(ctx, name, e.Generation)
 	}
-	l.dropUnsupportedDependencies(ctx, name, r.Event)
 
+	var err error
 	if answer.Record, err = l.applyReport(ctx, name, r, live, &answer); err != nil {
 		return answer, err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // pauseTimeout is how long 'store pause' waits for the processes to finish their batches.
@@ -34,16 +33,8 @@ func (l *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 			"'kafkasync store list' shows the stores")
 	}
 
-	var caveat string
-	var err error
-	if !o.Resume {
-		if caveat, err = l.checkPauseSupport(ctx, names); err != nil {
-			return api.Result{}, err
-		}
-	}
-
 	now := time.Now().UTC().Truncate(time.Millisecond)
-	err = l.forEachStore(func(name string) error {
+	err := l.forEachStore(func(name string) error {
 		if !slices.Contains(names, name) {
 			return nil
 		}
@@ -62,34 +53,16 @@ func (l *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". 'kafkasync store list' shows the remaining lag."}, nil
 	}
 
+	var caveat string
 	if !l.awaitPause(ctx, names) {
 		if err := cluster.RequireLeader(l.records); err != nil { // the processes confirm to the new leader
 			return api.Result{}, err
 		}
-		caveat += " A store process has not confirmed the pause yet, and may still be working."
+		caveat = " A store process has not confirmed the pause yet, and may still be working."
 	}
 	text := fmt.Sprintf("Paused %s. The pause survives restarts, and the pipeline keeps reading. To resume, run '%s'. Note that %s.%s",
 		human.ListUpTo(names, 5), api.ResumeStoreCommand(o.Store), l.Reporter.RetentionRisk(now), caveat)
 	return api.Result{Done: true, Text: text}, nil
-}
-
-// checkPauseSupport refuses a pause that a node or a store process would ignore. An unreachable
-// node only causes a caveat, because a pause is most needed during an incident.
-func (l *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat string, err error) {
-	replies := l.pollOtherNodes(ctx)
-	fault := cluster.OutdatedNodesFault(raftstate.StorePausesSince, "store pause", replies)
-	for _, name := range names {
-		live := l.stores.Live(name)
-		fault = cmp.Or(fault, live.Outdated("store pause"))
-	}
-	if fault != nil {
-		return "", &api.Refusal{Code: api.Unavailable, Fault: *fault}
-	}
-
-	if silent := cluster.SilentNodes(replies); len(silent) > 0 {
-		caveat = " There was no response from " + human.FormatNodeIDs(silent) + "; a leader on an older release would end the pause."
-	}
-	return caveat, nil
 }
 
 // awaitPause reports whether all processes have stopped their work within pauseTimeout.

@@ -22,10 +22,6 @@ import (
 func (c *storeCoordinator) startFullBackfill(
 	ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64),
 ) error {
-	if err := c.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
-		return err
-	}
-
 	started, err := c.pipeline.Backfills.StartFor(ctx, c.stores.Group(c.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
 	if err != nil {
 		return err

@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -45,37 +43,14 @@ func TestDropPipeline_TellsOtherNodesNotToRunThePipeline(t *testing.T) {
 	}
 }
 
-func TestPause_RequiresSupportOnAllNodes(t *testing.T) {
-	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
-	f.older["c"] = true
+// The node may be down for the same maintenance.
+func TestPause_SucceedsWhileNodeIsDown(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"b": nil, "c": nil})
 	f.gone["b"] = true
-
-	_, err := f.nodes["a"].operator.ExecuteCommand(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || refusalCode(err) != http.StatusServiceUnavailable ||
-		!strings.Contains(err.Error(), "the release on node c does not support pausing") {
-		t.Errorf("got %v, want the older node, which would run the pipeline", err)
-	}
-
-	f.older["a"], f.older["c"] = true, false
-	f.gone["b"] = false
-	_, err = f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || !strings.Contains(err.Error(), "the release on node a does not") {
-		t.Errorf("got %v, want a refusal that names the outdated leader", err)
-	}
-
-	f.gone["b"] = true
-	f.older["a"] = false
-
 	n := admintest.NewStreamingNode(t)
 	n.Peers = mixedPeers{n.Raft, fakePeers{f, "c"}}
-	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node b") {
-		t.Errorf("got %q, want the node that is down named, and no refusal", got.Text)
-	}
-}
 
-func refusalCode(err error) int {
-	if refusal, ok := errors.AsType[*api.Refusal](err); ok {
-		return refusal.Code
+	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "is paused at") {
+		t.Errorf("got %q, want a pause", got.Text)
 	}
-	return 0
 }

@@ -7,13 +7,11 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,12 +62,6 @@ func (p storeStateOfPipeline) RequestPass(
 
 func (p storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
 	return p.node.stores.StoreLoad(gen)
-}
-
-func (p storeStateOfPipeline) CanDefer(ctx context.Context) bool {
-	raft := p.node.raft
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, raft, cluster.OtherNodeIDs(raft.Status()), cluster.AskSelfReport, nil)
-	return cluster.OutdatedNodesFault(raftstate.DeferredRowsSince, "deferred rows", replies) == nil
 }
 
 func (p storeStateOfPipeline) DeferredRows() string { return p.node.raft.DeferredRows(p.pipeline) }

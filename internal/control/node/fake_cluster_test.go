@@ -34,14 +34,12 @@ import (
 // fakeCluster is a set of nodes with a fake Raft and no network. Node a leads unless leader says
 // otherwise.
 type fakeCluster struct {
-	leader     string
-	roles      map[string]string // roles other than leader or follower
-	nodes      map[string]*Node
-	gone       map[string]bool // nodes that do not respond
-	older      map[string]bool // nodes of a release from before feature levels
-	covered    map[string][]string
-	backfilled bool // there has been a backfill
-	gaps       []source.Gap
+	leader  string
+	roles   map[string]string // roles other than leader or follower
+	nodes   map[string]*Node
+	gone    map[string]bool // nodes that do not respond
+	covered map[string][]string
+	gaps    []source.Gap
 	// The last log entry that each node has applied, and the last one that it knows to be
 	// committed.
 	applied, committed map[string]uint64
@@ -63,7 +61,6 @@ func newFakeCluster(mentioned map[string][]string) *fakeCluster {
 		roles:     map[string]string{},
 		nodes:     map[string]*Node{},
 		gone:      map[string]bool{},
-		older:     map[string]bool{},
 		covered:   map[string][]string{},
 		applied:   map[string]uint64{},
 		committed: map[string]uint64{},
@@ -150,7 +147,7 @@ func (f fakePeers) Status() raftstate.Status {
 	defer f.mu.Unlock()
 	s := raftstate.Status{
 		ClusterID: "6c1e", ID: f.id, Role: f.role(f.id), Leader: f.leader,
-		Applied: f.applied[f.id], Committed: f.committed[f.id], Backfilled: f.backfilled,
+		Applied: f.applied[f.id], Committed: f.committed[f.id],
 	}
 
 	for _, id := range []string{"a", "b", "c"} {
@@ -187,11 +184,7 @@ func (f fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]by
 	if f.gone[id] {
 		return nil, fmt.Errorf("asking node %q: %w", id, syscall.ECONNREFUSED)
 	}
-	answer, err := f.nodes[id].handlePeerRequest(ctx, payload)
-	if f.older[id] {
-		answer = bytes.Replace(answer, []byte(`"level":`), []byte(`"none":`), 1)
-	}
-	return answer, err
+	return f.nodes[id].handlePeerRequest(ctx, payload)
 }
 
 func (f fakePeers) AddMember(_ context.Context, p raftstate.Peer) error {
@@ -243,6 +236,21 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
 			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)
+		}
+	}
+}
+
+func TestStatus_SaysThatBackfillClosesGapWhileNodeIsDown(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f.covered["shop"] = []string{"t"}
+	f.gaps = []source.Gap{{Table: "t", From: "1", To: "2", Cause: "a lost slot"}}
+	f.gone["c"] = true
+
+	const want = "wait: a backfill will resend the table"
+	for _, id := range []string{"a", "b"} { // b asks the leader
+		gaps := f.nodes[id].report.Status(t.Context()).Gaps
+		if len(gaps) != 1 || gaps[0].Fix != want || !gaps[0].Closing {
+			t.Errorf("node %s: got the gaps %+v, want one that is closing, with %q", id, gaps, want)
 		}
 	}
 }

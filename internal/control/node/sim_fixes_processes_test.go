@@ -4,24 +4,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/control/reload"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // remediesOfProcesses concern one store process.
@@ -77,94 +71,26 @@ func pendingConfigRemedy() remedy {
 	}
 }
 
-// remediesByUpgrade concern nodes and processes of earlier releases.
-func remediesByUpgrade() []remedy {
-	return []remedy{{
-		kind: condition.OutdatedProcess,
-		cause: func(s *simStoreCluster) {
-			s.mustCommand("stores/search/pause", api.Acknowledge{})
-			s.deployRelease(func(r *record.Report) { r.Paused = nil })
-		},
-		says:   "upgrade or stop that process",
-		byHand: func(s *simStoreCluster) { s.deployRelease(nil) },
-		beside: condition.Paused,
-	}, {
-		kind: condition.Warning,
-		cause: func(s *simStoreCluster) {
-			s.deployRelease(func(r *record.Report) { r.Conditions = nil })
-			s.target.snapshotting.Store(new(s.liveGeneration()))
-			s.mustCommand("stores/search/rebuild", api.ManageStore{})
-		},
-		says:   "the store keeps trying",
-		byHand: func(s *simStoreCluster) { s.target.snapshotting.Store(nil) },
-	}, untrackedRemedy()}
-}
-
-// untrackedRemedy loads the store with a release that tracks no joined tables, and then upgrades the
-// store process before the nodes.
+// untrackedRemedy has a live generation without a trace, as a stored record may.
 func untrackedRemedy() remedy {
-	var oldNodes atomic.Bool
-	oldRelease := func(s *simStoreCluster) {
-		oldNodes.Store(true)
-		s.prepareNode = func(parts *node.Dependencies) {
-			dial := parts.Raft.Dial
-			parts.Raft.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-				conn, err := dial(ctx, address)
-				if err != nil {
-					return nil, err
+	replacingTrace := func(regular string) func(*simStoreCluster) {
+		return func(s *simStoreCluster) {
+			s.requests.editReport.Store(new(func(r *record.Report) {
+				if e := r.Event; e != nil && e.Trace != nil {
+					e.Trace = nil
+					e.Regular = &regular
 				}
-				return peerConn{conn, &oldNodes}, nil
-			}
+			}))
 		}
-
-		s.requests.editReport.Store(new(func(r *record.Report) {
-			r.Derives = false
-			r.Analyzed = nil
-			r.Paused = nil
-			if r.Event != nil {
-				r.Event.Trace = nil
-			}
-		}))
 	}
 
 	return remedy{
-		kind:  condition.Untracked,
-		setup: storeSetup{prepare: oldRelease},
-		cause: func(s *simStoreCluster) {
-			s.deployRelease(nil)
-			sleep(3 * time.Minute) // among new nodes, tracking would have started by now
-		},
-		says:   "if some nodes run an older release, upgrade them",
-		byHand: func(*simStoreCluster) { oldNodes.Store(false) },
+		kind:   condition.Untracked,
+		setup:  storeSetup{prepare: replacingTrace("the load must not wait for a trace")},
+		cause:  replacingTrace(""),
+		says:   "wait for tracking to start",
+		byHand: func(s *simStoreCluster) { s.requests.editReport.Store(nil) },
 	}
-}
-
-// peerConn leads to another node. While isOld is set, that node reports a release without
-// dependencies.
-type peerConn struct {
-	net.Conn
-
-	isOld *atomic.Bool
-}
-
-func (c peerConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if c.isOld.Load() {
-		level := fmt.Sprint(raftstate.Level)
-		older := fmt.Appendf(nil, `"level":%*d`, len(level), raftstate.DependenciesSince-1) // of the same length
-		copy(p, bytes.ReplaceAll(p[:n], []byte(`"level":`+level), older))
-	}
-	return n, err
-}
-
-// deployRelease replaces the process with one whose reports are edited. nil is this release.
-func (s *simStoreCluster) deployRelease(edit func(*record.Report)) {
-	s.stopProcesses()
-	s.requests.editReport.Store(nil)
-	if edit != nil {
-		s.requests.editReport.Store(&edit)
-	}
-	s.startProcess(allItems)
 }
 
 func withEditedReport(r *http.Request, edit func(*record.Report)) (*http.Request, error) {

@@ -38,7 +38,7 @@ type remedy struct {
 
 func remedies() []remedy {
 	return slices.Concat(remediesByCommand(), remediesByHand(),
-		remediesOfServers(), remediesOfProcesses(), remediesByUpgrade())
+		remediesOfServers(), remediesOfProcesses(), []remedy{untrackedRemedy()})
 }
 
 func deploying(query string) func(*simStoreCluster) {

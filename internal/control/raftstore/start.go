@@ -2,26 +2,15 @@ package raftstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// RequireSupportOnAllNodes returns an error until every node can read backfills from the Raft log.
-func (repo *Repository) RequireSupportOnAllNodes(ctx context.Context) error {
-	err := repo.CheckNodesSupportBackfills(ctx, false)
-	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
-	}
-	return err
-}
 
 // maxConcurrentStarts is how many backfills are stored concurrently. Raft commits concurrent
 // entries in one batch, so thousands take only a second or two.

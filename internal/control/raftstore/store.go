@@ -1,5 +1,4 @@
-// Package raftstore stores the backfills of a pipeline in the Raft state. It also checks that no
-// node runs a release that is too old to read such Raft entries.
+// Package raftstore stores the backfills of a pipeline in the Raft state.
 package raftstore
 
 import (
@@ -7,13 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -22,7 +18,7 @@ import (
 
 // Raft stores backfills in the Raft state. It is implemented by *raftstate.Node.
 type Raft interface {
-	cluster.Peers
+	Status() raftstate.Status
 	SaveBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
 }
 
@@ -37,75 +33,6 @@ type Repository struct {
 	mu      sync.Mutex
 	stored  []raftstate.Backfill // the last argument of Decode
 	decoded []backfill.Backfill  // its result
-	// touchSupportChecked is when all responding nodes were last found to support touch
-	// backfills.
-	touchSupportChecked time.Time
-	// allSupportTouch is set once every node has confirmed that its release supports touch
-	// backfills. The nodes are not asked again, because a completed upgrade is not undone.
-	allSupportTouch bool
-}
-
-const (
-	// touchSince identifies the first release that supports touches, in which a change
-	// republishes rows of other tables. An older node can read a touch backfill from Raft, but
-	// would not publish its rows if it became the leader.
-	touchSince = raftstate.PausesSince
-	// recheckInterval is how often the other nodes are asked whether their release supports touch
-	// backfills, until all of them have answered.
-	recheckInterval = time.Minute
-)
-
-// CheckNodesSupportBackfills returns nil once it is safe to write backfills to the Raft log. A node
-// of an older release stops permanently when it reads a backfill entry, so every other node must
-// confirm its support. The nodes are not asked once the cluster has stored a backfill.
-//
-// Set forTouch for a backfill that republishes rows because another table has changed. Such a
-// backfill needs an even newer release, so the nodes are asked even after the first backfill. This
-// second check ignores unreachable nodes.
-func (repo *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error {
-	state := repo.Raft.Status()
-	repo.mu.Lock()
-	known := !forTouch || repo.allSupportTouch || time.Since(repo.touchSupportChecked) < recheckInterval
-	repo.mu.Unlock()
-	if state.Backfilled && known {
-		return nil
-	}
-
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, repo.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
-	if fault := CheckNodesSupportBackfills(replies); fault != nil && !state.Backfilled {
-		return fault
-	}
-
-	if !forTouch {
-		return nil
-	}
-	if fault := cluster.OutdatedNodesFault(touchSince, "touches", replies); fault != nil {
-		return fault
-	}
-
-	repo.mu.Lock()
-	defer repo.mu.Unlock()
-	repo.touchSupportChecked = time.Now()
-	repo.allSupportTouch = true
-	for _, r := range replies {
-		repo.allSupportTouch = repo.allSupportTouch && r.Err == nil
-	}
-	return nil
-}
-
-// CheckNodesSupportBackfills returns a fault if a node cannot read backfill commands or did not
-// reply, and otherwise nil.
-func CheckNodesSupportBackfills(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
-	for _, id := range slices.Sorted(maps.Keys(replies)) {
-		if r := replies[id]; r.Err != nil {
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait,
-				What:  fmt.Sprintf("cannot verify that all nodes support backfills, because node %s does not respond: %v", id, r.Err),
-				Fix:   "start node " + id + ", or remove it from the cluster",
-			}
-		}
-	}
-	return cluster.OutdatedNodesFault(raftstate.BackfillsSince, "backfills", replies)
 }
 
 // View implements backfill.Repository.
@@ -152,12 +79,11 @@ func (repo *Repository) decodeChanges(stored []raftstate.Backfill) []backfill.Ba
 func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 	bf := backfill.Backfill{}
 	if err := json.Unmarshal([]byte(s.Data), &bf); err != nil {
-		// The record was written by a newer release that changed the format of a field.
 		bf = backfill.Backfill{State: backfill.Failed}
-		bf.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
+		bf.SetFault(&kafkasync.Fault{What: "the backfill's stored state cannot be read", Err: err})
 	}
 
-	if bf.Error != "" && bf.Fault == nil { // stored by an earlier release
+	if bf.Error != "" && bf.Fault == nil { // a stored backfill may have only the text
 		bf.Fault = &kafkasync.Fault{What: bf.Error}
 	}
 	bf.ID = s.ID

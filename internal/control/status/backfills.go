@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
@@ -155,17 +154,6 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 		Cause:    g.Cause,
 		Fix:      fix,
 		Closing:  closing,
-	}
-}
-
-// markGapsBlocked marks the gaps (missed changes) that wait for an automatic backfill as
-// blocked, with the reason why no backfill can start. It does nothing if reason is nil.
-func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
-	for i := range gaps {
-		if g := &gaps[i]; reason != nil && g.Closing {
-			g.Fix = reason.Fix + ": " + reason.What
-			g.Closing = false
-		}
 	}
 }
 

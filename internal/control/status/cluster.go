@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
-	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -191,9 +190,6 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, c.Peers,
 		cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
-	if cluster.IsLeader(state) && !state.Backfilled {
-		markGapsBlocked(status.Gaps, raftstore.CheckNodesSupportBackfills(replies))
-	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: c.SelfReport()}
 
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet

@@ -166,7 +166,6 @@ func (c *Collector) SelfReport() cluster.SelfReport {
 		Problem:   c.kafkaMoved.Load(),
 		Delays:    c.Delays.Status(),
 		Lacks:     c.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
-		Level:     raftstate.Level,
 	}
 	if c.PendingConfig != nil {
 		self.PendingConfig = c.PendingConfig()

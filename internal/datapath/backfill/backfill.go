@@ -38,7 +38,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -167,9 +166,6 @@ const (
 	reloadInterval = 10 * time.Second
 	// idleTimeout is how long an unused connection stays open.
 	idleTimeout = 10 * time.Second
-	// readyInterval is how often a waiting Runner checks whether every node runs a release that can
-	// read backfills from the Raft log.
-	readyInterval = 5 * time.Second
 )
 
 // Run runs backfills until ctx ends, and then returns context.Cause(ctx).
@@ -192,7 +188,6 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	defer settling.Wait()
 	settling.Go(func() { s.txWaiter.run(ctx) })
 
-	var ready bool
 	var lastTurn time.Time
 	for ctx.Err() == nil {
 		if time.Since(s.lastPoll) >= s.pollPause() {
@@ -220,32 +215,8 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 
-		if !ready {
-			ready = r.awaitBackfillSupport(ctx)
-			s.queue = nil
-			continue // the backfill may have changed during the wait
-		}
-
 		w.runTurnInBatch(ctx, b)
 		lastTurn = time.Now()
 	}
 	return context.Cause(ctx)
-}
-
-// awaitBackfillSupport waits until every node of the cluster can read the stored state of
-// backfills; it returns false if ctx ends first.
-func (r *Runner) awaitBackfillSupport(ctx context.Context) bool {
-	logged := false
-	for {
-		err := r.cfg.Repository.CheckNodesSupportBackfills(ctx, false)
-		if err == nil || ctx.Err() != nil {
-			return ctx.Err() == nil
-		}
-
-		if !logged {
-			r.cfg.Logger.InfoContext(ctx, "backfills cannot start yet", "err", err)
-			logged = true
-		}
-		wait.For(ctx, readyInterval)
-	}
 }

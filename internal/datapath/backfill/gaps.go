@@ -122,7 +122,7 @@ func (s *schedule) cooldownEnd(table string) time.Time {
 // The gaps are assigned to that backfill right away. Otherwise, if an operator paused or canceled
 // the backfill, a new one would start for the same gaps automatically.
 func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable) {
-	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
+	if s.txWaitFault == nil || len(tables) == 0 {
 		return
 	}
 

@@ -24,11 +24,6 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 		return
 	}
 
-	if err := s.Repository.CheckNodesSupportBackfills(ctx, false); err != nil {
-		s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
-		return
-	}
-
 	now := time.Now()
 	var writes []*write
 	for _, table := range tables {

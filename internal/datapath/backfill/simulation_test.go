@@ -311,8 +311,6 @@ func (o outlet) ReplicationLag() time.Duration {
 
 // The cluster.
 
-func (s *simulation) CheckNodesSupportBackfills(context.Context, bool) error { return nil }
-
 func (s *simulation) View() backfill.View {
 	s.mu.Lock()
 	defer s.mu.Unlock()

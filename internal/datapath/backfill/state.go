@@ -161,10 +161,6 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
-	// CheckNodesSupportBackfills returns nil once every node runs a release that can read the
-	// backfills that Save writes. With forTouch, the release must also support backfills that
-	// republish rows because another table has changed.
-	CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	// Neither may the Repository: it replaces a slice that has changed, and should keep the others.
 	View() View

@@ -32,10 +32,6 @@ const (
 // so that many changes need only a few backfills. If the table still has too many backfills, a
 // backfill of all rows is stored instead.
 func QueueTouchBackfill(ctx context.Context, repo Repository, r Router, query route.TouchQuery) error {
-	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {
-		return err
-	}
-
 	for {
 		bf, ok := mergeQueryIntoPendingBackfill(repo.View().Backfills, query)
 		switch {

@@ -56,7 +56,7 @@ func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad, n lane) boo
 
 	// New repeats must not take every turn of a slow store from the deferred rows.
 	queued := d.sets[setID{lookupID: e.id, lane: n}] != nil && !load.Throttled
-	return d.enabled.Load() && (n == largeLane || queued || load.Backlog > 0 || d.isOverdrawn(e, n, repeatBurst/2))
+	return n == largeLane || queued || load.Backlog > 0 || d.isOverdrawn(e, n, repeatBurst/2)
 }
 
 // charge takes from the budget the time of a repeat's lookup, and of loading its documents.
@@ -64,7 +64,7 @@ func (d *deferredRows) charge(l *lookup, load StoreLoad) {
 	if l.lane == firstLane && l.edge.lookup.Scans {
 		l.edge.usage.debts[firstLane].ChargeSince(time.Now().Add(-l.took), l.took)
 	}
-	if l.lane == firstLane || !d.enabled.Load() {
+	if l.lane == firstLane {
 		return
 	}
 

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
@@ -55,7 +54,6 @@ func (id setID) isRun() bool { return id.serial != 0 }
 type deferredRows struct {
 	budget  *pace.Budget // see Config.RepeatShare
 	rate    sharedRate   // see Config.Rate
-	enabled atomic.Bool  // all nodes know deferred rows
 	changed wait.Signal
 
 	mu      sync.Mutex

@@ -18,8 +18,6 @@ const saveInterval = time.Second
 
 // DeferredStorage keeps a pipeline's deferred rows in Raft.
 type DeferredStorage interface {
-	// CanDefer reports whether every node would look up the saved rows if it became the leader.
-	CanDefer(ctx context.Context) bool
 	DeferredRows() string
 	SaveDeferredRows(ctx context.Context, encoded string) error
 }
@@ -32,7 +30,7 @@ type savedSet struct {
 	Changed time.Time `json:"changed"` // of the oldest row
 	Rows    [][]byte  `json:"rows"`    // encoded by encodeRow
 
-	// A release that ignores these looks up all documents of the rows again.
+	// Without these, all documents of the rows are looked up again.
 	First bool    `json:"first,omitempty"` // the lane is firstLane; other lanes are not stored
 	Run   *cursor `json:"run,omitempty"`   // set for a run
 }
@@ -79,11 +77,6 @@ func (d *deferredRows) restoreSet(s *savedSet) {
 	if run := d.sets[id]; run != nil && s.Run != nil {
 		run.run = runState{cursor: *s.Run, started: !s.Run.isAtStart()}
 	}
-}
-
-// enable lets repeats be deferred once all nodes support that.
-func (d *deferredRows) enable(ctx context.Context, storage DeferredStorage) {
-	d.enabled.Store(wait.Poll(ctx, describeInterval, func() bool { return storage.CanDefer(ctx) }))
 }
 
 // keepSaved writes the rows to Raft as they change, and then finishes the jobs that added them.

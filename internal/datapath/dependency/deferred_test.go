@@ -253,14 +253,10 @@ func TestDeferredRow_IsReleasedOnceByItsOwnStore(t *testing.T) {
 func TestRepeats_WaitForStore(t *testing.T) {
 	for name, tt := range map[string]struct {
 		load                     dependency.StoreLoad
-		oldNodes                 bool
 		documents, during, after int
 	}{
-		"no backlog": {documents: 1, during: 5, after: 5},
-		"a backlog":  {load: dependency.StoreLoad{Backlog: 1}, documents: 1, during: 2, after: 3},
-		"a backlog beside old nodes": {
-			load: dependency.StoreLoad{Backlog: 1}, oldNodes: true, documents: 1, during: 5, after: 5,
-		},
+		"no backlog":               {documents: 1, during: 5, after: 5},
+		"a backlog":                {load: dependency.StoreLoad{Backlog: 1}, documents: 1, during: 2, after: 3},
 		"a pause":                  {load: dependency.StoreLoad{Paused: true}, documents: 1, after: 1},
 		"a throttled edit":         {load: dependency.StoreLoad{Throttled: true}, documents: 1, during: 5, after: 5},
 		"a throttled large lookup": {load: dependency.StoreLoad{Throttled: true}, documents: 1000, after: 1},
@@ -268,7 +264,7 @@ func TestRepeats_WaitForStore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
-				r.load, r.oldNodes, r.finds = tt.load, tt.oldNodes, map[string]int{"1": tt.documents}
+				r.load, r.finds = tt.load, map[string]int{"1": tt.documents}
 				r.start()
 
 				for range 5 {

@@ -81,7 +81,6 @@ type trackerFixture struct {
 	finds    map[string]int                          // documents per row, if not one; by id, or root table and id
 	saved    string
 	saveTime time.Duration
-	oldNodes bool
 
 	large largeLookups
 }
@@ -288,8 +287,7 @@ func (f *trackerFixture) StoreLoad(gen *dependency.Generation) (load dependency.
 	return load
 }
 
-func (f *trackerFixture) CanDefer(context.Context) bool { return !f.oldNodes }
-func (f *trackerFixture) DeferredRows() string          { return f.saved }
+func (f *trackerFixture) DeferredRows() string { return f.saved }
 
 func (f *trackerFixture) SaveDeferredRows(ctx context.Context, encoded string) error {
 	if wait.For(ctx, f.saveTime) {

@@ -221,8 +221,8 @@ func TestLargeLookup_ChangeDuringListingGetsAnotherRun(t *testing.T) {
 	})
 }
 
-// The earlier release reads only these fields, and writes only these back.
-func TestLargeLookup_SurvivesLeaderOfEarlierRelease(t *testing.T) {
+// Saved rows may have only these fields.
+func TestLargeLookup_StartsOverIfSavedRowsHaveNoCursor(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	synctest.Test(t, func(t *testing.T) {
 		r := newLargeFixture(t, slowRate)
@@ -396,8 +396,7 @@ func TestLargeLookup_RequestsPassIfItFails(t *testing.T) {
 			r.generations[0].Trace.Tables[0].Lookups[0].Scans = true
 			r.large.listTime = time.Hour
 		}},
-		"rejected messages":                {before: func(r *trackerFixture) { r.rejected = "a" }},
-		"nodes that know no deferred rows": {before: func(r *trackerFixture) { r.oldNodes = true }},
+		"rejected messages": {before: func(r *trackerFixture) { r.rejected = "a" }},
 		"a changed query": {during: func(r *trackerFixture) {
 			r.generations[0].Trace = shopTrace()
 			r.generations[0].Trace.Tables[0].Lookups[0].SQL = "another"

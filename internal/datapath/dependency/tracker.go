@@ -163,7 +163,6 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	}
 	working.Go(func() { end(newWorker().serveDeferredRows(ctx, t.tracked.Load, startRun)) })
 	working.Go(func() { end(t.deferred.keepSaved(ctx, t.cfg.Deferred, t.queue)) })
-	working.Go(func() { t.deferred.enable(ctx, t.cfg.Deferred) })
 
 	end(t.watchGenerations(ctx))
 	working.Wait()

@@ -164,20 +164,15 @@ func (w *worker) deferJob(ctx context.Context, j *job) error {
 func (w *worker) deferLargeJob(ctx context.Context, j *job) error {
 	j.tooLarge = true
 	batch := cmp.Or(j.batch, len(j.rows))
-	enabled := w.deferred.enabled.Load()
+	fits := len(j.rows) <= pace.Small || w.deferred.hasRoomFor(j)
 
-	switch {
-	case enabled && len(j.rows) <= pace.Small, enabled && w.deferred.hasRoomFor(j):
-	case batch > 1:
+	if !fits && batch > 1 {
 		// A bulk change can have more rows than can be deferred, with only a few documents each.
 		j.batch = max(1, batch/8)
 		w.queue.update(func() {
 			j.state = queued
 			j.large = true
 		})
-		return nil
-	case !enabled: // the nodes may not have answered yet
-		w.queue.retryLater(j)
 		return nil
 	}
 	return w.deferJob(ctx, j)
@@ -253,7 +248,7 @@ func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load 
 		l.lane = w.queue.laneOfJob(j)
 	}
 	l.onLarge = func() error {
-		if load.Throttled && w.deferred.enabled.Load() {
+		if load.Throttled {
 			return errDeferred
 		}
 		return w.queue.markLarge(j)

@@ -2,12 +2,10 @@ package pipeline
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -48,10 +46,8 @@ func (t *touchQueue) add(queries *route.TouchQuerySet) {
 }
 
 // queueBackfills queues backfills that republish the rows selected by the collected conditions.
-// checkpoint is the newest position that may be committed. If a backfill cannot be queued, for
-// example while a node of an older release is in the cluster, the whole table is recorded as having
-// missed changes instead. Every release can read that record, and a later backfill repairs the
-// table.
+// checkpoint is the newest position that may be committed. If a backfill cannot be queued, the
+// whole table is recorded as having missed changes instead, and a later backfill repairs it.
 func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
@@ -62,16 +58,12 @@ func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Posit
 	}
 
 	var missed []source.Gap
-	// After a Fault, such as an unresponsive node, queue no further backfills: each attempt would
-	// take just as long to fail.
-	var refused *kafkasync.Fault
 	for _, l := range t.lease.router.CombineTouchQueries(&taken) {
-		if t.queueBackfill != nil && refused == nil {
+		if t.queueBackfill != nil {
 			err := t.queueBackfill(ctx, l)
 			if err == nil {
 				continue
 			}
-			errors.As(err, &refused)
 			if t.failed.IsNewError(err) && ctx.Err() == nil { // it may fail again with each checkpoint
 				t.log.WarnContext(ctx, "cannot queue a backfill of the related rows (touches setting); "+
 					"recording a gap (missed changes) for the whole related table",

@@ -50,7 +50,7 @@ func (touchingRouter) CombineTouchQueries(l *route.TouchQuerySet) []route.TouchQ
 
 func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testing.T) {
 	for name, refused := range map[string]error{
-		"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes"),
+		"as backfills": nil, "as gaps, if no backfill can be queued": errors.New("too many backfills"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

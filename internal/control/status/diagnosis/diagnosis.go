@@ -43,7 +43,7 @@ func Conditions(f *Facts) condition.Set {
 	producers := []producer{
 		paused, absentProcesses, reported, lostData, moved, stalledPipeline,
 		rejected, failingTenants, uncapturedTenants,
-		differentConfigs, outdatedProcess, untracked, missedDeletes,
+		differentConfigs, untracked, missedDeletes,
 	}
 
 	all := condition.Set{}

@@ -67,10 +67,6 @@ func causes() map[condition.Kind]cause {
 				Definition: record.Definition{Hash: "other"}, Paused: new(false),
 			})
 		},
-		condition.OutdatedProcess: func(f *Facts, _ *record.Generation) {
-			f.Record.Paused = f.Now
-			f.Reports = append(f.Reports, record.Report{Definition: record.Definition{Hash: "old"}})
-		},
 		condition.Untracked: func(f *Facts, _ *record.Generation) {
 			f.Record.Live.Followed = ""
 			f.Reports = append(f.Reports, record.Report{Derives: true})
@@ -160,7 +156,7 @@ func excludeEachOther(a, b condition.Kind) bool {
 	pipeline := []condition.Kind{condition.PipelineWaits, condition.PipelineStopped}
 	ofProcess := []condition.Kind{
 		condition.Fails, condition.HeldSwitch, condition.Mismatch, condition.ReplicaFails,
-		condition.ConfigsDiffer, condition.OutdatedProcess, condition.Untracked,
+		condition.ConfigsDiffer, condition.Untracked,
 	}
 
 	return both(absent, absent) || both(absent, ofProcess) || both(pipeline, pipeline) ||

@@ -36,7 +36,7 @@ func untracked(f *Facts) condition.Set {
 	return found(condition.Untracked, condition.Warns, gen.Name, condition.Text{
 		What: "the pipeline does not track the joined tables of the store's query yet",
 		Risk: "a change to a joined table reaches the store only if that table's rule has a touches setting",
-		Fix:  "if some nodes run an older release, upgrade them; otherwise wait for tracking to start",
+		Fix:  "wait for tracking to start",
 	})
 }
 

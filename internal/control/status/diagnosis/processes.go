@@ -107,13 +107,6 @@ func paused(f *Facts) condition.Set {
 	})
 }
 
-func outdatedProcess(f *Facts) condition.Set {
-	if fault := f.Reports.Outdated("store pause"); fault != nil && f.Record.IsPaused() {
-		return condition.Warnings(condition.OutdatedProcess, "", *fault)
-	}
-	return nil
-}
-
 func differentConfigs(f *Facts) condition.Set {
 	if !f.Reports.DefinitionsDiffer() {
 		return nil
