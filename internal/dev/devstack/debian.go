@@ -18,12 +18,14 @@ type debianPackages struct {
 	withDeps []string // packages to unpack with their dependencies
 	// packages to unpack without their dependencies, because only a few of their files are used
 	withoutDeps []string
+	// a source package whose binary packages may come from Debian's experimental; release is sid then
+	experimental string
 }
 
 // unpack downloads the packages and unpacks them into root. apt keeps its files in work, so the
 // system's apt state does not change.
 func (p debianPackages) unpack(ctx context.Context, work, root string) error {
-	apt, err := newPrivateApt(ctx, work, p.release)
+	apt, err := newPrivateApt(ctx, work, p)
 	if err != nil {
 		return err
 	}
@@ -62,13 +64,37 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	return nil
 }
 
+// aptSources returns the content of sources.list.
+func (p debianPackages) aptSources(mirror string) string {
+	start := "deb "
+	// This keyring also has the signing keys of older Debian releases.
+	if keys := "/usr/share/keyrings/debian-archive-keyring.gpg"; exists(keys) {
+		start += "[signed-by=" + keys + "] "
+	}
+
+	sources := start + mirror + " " + p.release + " main\n"
+	if p.experimental != "" {
+		sources += start + mirror + " experimental main\n"
+	}
+	return sources
+}
+
+// aptPreferences returns the content of apt's preferences file. Without it, apt takes a dependency
+// from the release even if that version is too old for the experimental package.
+func (p debianPackages) aptPreferences() string {
+	if p.experimental == "" {
+		return ""
+	}
+	return "Package: src:" + p.experimental + "\nPin: version *\nPin-Priority: 990\n"
+}
+
 // privateApt runs apt with its own lists, cache and state.
 type privateApt struct {
 	archives string
 	options  []string
 }
 
-func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error) {
+func newPrivateApt(ctx context.Context, dir string, packages debianPackages) (*privateApt, error) {
 	for _, program := range []string{"apt-get", "dpkg"} {
 		if !isOnPath(program) {
 			return nil, fmt.Errorf("this machine has no %s, and is no Debian", program)
@@ -87,16 +113,14 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 		}
 	}
 
-	source := "deb "
-	// This keyring also has the signing keys of older Debian releases.
-	if keys := "/usr/share/keyrings/debian-archive-keyring.gpg"; exists(keys) {
-		source += "[signed-by=" + keys + "] "
-	}
-	source += mirror + " " + release + " main\n"
-
 	sources := filepath.Join(dir, "sources.list")
+	preferences := filepath.Join(dir, "preferences")
 	status := filepath.Join(dir, "status")
-	err = errors.Join(os.WriteFile(sources, []byte(source), 0o644), os.WriteFile(status, nil, 0o644))
+	err = errors.Join(
+		os.WriteFile(sources, []byte(packages.aptSources(mirror)), 0o644),
+		os.WriteFile(preferences, []byte(packages.aptPreferences()), 0o644),
+		os.WriteFile(status, nil, 0o644),
+	)
 	if err != nil {
 		return nil, fmt.Errorf("configuring apt: %w", err)
 	}
@@ -104,6 +128,7 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 	for _, option := range []string{
 		"Dir::Etc::SourceList=" + sources,
 		"Dir::Etc::SourceParts=/dev/null",
+		"Dir::Etc::Preferences=" + preferences,
 		"Dir::State=" + dir,
 		"Dir::State::Lists=" + filepath.Join(dir, "lists"),
 		"Dir::State::Status=" + status,

@@ -24,7 +24,7 @@ type PostgresConfig struct {
 
 	HBA      []string // lines at the beginning of pg_hba.conf
 	Password string   // the superuser's password; "" for none
-	Version  string   // "14" to "18", if PostgresComponent is installed; "" means Debian's
+	Version  string   // "14" to "19", if PostgresComponent is installed; "" means Debian's
 	TLS      []string // the names in the server's certificate; nil means no TLS
 }
 

@@ -120,7 +120,7 @@ func postgresUserIfRoot() (*syscall.Credential, error) {
 }
 
 // PostgresComponent returns the name to pass to Install for a Postgres version. The versions "14"
-// to "18" are unpacked into the cache directory. "" selects the default, ComponentPostgres.
+// to "19" are unpacked into the cache directory. "" selects the default, ComponentPostgres.
 func PostgresComponent(version string) Component {
 	if version == "" {
 		return ComponentPostgres
@@ -128,20 +128,40 @@ func PostgresComponent(version string) Component {
 	return ComponentPostgres + "-" + Component(version)
 }
 
-// postgresRelease says where a version of PostgreSQL comes from.
+// PostgresWithTimescale is the version of a server that has the extension timescaledb.
+const PostgresWithTimescale = "timescaledb"
+
+// postgresRelease says where a version of PostgreSQL comes from: from Debian or from conda-forge.
 type postgresRelease struct {
 	version string
-	debian  string // the Debian release that has it; "" if it comes from conda-forge
+	conda   []string // the packages of conda-forge
+
+	debian debianPackages
+	major  string // names the directory of Debian's programs
 }
 
 func postgresReleases() []postgresRelease {
+	fromDebian := func(release, major string) postgresRelease {
+		packages := debianPackages{release: release, withDeps: []string{"postgresql-" + major}}
+		return postgresRelease{version: major, major: major, debian: packages}
+	}
+
+	newest := fromDebian("sid", "19")
+	newest.debian.experimental = "postgresql-19"
+
+	timescale := fromDebian("sid", "18")
+	timescale.version = PostgresWithTimescale
+	timescale.debian.withDeps = []string{"postgresql-18-timescaledb"}
+
 	return []postgresRelease{
-		{"14", ""},
-		{"15", "bookworm"},
-		{"16", ""},
-		{"17", "trixie"},
-		{"18", "sid"},
-		{PostgresWithVectors, ""},
+		{version: "14", conda: []string{"postgresql=14"}},
+		fromDebian("bookworm", "15"),
+		{version: "16", conda: []string{"postgresql=16"}},
+		fromDebian("trixie", "17"),
+		fromDebian("sid", "18"),
+		newest,
+		timescale,
+		{version: PostgresWithVectors, conda: []string{"pgvector", "postgresql"}},
 	}
 }
 
@@ -153,10 +173,10 @@ func (r postgresRelease) dir() (string, error) {
 
 // relativeBinDir returns the directory of the programs, relative to r.dir().
 func (r postgresRelease) relativeBinDir() string {
-	if r.debian == "" {
+	if r.conda != nil {
 		return "bin"
 	}
-	return filepath.Join("usr/lib/postgresql", r.version, "bin")
+	return filepath.Join("usr/lib/postgresql", r.major, "bin")
 }
 
 func (r postgresRelease) isInstalled() bool {
@@ -177,7 +197,7 @@ func PostgresBinDir(version string) (string, error) {
 	all := postgresReleases()
 	i := slices.IndexFunc(all, func(r postgresRelease) bool { return r.version == version })
 	if i < 0 {
-		return "", fmt.Errorf("PostgreSQL %s is not known here, want 14 to 18", version)
+		return "", fmt.Errorf("PostgreSQL %s is not known here, want 14 to 19", version)
 	}
 
 	r := all[i]
@@ -213,16 +233,12 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		return err
 	}
 
-	if r.version == PostgresWithVectors {
-		return installFromConda(ctx, dir, "pgvector", "postgresql")
-	}
-	if r.debian == "" {
-		return installFromConda(ctx, dir, "postgresql="+r.version)
+	if r.conda != nil {
+		return installFromConda(ctx, dir, r.conda[0], r.conda[1:]...)
 	}
 
 	return createDirAtomically(dir, func(work, staged string) error {
-		packages := debianPackages{release: r.debian, withDeps: []string{"postgresql-" + r.version}}
-		if err := packages.unpack(ctx, work, staged); err != nil {
+		if err := r.debian.unpack(ctx, work, staged); err != nil {
 			return err
 		}
 		if err := (unpackedPackageDir{staged}).wrapPrograms(r.relativeBinDir(), dir); err != nil {

@@ -75,7 +75,7 @@ var (
 )
 
 // versionVariable is the environment variable that sets the default Postgres version of the tests:
-// "14" to "18". If it is unset, the tests use Debian's version.
+// "14" to "19". If it is unset, the tests use Debian's version.
 const versionVariable = "DEVTEST_POSTGRES"
 
 // DefaultPostgresVersion returns the tests' default Postgres version, in the form of
