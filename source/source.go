@@ -166,6 +166,9 @@ type Repairable interface {
 	// history lacks that position is rejected, so that a stale standby or a restored copy is not
 	// mistaken for the original server.
 	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory PipelineState) (Position, error)
+	// CanonicalPosition returns an operator's text in the spelling of checkpoints. It returns
+	// other text unchanged, for ValidateSeek to reject.
+	CanonicalPosition(text string) Position
 	// ValidateSeek checks an operator's request to move the pipeline from its current position,
 	// `from`, to the position `to`. It moves nothing. It returns an error if reading cannot start
 	// at `to`, for example because the server has already discarded that WAL or binlog.

@@ -14,6 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// CanonicalPosition implements source.Repairable. It changes nothing: ValidateSeek tells the
+// operator the canonical form.
+func (s *Source) CanonicalPosition(text string) source.Position { return source.Position(text) }
+
 // ValidateSeek implements source.Repairable.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	skips, err = s.resumer.ValidateSeek(ctx, from, to)

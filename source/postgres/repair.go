@@ -12,6 +12,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
+// CanonicalPosition implements source.Repairable. It removes the zeros with which Postgres 19 pads
+// an LSN.
+func (s *Source) CanonicalPosition(text string) source.Position {
+	at, err := server.ParseAnySpelling(text)
+	if err != nil {
+		return source.Position(text)
+	}
+	return at.Encode()
+}
+
 // ValidateSeek implements source.Repairable. The server can be read from any position
 // between the slot's confirmed LSN and the end of the WAL.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {

@@ -52,6 +52,7 @@ func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
 		{"ahead", head, p.pos, true, ""},
 		{"from nowhere", "", p.pos, true, ""},
 		{"before the slot", p.pos, at("0/1"), false, "cannot send earlier WAL"},
+		{"a padded LSN", p.pos, s.CanonicalPosition(string(at("0/00000001"))), false, ":0/1: slot"},
 		{"beyond the log", p.pos, at("FFFF/0"), false, "beyond the end of the server's WAL"},
 		{"another system", p.pos, "1" + head, false, "does not belong to this server, which has the system identifier"},
 		{"no position", p.pos, "0/16B3748", false, "expected SYSTEM_ID:TIMELINE:LSN"},

@@ -10,6 +10,15 @@ import (
 
 var _ source.Repairable = (*Memory)(nil)
 
+// CanonicalPosition implements source.Repairable. It removes leading zeros.
+func (m *Memory) CanonicalPosition(text string) source.Position {
+	number, err := parseMemoryPosition(source.Position(text))
+	if err != nil {
+		return source.Position(text)
+	}
+	return formatMemoryPosition(number)
+}
+
 // ValidateSeek implements source.Repairable.
 func (m *Memory) ValidateSeek(_ context.Context, from, to source.Position) (skips bool, err error) {
 	number, err := parseMemoryPosition(to)

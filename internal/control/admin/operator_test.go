@@ -197,7 +197,7 @@ func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	}
 
 	awaitNextStop()
-	result := n.MustExecute(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	result := n.MustExecute(t, api.Recover{Pipeline: "shop", SkipTo: "memory:02", AcceptGap: true}) // stored without the zero
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
 	}
@@ -289,7 +289,7 @@ func TestSetPosition_RecordsMissedChangesOnlyWhenMovingForward(t *testing.T) {
 	n.AwaitState(t, pipeline.Stopped)
 	n.CommitRow(t, 4, false)
 	n.Source.SeekSkipsNothing = true
-	back := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	back := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:04"}) // stored without the zero
 	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") ||
 		n.State("shop").Position != "memory:4" {
 		t.Errorf("got %+v at %s, want no gap", back, n.State("shop").Position)

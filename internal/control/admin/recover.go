@@ -59,7 +59,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 				result.Text, err = resumeFromExistingSlot(ctx, m, l, cause)
 			}
 		default:
-			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
+			result.Text, err = skipToPosition(ctx, m, l, m.Source.CanonicalPosition(cmd.SkipTo), cause)
 		}
 
 		result.Gaps = op.listNewAndOpenEndedGaps(m.Name, before)
@@ -213,7 +213,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 	}
 
 	now := cluster.PipelineState(op.Peers, m.Name).Position
-	to := source.Position(cmd.Position)
+	to := m.Source.CanonicalPosition(cmd.Position)
 	switch {
 	case to == "":
 		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "",

@@ -71,7 +71,7 @@ func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (server.Posi
 	if err != nil {
 		return server.Position{}, classifyPositionError(err)
 	}
-	return server.ParsePosition(source.Position(row[0]))
+	return server.ParseAnySpelling(row[0])
 }
 
 // classifyPositionError recognizes a server that will never reveal its position. Aurora's readers

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // Identity tells apart the servers that one URL can lead to.
@@ -33,7 +32,7 @@ func Identify(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
 
 	id := Identity{Position{System: row[0]}, row[2], row[3] == "off"}
 	if row[1] != "" {
-		id.Position, err = ParsePosition(source.Position(row[0] + ":" + row[1]))
+		id.Position, err = ParseAnySpelling(row[0] + ":" + row[1])
 	}
 	return id, err
 }

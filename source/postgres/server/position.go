@@ -37,24 +37,39 @@ func (p Position) BeginningOfSameTimeline() source.Position {
 	return p.WithLSN(1).Encode()
 }
 
-// ParsePosition is the inverse of Position.Encode.
+// ParsePosition is the inverse of Position.Encode. It accepts no other spelling, because equal
+// positions must be equal strings.
 func ParsePosition(p source.Position) (Position, error) {
-	parts := strings.Split(string(p), ":")
+	at, err := ParseAnySpelling(string(p))
+	if err == nil && at.Encode() != p {
+		return Position{}, fmt.Errorf("position %q is not in canonical form: write it as %q", p, at.Encode())
+	}
+	return at, err
+}
+
+// ParseAnySpelling parses a position whose LSN a server or an operator has written. Postgres 19
+// pads an LSN with zeros, as in 0/016B3748.
+func ParseAnySpelling(text string) (Position, error) {
+	parts := strings.Split(text, ":")
 	if len(parts) != 3 || parts[0] == "" {
-		return Position{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", p)
+		return Position{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", text)
 	}
 
 	timeline, err := strconv.ParseInt(parts[1], 10, 32)
 	if err != nil || timeline < 1 {
-		return Position{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", p, parts[1])
+		return Position{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", text, parts[1])
 	}
 
-	lsn, err := pglogrepl.ParseLSN(parts[2])
-	at := Position{System: parts[0], Timeline: int32(timeline), LSN: lsn}
-	if err != nil || lsn == 0 || at.Encode() != p { // equal positions must be equal strings
-		return Position{}, fmt.Errorf("position %q is invalid: %q is not an LSN", p, parts[2])
+	// pglogrepl.ParseLSN would ignore what follows the number, and let a long half overflow.
+	high, low, _ := strings.Cut(parts[2], "/")
+	h, highErr := strconv.ParseUint(high, 16, 32)
+	l, lowErr := strconv.ParseUint(low, 16, 32)
+	lsn := pglogrepl.LSN(h<<32 | l)
+	if highErr != nil || lowErr != nil || lsn == 0 {
+		return Position{}, fmt.Errorf("position %q is invalid: %q is not an LSN", text, parts[2])
 	}
-	return at, nil
+
+	return Position{System: parts[0], Timeline: int32(timeline), LSN: lsn}, nil
 }
 
 // Includes reports whether other is at or before p, on the same timeline.
