@@ -2,6 +2,7 @@ package dburl_test
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -30,6 +31,10 @@ func translations() []translation {
 		{"postgres://cdc@db/shop?sslcert=client", ""},
 		{"mysql://cdc@db/?ssl-cert=c&ssl-key=k", ""},
 
+		{"postgres://cdc@db/shop?gssencmode=prefer&require_auth=scram-sha-256", ""},
+		{"jdbc:postgresql://db/shop?user=cdc&requireAuth=md5", "postgres://db/shop?user=cdc&require_auth=md5"},
+		{"postgres://cdc@db/shop?ssl=true", "postgres://cdc@db/shop?sslmode=verify-full"},
+		{"postgres://cdc@db/shop?ssl=true&sslmode=require", "postgres://cdc@db/shop?sslmode=require"},
 		{"postgres://cdc@db/shop?sslmode=verify-full&ssl=true", "postgres://cdc@db/shop?sslmode=verify-full"},
 		{"postgres://cdc@db/shop?sslmode=disable&sslmode=require", "postgres://cdc@db/shop?sslmode=require"},
 		{
@@ -142,6 +147,30 @@ func TestParse_RefusesUntranslatableTLSParameterByName(t *testing.T) {
 	} {
 		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+// The server would refuse these too, but only after it has got the password.
+func TestParse_RefusesUnsupportedLoginOptionByName(t *testing.T) {
+	for text, want := range map[string]string{
+		"postgres://c@db/shop?gssencmode=require":                  "gssencmode",
+		"postgres://c@db/shop?gssencmode=re%71uire":                "gssencmode",
+		"host=db user=c dbname=shop gssencmode=require":            "gssencmode",
+		"jdbc:postgresql://db/shop?user=c&gssEncMode=REQUIRE":      "gssencmode",
+		"jdbc:postgresql://db/shop?user=c&socketFactory=my.Tunnel": "socketFactory",
+		"postgres://c@db/shop?hostaddr=127.0.0.2":                  "hostaddr",
+		"postgres://c@db/shop?requirepeer=postgres":                "requirepeer",
+		"postgres://c@db/shop?oauth_client_secret=s":               "oauth_client_secret",
+		"postgres://c@db/shop?scram_client_key=k":                  "scram_client_key",
+	} {
+		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+
+		_, err := parseConfig("postgres", `url: "postgres://c@db/shop"`, fmt.Sprintf("url: %q", text), "")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s as a target: got %v, want %q", text, err, want)
 		}
 	}
 }

@@ -140,6 +140,9 @@ func drivers() []driver {
 	}, {
 		name: "Go", kind: "mysql", strict: true, protect: goMySQL,
 		forms: []string{"cdc@tcp(HOST)/shop?"}, own: options("tls", "true", "false", "skip-verify", "preferred"),
+	}, {
+		name: "node-postgres", kind: "postgres", strict: true, protect: nodePostgres,
+		forms: []string{"postgres://cdc@HOST/shop?"}, own: options("ssl", "true", "1", "no-verify"),
 	}}
 }
 
@@ -206,6 +209,11 @@ func libpq(q query) protection {
 		return trustedCA
 	}
 	return slices.Max(modes)
+}
+
+// nodePostgres is modelled without sslmode, which means less in libpq, whose URLs look the same.
+func nodePostgres(q query) protection {
+	return map[string]protection{"true": trustedHost, "1": trustedHost, "no-verify": encrypted}[q.get("ssl")]
 }
 
 func pgjdbc(q query) protection {

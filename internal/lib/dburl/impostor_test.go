@@ -175,18 +175,24 @@ func negotiatePostgres(conn net.Conn, offersTLS bool) (upgrades bool, err error)
 	}
 }
 
-// negotiateMySQL does the same as negotiatePostgres.
-func negotiateMySQL(conn net.Conn, offersTLS bool) (upgrades bool, err error) {
-	const protocol41, ssl, secureConnection = 0x0200, 0x0800, 0x8000
+const mysqlSupportsTLS = 0x0800
+
+func mysqlGreeting(offersTLS bool, plugin string) []byte {
+	const protocol41, secureConnection = 0x0200, 0x8000
 	capabilities := uint16(protocol41 | secureConnection)
 	if offersTLS {
-		capabilities |= ssl
+		capabilities |= mysqlSupportsTLS
 	}
 
 	greeting := []byte("\x0a8.4.0\x00" + "\x01\x00\x00\x00" + "12345678\x00") // version, thread, salt
 	greeting = binary.LittleEndian.AppendUint16(greeting, capabilities)
 	greeting = append(greeting, "\xff\x02\x00\x08\x00\x15"+strings.Repeat("\x00", 10)...) // charset to reserved
-	greeting = append(greeting, "123456789012\x00mysql_native_password\x00"...)
+	return append(greeting, "123456789012\x00"+plugin+"\x00"...)
+}
+
+// negotiateMySQL does the same as negotiatePostgres.
+func negotiateMySQL(conn net.Conn, offersTLS bool) (upgrades bool, err error) {
+	greeting := mysqlGreeting(offersTLS, "mysql_native_password")
 	if _, err := conn.Write(append([]byte{byte(len(greeting)), 0, 0, 0}, greeting...)); err != nil {
 		return false, err
 	}
@@ -194,7 +200,7 @@ func negotiateMySQL(conn net.Conn, offersTLS bool) (upgrades bool, err error) {
 	// A request for TLS is the first 32 bytes of a login.
 	response := make([]byte, 4+32)
 	_, err = io.ReadFull(conn, response)
-	return binary.LittleEndian.Uint16(response[4:])&ssl != 0, err
+	return binary.LittleEndian.Uint16(response[4:])&mysqlSupportsTLS != 0, err
 }
 
 // loginsTo connects to a server with this certificate.

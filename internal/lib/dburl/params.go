@@ -1,6 +1,7 @@
 package dburl
 
 import (
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,13 +28,14 @@ func dialectOf(kind string) dialect {
 				"sslcert":          "sslcert",
 				"sslkey":           "sslkey",
 				"channelbinding":   "channel_binding",
+				"requireauth":      "require_auth",
 				"sslnegotiation":   "sslnegotiation",
 				"gssencmode":       "gssencmode",
 				"schema":           "search_path",
 				"currentschema":    "search_path",
 				"schemasearchpath": "search_path",
 			},
-			supported: "sslmode, sslrootcert, sslcert, sslkey, libpq's options that do not concern TLS, and the server's settings",
+			supported: "sslmode, sslrootcert, sslcert, sslkey, most of libpq's other options, and the server's settings",
 			mode:      "sslmode",
 			modes:     []string{"", "disable", "prefer", "require", "verify-ca", "verify-full"},
 		}
@@ -75,6 +77,8 @@ var (
 		`options|replication|(?i:timezone|datestyle|intervalstyle|role|jit|geqo|xmlbinary|xmloption))$`)
 	// postgresSetting matches the form of all other names, as in work_mem or app.tenant.
 	postgresSetting = regexp.MustCompile(`^[a-z]{2,}([_.][a-z][a-z0-9]*)+$`)
+	// unsupportedLogin matches libpq's options for OAuth and SCRAM keys, which have that form too.
+	unsupportedLogin = regexp.MustCompile(`^(oauth_[a-z_]+|scram_(client|server)_key)$`)
 )
 
 // fold removes the differences between sslMode, ssl-mode and SSL_MODE.
@@ -116,6 +120,8 @@ func (u *URL) translate(scheme string) error {
 		case u.Kind == Postgres && name == "targetservertype":
 			words := strings.NewReplacer("master", "primary", "secondary", "standby", "slave", "standby", "prefer", "prefer-")
 			u.Params = append(u.Params, Param{"target_session_attrs", words.Replace(fold(Unescape(p.Value)))})
+		case d.renamed[name] == "gssencmode" && !worksWithoutGSS(p.Value):
+			return errors.New("demands GSSAPI encryption, which kafkasync does not support: replace gssencmode with sslmode=verify-full")
 		case d.renamed[name] != "":
 			tls.addFile(p.Name, d.renamed[name])
 			u.Params = append(u.Params, Param{d.renamed[name], p.Value})
@@ -132,14 +138,23 @@ func (u *URL) translate(scheme string) error {
 	return u.setTLSMode(&tls)
 }
 
+// worksWithoutGSS reports whether a gssencmode allows a connection without GSSAPI encryption. A
+// ${NAME} reference is checked once it is expanded.
+func worksWithoutGSS(mode string) bool {
+	return slices.Contains([]string{"disable", "allow", "prefer"}, mode) || strings.HasPrefix(mode, "${")
+}
+
 // mayPassToPostgres reports whether the driver may get params[i] as it is. The driver sends what it
 // does not know to the server, which rejects and logs a name that is not one of its settings. That
-// is too late for a TLS option, because the login comes first, and must not happen to a password.
+// is too late for an option that protects the login, because the login comes first, and must not
+// happen to a password.
 func mayPassToPostgres(params []Param, i int) bool {
 	switch name := params[i].Name; {
 	case postgresOption.MatchString(name):
 		return true
-	case aboutTLS.MatchString(name) && !strings.Contains(name, "."):
+	case aboutTLS.MatchString(name) && !strings.Contains(name, "."), unsupportedLogin.MatchString(name):
+		return false
+	case !strings.ContainsAny(name, "_."): // no setting, but a driver's option such as hostaddr
 		return false
 	default:
 		return postgresSetting.MatchString(name) || !mayBePartOfPassword(params, i)

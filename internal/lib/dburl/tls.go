@@ -106,6 +106,8 @@ func (t *tlsDemands) addSwitch(p Param) error {
 		t.strictest = verifyFull
 	case jdbcSSL:
 		t.fallback = verifyFull
+	case libpqSSL && !t.given.Has("sslmode"):
+		t.strictest = verifyFull // libpq would not verify, but node-postgres does
 	case libpqSSL:
 		t.strictest = max(t.strictest, required)
 	case !known && p.Name == d.mode:

@@ -106,6 +106,12 @@ func (a *address) passwordFor(ctx context.Context, host string) (string, error) 
 	return a.iam.DatabaseToken(ctx, host, a.user)
 }
 
+// allowsClearText reports whether a server may ask for the password as it is. IAM needs that, and
+// its token expires within minutes.
+func (a *address) allowsClearText() bool {
+	return a.iam != nil || a.tls.mode == tlsVerifyCA || a.tls.mode == tlsVerifyFull
+}
+
 // parseURL parses mysql://user:password@host:port,host:port/database?tls=verify-full. The database
 // is ignored, because the binlog covers all databases. Errors never quote the URL, which may
 // contain a password.

@@ -233,6 +233,7 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		return nil, err
 	}
 
+	guard := &loginGuard{allowsClearText: d.address.allowsClearText()}
 	stop := func() bool { return true }
 	dial := func(ctx context.Context, network, to string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, to)
@@ -252,10 +253,12 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 			secure = nil
 		}
 
-		return wrapped, err
+		guard.Conn = wrapped
+		return guard, err
 	}
 
 	conn, err := client.ConnectWithDialer(ctx, "tcp", host, d.address.user, password, "", dial, func(c *client.Conn) error {
+		guard.login = c
 		c.SetTLSConfig(secure)
 		c.SetAttributes(map[string]string{"program_name": d.Application})
 		return nil
@@ -263,7 +266,7 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 	if !stop() {
 		return nil, context.Cause(ctx)
 	}
-	if err != nil {
+	if err := cmp.Or(guard.finish(), err); err != nil {
 		return nil, err
 	}
 

@@ -31,6 +31,11 @@ func (d *Dialer) classifyConnectError(err error, host string) error {
 }
 
 func (d *Dialer) authFault(err error) *kafkasync.Fault {
+	if errors.Is(err, errClearText) {
+		return faults.NewRetryableFault(
+			fmt.Sprintf("the server asks for the password of user %s in clear text, but its certificate is not verified", d.address.user),
+			fmt.Sprintf("set tls=%s in source.%s.url, with ssl-ca for a private CA; or: %s", tlsVerifyFull, d.Flavour, d.adviceToSwitchAuthPlugin()))
+	}
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
 		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
 	}
