@@ -30,7 +30,8 @@
 //   - The server sends a transaction before a replica has it. A failover would lose it, so the
 //     checkpoint waits (semisync.go).
 //   - The binlog lacks column names. The catalog has them, but may already show a later ALTER TABLE
-//     (tables_guess.go).
+//     (tables_guess.go). Rows that it does not fit are read by the stored definition (package
+//     migration).
 //   - DDL changes values, keys or rows without logging them (decoder_migration.go).
 //   - MariaDB logs when a statement began, not when it committed (binlog.CommitTimes).
 //   - A session logs a statement instead of its rows (decoder_statement.go).
