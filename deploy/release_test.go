@@ -7,7 +7,7 @@ const workflow = ".github/workflows/release.yml"
 // An older image would reject config keys that the manual and init use.
 func TestRelease_ManifestsUseImageOfNewestRelease(t *testing.T) {
 	image := onlyMatch(t, `^  IMAGE: (.*)$`, read(t, workflow))
-	release := onlyMatch(t, `\A(?s:.*?)^## (v[0-9.]+)$`, read(t, "CHANGELOG.md"))
+	release := onlyMatch(t, `\A(?s:.*?)^\| (v[0-9.]+) \|`, read(t, "docs/internals/stored-formats.md"))
 	for _, file := range []string{"deploy/kubernetes/kafkasync.yaml", "deploy/kubernetes/stores.yaml"} {
 		if got := onlyMatch(t, `image: (.*)$`, read(t, file)); got != image+":"+release {
 			t.Errorf("%s: got %s, want %s:%s", file, got, image, release)

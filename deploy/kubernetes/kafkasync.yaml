@@ -89,8 +89,8 @@ spec:
   serviceName: kafkasync
   # OrderedReady would deadlock: the first pod is not ready until all pods have formed the cluster.
   podManagementPolicy: Parallel
-  # Upgrades still roll one pod at a time.
-  updateStrategy: {type: RollingUpdate}
+  # Upgrades still roll one pod at a time. Without the partition, a pod that is deleted during a rollout could come back with the old image.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: kafkasync}
   template:
@@ -116,7 +116,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: ghcr.io/kafkasync/kafkasync:v0.10.0
+          image: ghcr.io/kafkasync/kafkasync:v0.11.0
           args: [run, --log-format, json]
           env:
             - name: KAFKASYNC_NODE

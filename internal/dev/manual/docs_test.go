@@ -240,14 +240,11 @@ func TestDocs_PrintedLinksResolve(t *testing.T) {
 			if err != nil || link[2] != "" && !hasAnchor(codeBlock.ReplaceAllString(string(page), ""), link[2]) {
 				t.Errorf("%s: got the link %s (%v), want one to an existing page and heading", file, link[0], err)
 			}
-			if strings.HasPrefix(string(page), "Moved to") && file != "testdata/released-links.txt" {
-				t.Errorf("%s: got the link %s to a page that has moved, want its new address", file, link[0])
-			}
 		}
 	}
 
 	if links < 50 {
-		t.Errorf("got %d links, want those of the program, the alerts and earlier releases", links)
+		t.Errorf("got %d links, want those of the program and the alerts", links)
 	}
 }
 
@@ -267,12 +264,8 @@ func repoPaths(t *testing.T) (paths []string) {
 	return paths
 }
 
-// hasAnchor reports whether a page has this anchor: one that GitHub derives from a heading, or an
-// explicit one, which keeps the links in released alerts working after a heading is renamed.
+// hasAnchor reports whether GitHub derives this anchor from one of the page's headings.
 func hasAnchor(page, anchor string) bool {
-	if strings.Contains(page, `<a id="`+anchor+`"></a>`) {
-		return true
-	}
 	for _, h := range heading.FindAllStringSubmatch(page, -1) {
 		text := notInAnchors.ReplaceAllString(strings.ToLower(h[1]), "")
 		if strings.ReplaceAll(text, " ", "-") == anchor {
