@@ -82,7 +82,7 @@ func (v Verdict) repairLostCommits(ctx context.Context, state CaptureState, sele
 	for _, c := range covered {
 		switch {
 		case c.Until != "": // it gets a gap when its capture resumes
-		case !HasDelay(selector, c.Table):
+		case !selector.HasDelay(c.Table):
 			gaps = append(gaps, Gap{Table: c.Table, To: at, Cause: causeLostCommits})
 		case slices.Contains(truncated, c.Table):
 			gaps = append(gaps, Gap{Table: c.Table, To: at, Cause: causeLostTruncate})

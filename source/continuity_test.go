@@ -23,7 +23,7 @@ func (s *failoverState) ReconcileStores(context.Context) error {
 
 func (*failoverState) TruncatedTables() []string { return []string{"truncated"} }
 
-type delays struct{ source.Selector }
+type delays struct{ sourcetest.Columns }
 
 func (delays) HasDelay(table string) bool { return table != "instant" && table != "interrupted" }
 

@@ -154,7 +154,7 @@ func (e *QueryError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *QueryError) Unwrap() error { return e.Err }
 
-// KeyCodec is implemented by a Selector that can format and parse message keys. A Loader needs it.
+// KeyCodec formats and parses message keys.
 type KeyCodec interface {
 	// AppendKey appends the message key for the values of the key columns.
 	AppendKey(dst []byte, values []Value) ([]byte, error)

@@ -26,7 +26,7 @@ type Table struct {
 	// another parent although Change.Old is nil. This matters only for touches.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that are decoded only because the
-	// queries of stores read them: see StoreSelector.
+	// queries of stores read them: see StoreNeeds.
 	Optional int
 	// OldUnknown names the columns that stores read and whose old values are not in the WAL or
 	// binlog. Ignore what Change.Old holds for these columns.

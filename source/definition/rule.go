@@ -23,29 +23,10 @@ func RuleOf(sel source.Selector, table string, t *Table, primaryKey []string) Ru
 		carried = nil // the table cannot be published, which its source reports
 	}
 
-	messages := messagesOf(sel)
 	return Rule{
 		Carried:       carried,
-		QuotesBigints: messages.QuotesBigints(),
-		OnlyStores:    !messages.HasConsumers(table),
-		Notices:       messages.NoticePolicy(table),
+		QuotesBigints: sel.QuotesBigints(),
+		OnlyStores:    !sel.HasConsumers(table),
+		Notices:       sel.NoticePolicy(table),
 	}
 }
-
-func messagesOf(sel source.Selector) source.MessageSelector {
-	if messages, ok := sel.(source.MessageSelector); ok {
-		return messages
-	}
-	return defaultMessages{sel}
-}
-
-// defaultMessages describes the messages of a Selector that knows only their keys.
-type defaultMessages struct{ source.Selector }
-
-func (d defaultMessages) IdentifyingColumns(table string, primaryKey []string) []string {
-	return d.Key(table, primaryKey)
-}
-
-func (defaultMessages) QuotesBigints() bool                     { return false }
-func (defaultMessages) HasConsumers(string) bool                { return true }
-func (defaultMessages) NoticePolicy(string) source.NoticePolicy { return source.ShowNotices }

@@ -103,7 +103,7 @@ func (t *Table) ColumnWithID(id int) *Column {
 // KeyOf returns the Key that the table's rule derives from a primary key. It returns nil if the
 // messages have no key, or need a column that the table lacks.
 func (t *Table) KeyOf(sel source.Selector, table string, primaryKey []string) (ids []int) {
-	for _, name := range messagesOf(sel).IdentifyingColumns(table, primaryKey) {
+	for _, name := range sel.IdentifyingColumns(table, primaryKey) {
 		c := t.ColumnNamed(name)
 		if c == nil {
 			return nil

@@ -133,20 +133,8 @@ func (l *Loader[C]) ResultColumns(ctx context.Context, q source.Query) (columns 
 	return columns, err
 }
 
-func (d *documents[C]) keyCodec() (source.KeyCodec, error) {
-	if s, ok := d.db.Selector.(source.KeyCodec); ok {
-		return s, nil
-	}
-	return nil, fmt.Errorf("loading documents: internal error: the table selector (type %T) cannot format keys", d.db.Selector)
-}
-
 // Keys implements source.Documents.
 func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (keys []string, next string, err error) {
-	spelling, err := d.keyCodec()
-	if err != nil {
-		return nil, "", err
-	}
-
 	// The keys are formatted after the use of the connection, which counts as database time.
 	rows, ok := d.pages.Get().(*source.Batch)
 	if !ok {
@@ -173,7 +161,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	for i := range rows.Changes {
 		// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and has
 		// no document.
-		if key, err = spelling.AppendKey(key[:0], rows.Changes[i].New); err == nil {
+		if key, err = d.db.Selector.AppendKey(key[:0], rows.Changes[i].New); err == nil {
 			keys = append(keys, string(key))
 		}
 	}
@@ -188,7 +176,6 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 type load[C Conn] struct {
 	*documents[C]
 
-	codec       source.KeyCodec
 	keys        []string
 	each        func(int, []source.Field, error) error
 	callbackErr error // the first error that each returned
@@ -198,11 +185,6 @@ type load[C Conn] struct {
 
 // Load implements source.Documents.
 func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int, fields []source.Field, rejected error) error) error {
-	spelling, err := d.keyCodec()
-	if err != nil {
-		return err
-	}
-
 	if len(keys) == 0 {
 		return d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 			_, err := k.freshStatement(ctx, d.query)
@@ -210,7 +192,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 		})
 	}
 
-	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
+	l := &load[C]{documents: d, keys: keys, each: each}
 	if d.keysOnly {
 		if err := l.probeRanges(ctx); err != nil {
 			return err
@@ -335,7 +317,7 @@ func (l *load[C]) parseKeys(k *pooledConn[C], statement Statement, from, to int)
 	indexes = make([]int, 0, to-from)
 
 	for i := from; i < to; i++ {
-		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
+		key, err := l.db.Selector.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
 			// A key that cannot be parsed matches no row: another program wrote the document, or
 			// the table's key has changed.

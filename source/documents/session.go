@@ -116,18 +116,13 @@ func (d *documents[C]) describeEffectOfSetting(ctx context.Context, k *pooledCon
 // settings, and returns their fields as text. It discards the cached prepared statement first,
 // because settings such as the time zone also affect how a statement is parsed.
 func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C], keys []string) (documentTexts, []source.ResultColumn, error) {
-	spelling, err := d.keyCodec()
-	if err != nil {
-		return nil, nil, err
-	}
-
 	statement, err := k.freshStatement(ctx, d.query)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	docs := make(documentTexts, len(keys))
-	l := &load[C]{documents: d, codec: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
+	l := &load[C]{documents: d, keys: keys, each: func(n int, fields []source.Field, _ error) error {
 		docs[n] = nil
 		for _, f := range fields {
 			text := "null"

@@ -92,33 +92,6 @@ func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix str
 const BackfillImpossible = "backfills cannot read the table, so its gaps (missed changes) cannot be repaired. " +
 	"The refresh and touches settings also do not work for the table"
 
-// Rules contains optional methods of a source.Selector, which answer questions about the table
-// rules in the config file.
-type Rules interface {
-	// MissingNamedTables returns the tables that a rule captures by their full name, but that are
-	// missing from the given list.
-	MissingNamedTables(tables []string) []string
-	// AnyRuleMatches reports whether any rule matches the table, including a skip rule.
-	AnyRuleMatches(table string) bool
-}
-
-// RepublishesUnchangedRows reports whether the config republishes rows of a table even if they did
-// not change. That happens for a periodic backfill (`refresh`), and when changes to another table
-// touch this table. The table is then queried even if the pipeline has `backfill:
-// off`. sel is a source.Selector.
-func RepublishesUnchangedRows(sel any, table string) bool {
-	rules, ok := sel.(interface{ RepublishesUnchangedRows(table string) bool })
-	return ok && rules.RepublishesUnchangedRows(table)
-}
-
-// TableHasOwnMessages reports whether a captured table has Kafka messages of its own. It returns
-// false if the source.Selector captures the table only to republish rows of other tables, as for a
-// join table whose changes republish the parent rows.
-func TableHasOwnMessages(sel any, table string) bool {
-	rules, ok := sel.(interface{ IsUnpublishedTable(table string) bool })
-	return !ok || !rules.IsUnpublishedTable(table)
-}
-
 // JoinNames joins the names for a single line. It shortens a long list.
 func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 

@@ -71,6 +71,8 @@ type workloadSelector struct{ columns }
 
 func (workloadSelector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
+func (workloadSelector) IdentifyingColumns(_ string, key []string) []string { return key }
+
 // Not parallel, because the workload has XA transactions, and the servers are shared. If another
 // test's stream began between an XA PREPARE and its XA COMMIT, that stream would rightly get a gap.
 func TestCascades_RandomWorkloadEndsEqualWithoutGap(t *testing.T) {

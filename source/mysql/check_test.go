@@ -47,8 +47,10 @@ type checkTarget struct {
 	options  mysql.CheckOptions
 }
 
-// rules is a Selector with the optional methods that Check uses.
+// rules is a Selector with the settings that Check looks at.
 type rules struct {
+	columns
+
 	payload map[string][]string // by table; nil: the primary key
 	key     map[string][]string
 	match   []string // literal matches

@@ -21,30 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// columns is a selector: by table, the wanted columns; nil means the primary key.
-type columns map[string][]string
-
-func (c columns) Captures(table string) bool {
-	_, ok := c[table]
-	return ok
-}
-
-func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
-	if wanted := c[table]; wanted != nil {
-		return wanted, nil
-	}
-	if len(primaryKey) == 0 {
-		return nil, fmt.Errorf("%s has no key", table)
-	}
-	return primaryKey, nil
-}
-
-func (c columns) Key(table string, primaryKey []string) []string {
-	if wanted := c[table]; wanted != nil {
-		return wanted[:1]
-	}
-	return primaryKey
-}
+type columns = sourcetest.Columns
 
 // streamReader reads a stream, and formats each change as a line without the database name, such
 // as "t u id=1 <- id=1".

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -200,8 +199,7 @@ func (t *tableCache) shouldSkipTable(table string, err error) bool {
 		return false
 	}
 
-	rules, ok := t.selector.(findings.Rules)
-	return !unpublishable.FixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
+	return !unpublishable.FixableInConfig || !slices.Contains(t.selector.MissingNamedTables(nil), table)
 }
 
 // buildDefinition builds the definition of a captured table from the binlog and the catalog. It
@@ -277,7 +275,7 @@ func (t *tableCache) buildLayout(ctx context.Context, m *replication.TableMapEve
 	d.fromCatalog = !complete
 	d.table.Types = d.layout.Types(info)
 
-	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
+	d.layout.IgnoreColumns(t.selector.IgnoredColumns(name, d.table.PrimaryKey))
 	return d, nil
 }
 
@@ -341,7 +339,7 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
 
-	if err := capture.ReserveTopicForTable(t.selector, name); err != nil {
+	if err := t.selector.ClaimTopic(name); err != nil {
 		return nil, nil, &capture.UnpublishableError{Err: err}
 	}
 

@@ -31,8 +31,10 @@ type checkFixture struct {
 	options  postgres.CheckOptions
 }
 
-// rules implements source.Selector and findings.Rules.
+// rules is a Selector with the settings that Check looks at.
 type rules struct {
+	columns
+
 	payload map[string][]string // by table; nil: the primary key
 	key     map[string][]string
 	match   []string // tables that rules name in full

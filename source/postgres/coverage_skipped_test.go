@@ -69,7 +69,7 @@ func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, append([]string{"CREATE TABLE t (id int PRIMARY KEY)"}, c.first...)...)
-			s := db.newSource(t, keyedTables{"public.t", "public.odd"})
+			s := db.newSource(t, keyedTables{columns{"public.t": nil, "public.odd": nil}})
 			memory := sourcetest.NewState()
 			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
@@ -95,9 +95,7 @@ func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
 
 // keyedTables is a selector for these tables and their primary keys. Like the rules, it rejects a
 // table without a primary key.
-type keyedTables []string
-
-func (k keyedTables) Captures(table string) bool { return slices.Contains(k, table) }
+type keyedTables struct{ columns }
 
 func (k keyedTables) WantedColumns(table string, all, primary []string) ([]string, error) {
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
@@ -107,14 +105,12 @@ func (k keyedTables) WantedColumns(table string, all, primary []string) ([]strin
 	return rules.WantedColumns(table, all, primary)
 }
 
-func (keyedTables) Key(_ string, primary []string) []string { return primary }
-
 // A scratch table is dropped before the catalog is read, so only the WAL contains it.
 func TestStream_ReadsPastRowsOfDroppedTableThatHadNoPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
-	wanted := keyedTables{"public.t", "public.scratch"}
+	wanted := keyedTables{columns{"public.t": nil, "public.scratch": nil}}
 	p := db.startStream(t, wanted)
 	db.closeRecorder(t, p)
 

@@ -197,7 +197,7 @@ func TestPublication_DDLIsNotAttemptedWithoutPrivileges(t *testing.T) {
 	}
 }
 
-// rulesSelector is a selector that implements findings.Rules. A rule skips public.skipped.
+// rulesSelector is a selector with a rule that skips public.skipped.
 type rulesSelector struct{ columns }
 
 func (s rulesSelector) MissingNamedTables([]string) []string { return nil }

@@ -14,7 +14,7 @@ func TestReader_CanStopAtRowThatWasLastWhenScanBegan(t *testing.T) {
 		`CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`,
 		"CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.lines": {"label"}, "public.empty": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.lines": {"label"}, "public.empty": {"id"}})))
 
 	where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty")
 	if where != "" || err != nil {

@@ -65,7 +65,7 @@ func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.t": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.t": {"id"}})))
 
 	if got := ids(readPages(t, reader, source.Page{Table: "public.t", Limit: 9})); got != "1" {
 		t.Errorf("got the rows %s, want 1", got)
@@ -138,7 +138,7 @@ func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`,
 		`INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}})))
 
 	var b source.Batch
 	progress, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0 -- none", Limit: 7}, &b)
@@ -178,7 +178,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9),
 			price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 
-	described, err := r.source(t, pgtest.Columns{"public.t": {"id"}}).Describe(t.Context(),
+	described, err := r.source(t, pgtest.Select(pgtest.Columns{"public.t": {"id"}})).Describe(t.Context(),
 		[]string{"public.t", "public.none"})
 	if err != nil || len(described) != 1 {
 		t.Fatalf("got %v, %v, want one table", described, err)
@@ -222,7 +222,7 @@ func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 	selector["public.payload"] = names
 
 	r := newDualFormatReader(t, customTypesSQL+";"+strings.Join(schema, ";"))
-	reader := openPages(t, r.source(t, selector))
+	reader := openPages(t, r.source(t, pgtest.Select(selector)))
 
 	for table := range selector {
 		var b source.Batch
@@ -252,7 +252,7 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 		}
 	})
 
-	s := r.source(t, pgtest.Columns{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}}))
 	s.dialer.Settings.User = role
 	reader := openPages(t, s)
 
@@ -291,7 +291,7 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 		}
 	})
 
-	s := r.source(t, pgtest.Columns{"public.items": {"id", "name"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id", "name"}}))
 	s.dialer.Settings.Database = name
 	conn, err := s.dialer.Connect(t.Context())
 	if err != nil {
@@ -318,7 +318,7 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}})))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -327,7 +327,7 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	}
 
 	// pgx has closed the connection because the context ended.
-	reader = openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+	reader = openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}})))
 	settled := make(chan error, 1)
 	go func() { settled <- reader.AwaitOpenTransactions(t.Context()) }()
 	r.run(t, "COMMIT")
@@ -352,7 +352,7 @@ func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
 		`INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
 		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`,
 		`INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.people": {"name"}, "public.paths": {"path"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.people": {"name"}, "public.paths": {"path"}})))
 
 	for table, want := range map[string]string{"public.people": "adam bob Carl Zed", "public.paths": "a a.b b"} {
 		if got := ids(readPages(t, reader, source.Page{Table: table, Limit: 2})); got != want {
@@ -374,7 +374,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 			r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL,
 				token uuid NOT NULL DEFAULT gen_random_uuid())`,
 				`INSERT INTO items SELECT n, 1 FROM generate_series(1, 9) n`)
-			reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+			reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}})))
 
 			page := source.Page{Table: "public.items", Where: "shop = 1", Limit: 2}
 			before, err := reader.Next(t.Context(), page, new(source.Batch))
@@ -403,7 +403,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
-	s := r.source(t, pgtest.Columns{"public.items": {"name"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"name"}}))
 
 	shape := func() string {
 		t.Helper()
@@ -437,7 +437,7 @@ func TestReader_LockedTableFailsFast(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`,
 		`INSERT INTO others VALUES (1)`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}, "public.others": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}, "public.others": {"id"}})))
 
 	r.run(t, "BEGIN", "LOCK items")
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
@@ -456,7 +456,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`,
 		`INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id", "doc"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id", "doc"}})))
 	page := source.Page{Table: "public.items", Limit: 9}
 	b := new(source.Batch)
 
@@ -473,7 +473,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 func TestReader_ReportsPageTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
-	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}})))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
@@ -489,7 +489,7 @@ func TestReader_ReportsPageTimeout(t *testing.T) {
 func TestReader_UsesSameServerAsStream(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
-	s := r.source(t, pgtest.Columns{"public.items": {"id"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.items": {"id"}}))
 	s.dialer.FollowStream(server.Identity{Position: server.Position{System: "1", Timeline: 1}})
 
 	if _, err := s.Read(t.Context()); !errors.Is(err, server.ErrOtherServer) {

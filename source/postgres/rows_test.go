@@ -192,7 +192,7 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 				"CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
 
-			selector := pgtest.Columns{"public.t": {"id", "v"}}
+			selector := pgtest.Select(pgtest.Columns{"public.t": {"id", "v"}})
 			s := r.source(t, selector)
 			_, found, err := catalog.List(t.Context(), r.conn, selector.Captures)
 			if err != nil {
@@ -231,7 +231,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 		"ALTER TABLE t ALTER v TYPE bytea USING '\\x00'", "INSERT INTO t VALUES (6, '\\xff')",
 	)
 
-	selector := pgtest.Columns{"public.t": {"id", "v"}}
+	selector := pgtest.Select(pgtest.Columns{"public.t": {"id", "v"}})
 	rules := []route.Rule{{Match: "public.t", Payload: []route.Column{{Name: "v", Source: "v"}}}}
 	want := []string{
 		`c 1 {"v":"good"}`, `c 2 {"v":"good"}`, `c 3 {"v":"better"}`,

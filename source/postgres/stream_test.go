@@ -17,30 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// columns is a selector that holds the wanted columns by table; nil means the primary key.
-type columns map[string][]string
-
-func (c columns) Captures(table string) bool {
-	_, ok := c[table]
-	return ok
-}
-
-func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
-	if wanted := c[table]; wanted != nil {
-		return wanted, nil
-	}
-	if len(primaryKey) == 0 {
-		return nil, fmt.Errorf("%s has no primary key", table)
-	}
-	return primaryKey, nil
-}
-
-func (c columns) Key(table string, primaryKey []string) []string {
-	if wanted := c[table]; wanted != nil {
-		return wanted[:1]
-	}
-	return primaryKey
-}
+type columns = sourcetest.Columns
 
 // streamRecorder reads a stream into lines, one for each change: "public.t u id=1 <- id=2".
 type streamRecorder struct {

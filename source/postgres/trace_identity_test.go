@@ -17,7 +17,7 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
 		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
 		`CREATE MATERIALIZED VIEW stock AS SELECT 1 AS id`, `INSERT INTO things VALUES (1, 1)`)
-	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.things": {"id"}}))
 
 	derive := func() *source.Trace {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestTrace_UsedIdentityIgnoresOnlyUnusedColumns(t *testing.T) {
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
 		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
 		`CREATE TABLE stock (thing int PRIMARY KEY)`)
-	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.things": {"id"}}))
 
 	identity := func() string {
 		trace, err := s.AnalyzeDependencies(t.Context(), source.Query{
@@ -121,7 +121,7 @@ func TestTrace_RevisionShowsDefinitionThatWasRestored(t *testing.T) {
 		`CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('a'); CREATE TYPE unread AS ENUM ('a');
 			CREATE TYPE part AS (s size)`,
 		`CREATE TABLE things (id int PRIMARY KEY, mood mood, parts part[], unread unread)`)
-	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
+	s := r.source(t, pgtest.Select(pgtest.Columns{"public.things": {"id"}}))
 
 	analyze := func() *source.Trace {
 		trace, err := s.AnalyzeDependencies(t.Context(), source.Query{

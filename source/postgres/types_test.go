@@ -76,16 +76,16 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 		{Match: "public.k*"},
 	}
 
-	fromText := r.changes(t, text, false, len(wantText))
+	fromText := r.changes(t, pgtest.Select(text), false, len(wantText))
 	wantMessages(t, rules, route.Encoding{}, fromText, wantText)
 
-	fromBinary := r.changes(t, binary, true, len(wantBinary))
+	fromBinary := r.changes(t, pgtest.Select(binary), true, len(wantBinary))
 	wantMessages(t, rules, route.Encoding{}, fromBinary, wantBinary)
 
 	allText := slices.Clone(fromText)
 	fromText = slices.DeleteFunc(fromText, func(c source.Change) bool { return !binary.Captures(c.Table.Name) })
 	wantSameChanges(t, fromText, fromBinary)
-	routetest.AssertBackfillMatchesStream(t, r.source(t, text), rules, allText)
+	routetest.AssertBackfillMatchesStream(t, r.source(t, pgtest.Select(text)), rules, allText)
 
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
@@ -94,7 +94,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := r.source(t, one).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found)
+		got, err := r.source(t, pgtest.Select(one)).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found)
 		if err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}

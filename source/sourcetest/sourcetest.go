@@ -78,6 +78,8 @@ func Run(t *testing.T, h Harness) {
 
 // Selector captures the suite's tables with all their columns.
 type Selector struct {
+	Columns
+
 	Prefix string // as Harness.Prefix
 }
 
@@ -85,9 +87,6 @@ type Selector struct {
 func (s Selector) Captures(table string) bool {
 	return table == s.Prefix+Items || table == s.Prefix+Lines
 }
-
-// Key implements source.Selector.
-func (s Selector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
 // WantedColumns implements source.Selector.
 func (s Selector) WantedColumns(_ string, all, _ []string) ([]string, error) { return all, nil }

@@ -27,7 +27,7 @@ type CheckOptions struct {
 }
 
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
-func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) (found []kafkasync.Finding) {
+func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel Rules, o CheckOptions) (found []kafkasync.Finding) {
 	backfills := backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	if p.MySQL.Flavour == "" {
 		found = postgres.Check(ctx, p.Postgres, sel, postgres.CheckOptions{
@@ -51,20 +51,17 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return slices.Concat(found, checkTouchRules(ctx, cfg, p, sel), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))
 }
 
-// touchSelector is a table selector that has touch rules. These
-// rules republish other tables' rows when a row changes. *route.Router implements it.
-type touchSelector interface {
+// Rules are the table rules that Check tests. *route.Router implements them.
+type Rules interface {
 	source.Selector
 	HasTouchRules() bool
 	TouchSourceAndTargetTables(tables []string) []string
 	CheckTouchRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkTouchRules checks the touch rules against the table
-// definitions.
-func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector) []kafkasync.Finding {
-	rules, ok := sel.(touchSelector)
-	if !ok || !rules.HasTouchRules() {
+// checkTouchRules checks the touch rules against the table definitions.
+func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline, sel Rules) []kafkasync.Finding {
+	if !sel.HasTouchRules() {
 		return nil
 	}
 
@@ -73,11 +70,11 @@ func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline,
 		return nil // reported by the database's own checks
 	}
 
-	described, err := db.Describe(ctx, rules.TouchSourceAndTargetTables(nil))
+	described, err := db.Describe(ctx, sel.TouchSourceAndTargetTables(nil))
 	if err != nil {
 		return nil // also reported by the database's own checks
 	}
-	return rules.CheckTouchRules(described)
+	return sel.CheckTouchRules(described)
 }
 
 // NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.

@@ -6,13 +6,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-// HasDelay answers source.HasDelay.
+// HasDelay implements source.MessageRules.
 func (r *Router) HasDelay(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
 
-// IgnoredColumns answers source.IgnoredColumns. It returns the columns in the `ignore` setting
+// IgnoredColumns implements source.TableRules. It returns the columns in the `ignore` setting
 // of the table's rule. It omits the columns that messages depend on: those in the key or the
 // payload, and those that decide which rows of other tables a change republishes.
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {

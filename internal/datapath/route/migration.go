@@ -7,10 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Package definition finds this interface by type assertion.
-var _ source.MessageSelector = (*Router)(nil)
-
-// IdentifyingColumns implements source.MessageSelector.
+// IdentifyingColumns implements source.MessageRules.
 func (r *Router) IdentifyingColumns(table string, primaryKey []string) []string {
 	key := r.Key(table, primaryKey)
 
@@ -21,16 +18,16 @@ func (r *Router) IdentifyingColumns(table string, primaryKey []string) []string 
 	return slicesx.Distinct(slices.Concat(key, primaryKey))
 }
 
-// QuotesBigints implements source.MessageSelector.
+// QuotesBigints implements source.MessageRules.
 func (r *Router) QuotesBigints() bool { return r.enc.BigintAsString }
 
-// HasConsumers implements source.MessageSelector.
+// HasConsumers implements source.MessageRules.
 func (r *Router) HasConsumers(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule != r.ruleForStoreOnlyTable(table)
 }
 
-// NoticePolicy implements source.MessageSelector.
+// NoticePolicy implements source.MessageRules.
 func (r *Router) NoticePolicy(table string) source.NoticePolicy {
 	if !r.HasConsumers(table) {
 		return source.OmitNotices

@@ -45,6 +45,8 @@ func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	return r, err
 }
 
+var _ source.Selector = (*Router)(nil)
+
 // Captures reports whether the changes of a table are captured.
 func (r *Router) Captures(table string) bool { return r.findRule(table) != nil }
 

@@ -7,10 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/source"
 )
-
-var _ source.Selector = (*route.Router)(nil)
 
 func TestRule_FirstMatchWins(t *testing.T) {
 	r := router(t,

@@ -144,7 +144,7 @@ func (r *Router) HasRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return !rule.Skip })
 }
 
-// ColumnsReadByStores implements source.StoreSelector.
+// ColumnsReadByStores implements source.StoreNeeds.
 func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 	n := r.needs.Load()
 	if n == nil {
@@ -157,7 +157,7 @@ func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 	})
 }
 
-// IsCapturedOnlyForStores implements source.StoreSelector. It reports whether a table is captured
+// IsCapturedOnlyForStores implements source.StoreNeeds. It reports whether a table is captured
 // only because a store's query joins it. A store's root table does not count.
 func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	rule := r.findRule(table)

@@ -136,7 +136,7 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	return all
 }
 
-// ColumnsReferencingParents answers source.ColumnsReferencingParents. When a row of the table
+// ColumnsReferencingParents implements source.ResendRules. When a row of the table
 // changes, the returned columns determine which rows of other tables are republished (the `touches`
 // setting). They are typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {

@@ -93,7 +93,7 @@ func (t *Tracker) Flush(ctx context.Context, streamEnded bool) (bool, error) {
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (SkipUnreadable),
 // or if the database user may not read one of the tables, which a backfill would have to do.
 func (t *Tracker) SkipUnreadableEvent(ctx context.Context, decodeErr error, tables ...string) error {
-	published := slicesx.WithoutFunc(tables, func(table string) bool { return source.IsCapturedOnlyForStores(t.selector, table) })
+	published := slicesx.WithoutFunc(tables, func(table string) bool { return t.selector.IsCapturedOnlyForStores(table) })
 	if !t.state.SkipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}

@@ -30,7 +30,7 @@ func (t *Tracker) OnTableCreated(ctx context.Context, table string, proven bool)
 func (t *Tracker) OriginalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := t.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(t.selector, table) == nil {
+		if known, ok := t.stored.storedEntryForTable(table); ok && known.Until == "" && t.selector.ClaimTopic(table) == nil {
 			first[i] = cmp.Or(t.state.originalNames[table], table)
 		}
 	}
@@ -62,7 +62,7 @@ func (t *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 		t.state.originalNames[table] = originalName
 	}
 
-	if err := ReserveTopicForTable(t.selector, table); err != nil {
+	if err := t.selector.ClaimTopic(table); err != nil {
 		return t.StopPublishingTable(ctx, table, err)
 	}
 	return nil
@@ -73,9 +73,8 @@ func (t *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
 func (t *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) error {
-	topics, ok := t.selector.(topicClaimer)
 	for now, was := range t.state.originalNames {
-		if !ok || was != table {
+		if was != table {
 			continue
 		}
 		delete(t.state.originalNames, now)
@@ -84,9 +83,9 @@ func (t *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) e
 			continue // dropped or renamed again
 		}
 
-		topics.ReleaseTopic(now)
-		taken := topics.ClaimTopic(table) != nil // by a third table
-		if err := topics.ClaimTopic(now); err != nil && !taken {
+		t.selector.ReleaseTopic(now)
+		taken := t.selector.ClaimTopic(table) != nil // by a third table
+		if err := t.selector.ClaimTopic(now); err != nil && !taken {
 			return t.StopPublishingTable(ctx, now, err)
 		}
 	}
@@ -140,9 +139,7 @@ func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 
 		changed = true
 		t.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := t.selector.(topicClaimer); ok {
-			topics.ReleaseTopic(covered[i].Table)
-		}
+		t.selector.ReleaseTopic(covered[i].Table)
 		if t.Shadows.Has(covered[i].Table) {
 			covered[i] = covered[i].AsShadow()
 		}

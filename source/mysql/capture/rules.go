@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 )
 
@@ -38,11 +37,6 @@ func (t *Tracker) SyncWithConfigRules(ctx context.Context) error {
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
 func (t *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
-	rules, ok := t.selector.(findings.Rules)
-	if !ok {
-		return nil
-	}
-
 	before := t.stored.entries()
 	after := source.PruneDroppedTables(slices.Clone(before), time.Now())
 	for i := range after {
@@ -51,7 +45,7 @@ func (t *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
 
 		switch {
 		case isDropped(*known), t.selector.Captures(known.Table):
-		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
+		case t.selector.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:
 			why := &kafkasync.Fault{

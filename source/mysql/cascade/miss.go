@@ -68,7 +68,7 @@ func (f *Follower) reportMisses(ctx context.Context, b *source.Batch) error {
 		b.Altered = append(b.Altered, source.Alteration{Table: table, Cascaded: true, Commit: commit})
 		cause := source.CauseCascade + describeMiss(f.misses.tables[table])
 
-		switch policy := noticePolicy(f.Selector, table); {
+		switch policy := f.Selector.NoticePolicy(table); {
 		case policy == source.ResendOnNotice || !f.isLarge(ctx, table):
 			f.Coverage.QueueGap(ctx, cause, table)
 		case policy == source.ShowNotices:
@@ -99,13 +99,6 @@ func describeMiss(err error) string {
 		return "the server has refused a lookup: " + refusal.Message
 	}
 	return err.Error()
-}
-
-func noticePolicy(s source.Selector, table string) source.NoticePolicy {
-	if messages, ok := s.(source.MessageSelector); ok {
-		return messages.NoticePolicy(table)
-	}
-	return source.ShowNotices
 }
 
 // sizeLifetime is how long the estimated size of a table is cached.

@@ -3,7 +3,6 @@ package check
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -60,13 +59,10 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 		instead = ""
 	}
 
-	refreshes, _ := c.sel.(interface {
-		PeriodicBackfillInterval(table string) time.Duration
-	})
 	const follow = "set cascades: follow in the pipeline, which finds these rows in a read view on the server"
 
 	for _, t := range c.captured {
-		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName) > 0 {
+		if len(t.Cascades) > 0 && c.sel.PeriodicBackfillInterval(t.FullName) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", follow,
 				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
 			continue

@@ -46,13 +46,8 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
 // tables.
 func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
-	wanted := [][2]string{{}}
-	if rules, ok := sel.(interface{ CapturedTableNames() [][2]string }); ok {
-		wanted = rules.CapturedTableNames()
-	}
-
 	var grants []string
-	for _, w := range wanted {
+	for _, w := range sel.CapturedTableNames() {
 		switch schema, table := w[0], w[1]; {
 		case schema == "":
 			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
@@ -204,7 +199,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slicesx.Filter(filled, func(t *catalog.Table) bool { return findings.RepublishesUnchangedRows(c.sel, t.FullName) })
+		filled = slicesx.Filter(filled, func(t *catalog.Table) bool { return c.sel.RepublishesUnchangedRows(t.FullName) })
 	}
 
 	if len(filled) == 0 {
@@ -256,12 +251,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
 func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.Reader, t *catalog.Table) {
-	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
-	if !ok {
-		return
-	}
-
-	for _, where := range rules.TouchWhereClauses(t.FullName) {
+	for _, where := range c.sel.TouchWhereClauses(t.FullName) {
 		_, err := r.Next(ctx, source.Page{Table: t.FullName, Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {

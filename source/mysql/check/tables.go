@@ -53,10 +53,8 @@ func (c *tableChecker) checkTableRules() {
 		}
 	}
 
-	if rules, ok := c.sel.(findings.Rules); ok {
-		for _, name := range rules.MissingNamedTables(all) {
-			c.reportUnmatchedRule(name, all)
-		}
+	for _, name := range c.sel.MissingNamedTables(all) {
+		c.reportUnmatchedRule(name, all)
 	}
 
 	switch {
@@ -196,7 +194,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // FixableInConfig means that a corrected rule could publish it.
 func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixableInConfig bool) string {
-	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName) {
+	if fixableInConfig && slices.Contains(c.sel.MissingNamedTables(nil), t.FullName) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
@@ -244,7 +242,7 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
 	}
 
-	if !findings.TableHasOwnMessages(c.sel, t.FullName) { // no consumer sees the key
+	if c.sel.IsUnpublishedTable(t.FullName) { // no consumer sees the key
 		return
 	}
 
@@ -277,7 +275,7 @@ func (c *tableChecker) checkRowImages() {
 		}
 
 		key := c.sel.Key(t.FullName, t.Key())
-		touches := source.ColumnsReferencingParents(c.sel, t.FullName)
+		touches := c.sel.ColumnsReferencingParents(t.FullName)
 		var lacks, json []string
 		for _, name := range wanted {
 			column := t.Column(name)
@@ -315,7 +313,7 @@ func (c *tableChecker) checkRowImages() {
 				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName)
 		}
 
-		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
+		ignored := slices.DeleteFunc(c.sel.IgnoredColumns(t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.WarnWithSQLFixf(finding.RowImage,
 				"the rule's ignore list has no effect: updates that change only these columns are still published", full,
@@ -340,12 +338,7 @@ func (c *tableChecker) checkRowImages() {
 // watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
 // returns those that it did not warn about.
 func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string, fix faults.Fix) []string {
-	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
-	if !ok {
-		return omitted
-	}
-
-	compared := common(rules.ColumnsNeedingOldValue(t.FullName), omitted)
+	compared := common(c.sel.ColumnsNeedingOldValue(t.FullName), omitted)
 	if len(compared) > 0 {
 		c.WarnWithSQLFixf(finding.RowImage,
 			"each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+

@@ -127,7 +127,7 @@ func (f *Follower) followEditedRules(ctx context.Context) error {
 }
 
 func (f *Follower) needsDefinition(table string) bool {
-	return f.Selector.Captures(table) && !source.IsCapturedOnlyForStores(f.Selector, table)
+	return f.Selector.Captures(table) && !f.Selector.IsCapturedOnlyForStores(table)
 }
 
 // ObserveListing notes the tables whose definition the catalog has yet to show: those that have

@@ -10,13 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // defaultRule publishes every table under its primary key.
-type defaultRule struct{}
+type defaultRule struct{ sourcetest.Columns }
 
-func (defaultRule) Captures(string) bool                { return true }
-func (defaultRule) Key(_ string, key []string) []string { return key }
+func (defaultRule) Captures(string) bool { return true }
 
 func (defaultRule) WantedColumns(_ string, _, key []string) ([]string, error) { return key, nil }
 

@@ -36,10 +36,7 @@ func (j *judge) dependsOnPrimaryKey(primaryKey []string) bool {
 }
 
 func (j *judge) identifyingColumns(primaryKey []string) []string {
-	if messages, ok := j.selector.(source.MessageSelector); ok {
-		return messages.IdentifyingColumns(j.name, primaryKey)
-	}
-	return j.selector.Key(j.name, primaryKey)
+	return j.selector.IdentifyingColumns(j.name, primaryKey)
 }
 
 func (j *judge) mayChangeIDs(c ddl.ColumnChange, published *source.Table) bool {

@@ -25,7 +25,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 		`CREATE INDEX by_category ON items (category)`,
 		`ANALYZE items`)
 
-	reader := &Reader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}, plans: map[string]*pagePlan{}}
+	reader := &Reader{conn: conn, selector: pgtest.Select(pgtest.Columns{"public.items": {"id"}}), plans: map[string]*pagePlan{}}
 	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestReader_PlansManyTablesLikeEachAlone(t *testing.T) {
 		`CREATE TABLE "T.1".part PARTITION OF "T.1".items DEFAULT`,
 		`INSERT INTO "T.1".items VALUES (1), (2)`,
 		`ANALYZE "T.1".part`)
-	selector := pgtest.Columns{"public.items": {"id"}, `"T.1".items`: {"id"}, "public.bare": {"id"}}
+	selector := pgtest.Select(pgtest.Columns{"public.items": {"id"}, `"T.1".items`: {"id"}, "public.bare": {"id"}})
 
 	together := &Reader{conn: conn, selector: selector, plans: map[string]*pagePlan{}}
 	together.PlanTables(t.Context(), []string{"public.bare", "public.gone", "public.items", `"T.1".items`})

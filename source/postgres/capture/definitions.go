@@ -10,7 +10,7 @@ import (
 func tablesToDefine(selector source.Selector, covered []source.Coverage) map[uint32]migration.Table {
 	tables := make(map[uint32]migration.Table, len(covered))
 	for _, c := range covered {
-		if c.Until == "" && !source.IsCapturedOnlyForStores(selector, c.Table) {
+		if c.Until == "" && !selector.IsCapturedOnlyForStores(c.Table) {
 			key := primaryKeyOf(c.ID)
 			tables[parseOIDFromCapturedTableID(c.ID)] = migration.Table{Name: c.Table, PrimaryKey: key}
 		}

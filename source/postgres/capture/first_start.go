@@ -72,12 +72,7 @@ func (pb *Publisher) NoMatchingTablesFault() error {
 // FindMissingConfiguredTables returns a problem for each table that the config file names without
 // wildcards, but that is not among the given tables of the database.
 func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, names []string) (found []Problem, err error) {
-	rules, ok := pb.selector.(findings.Rules)
-	if !ok {
-		return nil, nil
-	}
-
-	for _, name := range rules.MissingNamedTables(names) {
+	for _, name := range pb.selector.MissingNamedTables(names) {
 		kind, root, err := describeRelation(ctx, conn, name)
 		switch {
 		case err != nil:

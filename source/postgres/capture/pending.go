@@ -288,7 +288,7 @@ func (tr *Tracker) addToCapturedTableList(
 	}
 
 	for _, g := range missing {
-		if source.IsCapturedOnlyForStores(tr.selector, g.Table) { // needs no backfill
+		if tr.selector.IsCapturedOnlyForStores(g.Table) { // needs no backfill
 			tr.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}

@@ -174,7 +174,7 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
 	}
 
-	publisher := NewPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Columns{})
+	publisher := NewPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Select(pgtest.Columns{}))
 	if err := publisher.createPublicationIfAllowed(t.Context(), conn, found); err != nil {
 		t.Fatal(err)
 	}

@@ -16,26 +16,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// tableReleaser is implemented by a table selector that also captures tables without a config rule,
-// because the SQL query of a store reads them.
-type tableReleaser interface {
-	// IsNoLongerNeededByStores reports whether a table was captured only because the query of a
-	// store read it, and no such query does any more.
-	IsNoLongerNeededByStores(table string) bool
-}
-
 // unpublishUnneededTables removes from the publication the tables that were added only for a
 // store's query and that no store needs any more. The user did not ask to publish these tables, and
 // so would not remove them.
 func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *Publication, log *slog.Logger) {
-	rules, ok := pb.selector.(tableReleaser)
-	if !ok {
-		return
-	}
-
 	// The captured tables would lack a member that still waits for older transactions.
 	for _, m := range p.Members {
-		if rules.IsNoLongerNeededByStores(m.Name) {
+		if pb.selector.IsNoLongerNeededByStores(m.Name) {
 			pb.unpublishUnneededTable(ctx, conn, p, m.Name, log)
 		}
 	}

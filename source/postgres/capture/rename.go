@@ -57,13 +57,12 @@ func (tr *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 // new events table. The new table keeps the topic, and archive.events is removed.
 func (tr *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
-	known, ok := tr.selector.(topicAssigner)
-	if !ok || len(renamed) == 0 {
+	if len(renamed) == 0 {
 		return after
 	}
 
 	first := slices.DeleteFunc(tablesWithAssignedTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
-	refused := known.TablesWithUnusableTopic(append(first, tablesWithAssignedTopics(after, inv.hasTable)...))
+	refused := tr.selector.TablesWithUnusableTopic(append(first, tablesWithAssignedTopics(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
@@ -72,17 +71,15 @@ func (tr *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []so
 // restores the old name in the list of captured tables. The caller then sees the rename and the new
 // table in the same poll, and gives the topic to the new table.
 func (tr *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
-	known, ok := tr.selector.(topicAssigner)
-
 	for i := range covered {
 		c := &covered[i]
 		oid := parseOIDFromCapturedTableID(c.ID)
 		was := tr.originalNames[oid]
-		if !ok || was == "" || c.Until != "" {
+		if was == "" || c.Until != "" {
 			continue
 		}
 
-		if e := inv.byName(was); e != nil && e.OID != oid && known.TablesWithUnusableTopic([]string{was, c.Table})[c.Table] != nil {
+		if e := inv.byName(was); e != nil && e.OID != oid && tr.selector.TablesWithUnusableTopic([]string{was, c.Table})[c.Table] != nil {
 			c.Table = was
 		}
 	}

@@ -23,15 +23,6 @@ type Problem struct {
 	Fault *kafkasync.Fault
 }
 
-// topicAssigner is implemented by a selector that assigns topics to tables.
-type topicAssigner interface {
-	// TablesWithUnusableTopic returns an error for each table whose topic is taken by an earlier
-	// table in the list.
-	TablesWithUnusableTopic(tables []string) map[string]error
-	// ReleaseTopic frees the topic of a dropped table for other tables.
-	ReleaseTopic(table string)
-}
-
 // uncapturableTables checks the tables in `found`, and returns an error for each table that cannot
 // be captured, keyed by table name. p is nil if there is no publication yet.
 //
@@ -39,10 +30,9 @@ type topicAssigner interface {
 // already captured (listed in `before`) has priority, then the oldest table.
 func (pb *Publisher) uncapturableTables(p *Publication, before []string, found []catalog.Table) map[string]error {
 	fit, why := pb.filterPublishableTables(p, found)
-	if known, ok := pb.selector.(topicAssigner); ok {
-		slices.SortFunc(fit, func(a, b catalog.Table) int { return cmp.Compare(a.OID, b.OID) })
-		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, catalog.Names(fit))))
-	}
+
+	slices.SortFunc(fit, func(a, b catalog.Table) int { return cmp.Compare(a.OID, b.OID) })
+	maps.Copy(why, pb.selector.TablesWithUnusableTopic(slices.Concat(before, catalog.Names(fit))))
 	return why
 }
 

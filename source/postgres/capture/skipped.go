@@ -160,13 +160,8 @@ func (t *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 // its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
 // and skips the renamed table's rows.
 func (t *SkippedTables) requireNoTopicConflict(name string, exists func(table string) bool) error {
-	known, ok := t.selector.(topicAssigner)
-	if !ok {
-		return nil
-	}
-
 	others := slices.DeleteFunc(tablesWithAssignedTopics(t.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
-	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
+	if why := t.selector.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
 		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
 			"the pipeline restarts and skips the table: %s", name, why.Error())
@@ -246,7 +241,7 @@ type undecodableRows struct {
 // backfill could resend the row, the function returns an error instead, normally why, and the
 // pipeline stops.
 func (t *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	published := !source.IsCapturedOnlyForStores(t.selector, name)
+	published := !t.selector.IsCapturedOnlyForStores(name)
 	if published && !t.skipUndecodableRows {
 		return why
 	}

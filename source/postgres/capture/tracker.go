@@ -25,7 +25,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/migration"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -165,7 +164,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
 	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
 	// retain WAL.
-	if len(published) == 0 && (len(tr.problems) > 0 || source.HasConfiguredTableRules(tr.selector)) {
+	if len(published) == 0 && (len(tr.problems) > 0 || tr.selector.HasRules()) {
 		return nil, tr.noPublishableTablesError()
 	}
 
@@ -405,9 +404,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 		// Keep the dropped table's entry: it holds the order of the primary key columns, which is
 		// needed to decode the table's rows that are still in the WAL.
 		tr.log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
-		if known, ok := tr.selector.(topicAssigner); ok {
-			known.ReleaseTopic(c.Table)
-		}
+		tr.selector.ReleaseTopic(c.Table)
 		return c.WithTableDropped(time.Now(), tr.startPosition.BeginningOfSameTimeline()), true, nil
 	case dropped && !tr.selector.Captures(e.Name):
 		return c, false, nil
@@ -418,7 +415,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 			return c, false, nil
 		}
 
-		if rules, ok := tr.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
+		if tr.selector.IsNoLongerNeededByStores(c.Table) {
 			tr.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
@@ -454,8 +451,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 // table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
 func (tr *Tracker) requireConfigRuleForTable(table string) error {
-	book, ok := tr.selector.(findings.Rules)
-	if ok && book.AnyRuleMatches(table) {
+	if tr.selector.AnyRuleMatches(table) {
 		return nil
 	}
 

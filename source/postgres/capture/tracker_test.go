@@ -114,7 +114,7 @@ func (f *trackerFixture) covers(names ...string) bool {
 // refreshUntil shows that none of these tables waits for publishRetryInterval.
 func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.bare": nil, "public.other": nil},
+	ct := newTrackerFixture(t, pgtest.Select(pgtest.Columns{"public.t": nil, "public.bare": nil, "public.other": nil}),
 		"CREATE TABLE t (id int PRIMARY KEY)")
 
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
@@ -245,7 +245,7 @@ func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ct := newTrackerFixture(t, c.rules,
+			ct := newTrackerFixture(t, pgtest.Select(c.rules),
 				"CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)",
 				"CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
 
@@ -343,7 +343,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 
 func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct := newTrackerFixture(t, pgtest.Select(pgtest.Columns{"public.t": nil, "public.other": nil}), "CREATE TABLE t (id int PRIMARY KEY)")
 
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
@@ -356,7 +356,7 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil},
+	ct := newTrackerFixture(t, pgtest.Select(pgtest.Columns{"public.t": nil}),
 		"CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 
 	stored := append([]source.Coverage{
@@ -383,7 +383,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
 	}
 
-	ct := newTrackerFixture(t, rules,
+	ct := newTrackerFixture(t, pgtest.Select(rules),
 		"CREATE TABLE t (id int PRIMARY KEY, v int)",
 		"INSERT INTO t VALUES (1, 1)",
 		"ALTER TABLE t ADD x int DEFAULT 0",
@@ -471,7 +471,7 @@ func (s *countingSelector) WantedColumns(table string, columns, primaryKey []str
 func TestCoverageTracker_ExaminesOnlyTablesThatHaveChanged(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	selector := &countingSelector{
-		Selector: pgtest.Columns{"public.old": nil, "public.young": nil}, examined: map[string]bool{},
+		Selector: pgtest.Select(pgtest.Columns{"public.old": nil, "public.young": nil}), examined: map[string]bool{},
 	}
 	ct := newTrackerFixture(t, selector, "CREATE TABLE old (id int PRIMARY KEY)")
 

@@ -19,8 +19,8 @@ import (
 // unchanged rows are republished, periodically or by touches.
 func (c *checker) tablesToRead() []catalog.Table {
 	return slicesx.Filter(c.captured, func(t catalog.Table) bool {
-		isRead := c.opts.Backfill || findings.RepublishesUnchangedRows(c.sel, t.Name)
-		return isRead && findings.TableHasOwnMessages(c.sel, t.Name)
+		isRead := c.opts.Backfill || c.sel.RepublishesUnchangedRows(t.Name)
+		return isRead && !c.sel.IsUnpublishedTable(t.Name)
 	})
 }
 
@@ -48,14 +48,9 @@ func checkSelectPrivilege(ctx context.Context, c *checker) {
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
 func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.Table) {
-	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
-	if !ok {
-		return
-	}
-
 	var tried []source.Page
 	for i := range found {
-		for _, where := range rules.TouchWhereClauses(found[i].Name) {
+		for _, where := range c.sel.TouchWhereClauses(found[i].Name) {
 			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
 		}
 	}

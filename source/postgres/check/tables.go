@@ -150,7 +150,7 @@ func checkKeyNotNull(c *checker, t *catalog.Table) {
 // reference parent rows. Touches need these values to find the parent rows
 // to republish.
 func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
-	columns := source.ColumnsReferencingParents(c.sel, t.Name)
+	columns := c.sel.ColumnsReferencingParents(t.Name)
 	if len(columns) > 0 {
 		c.Okf(finding.TouchOldValues, "the replica identities include the columns that the touches settings require")
 	}
@@ -170,7 +170,7 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 // checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the
 // `ignore` setting needs.
 func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
-	ignored := source.IgnoredColumns(c.sel, t.Name, t.PrimaryKey())
+	ignored := c.sel.IgnoredColumns(t.Name, t.PrimaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
@@ -183,13 +183,14 @@ func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
 // sets `touches[].changed`. That setting limits touches to updates of certain columns, so the old
 // and new values must be compared.
 func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
-	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
-	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
+	compared := c.sel.ColumnsNeedingOldValue(t.Name)
+	if len(compared) == 0 {
 		return
 	}
+
 	c.Okf(finding.IgnoreOldValues, "the WAL contains the old row values that the changed settings under touches require")
 	warnOfMissingOldRow(c, t, "changed", "the rule's touches[].changed setting has no effect: every update resends the related rows",
-		"has changed "+strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
+		"has changed "+strings.Join(compared, ", "))
 }
 
 // warnOfMissingOldRow warns of each partition whose old rows are not in the WAL, although an option

@@ -12,10 +12,15 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // primaryKeySelector wants the primary key of every table, and nothing of "public.skipped".
-type primaryKeySelector struct{ extra []string }
+type primaryKeySelector struct {
+	sourcetest.Columns
+
+	extra []string
+}
 
 func (primaryKeySelector) Captures(table string) bool { return table != "public.skipped" }
 
@@ -25,8 +30,6 @@ func (s primaryKeySelector) WantedColumns(table string, _, primaryKey []string) 
 	}
 	return append(slices.Clone(primaryKey), s.extra...), nil
 }
-
-func (primaryKeySelector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
 // fixedCatalog returns the same primary key for every table.
 type fixedCatalog []string
@@ -96,18 +99,18 @@ func TestDecode_ReturnsWantedColumns(t *testing.T) {
 		},
 		{
 			"what a key tuple does not hold is absent, not null",
-			primaryKeySelector{[]string{"name"}},
+			primaryKeySelector{extra: []string{"name"}},
 			products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42 0:",
 		},
 		{
 			"a full row holds nulls",
-			primaryKeySelector{[]string{"name"}},
+			primaryKeySelector{extra: []string{"name"}},
 			products('f', 1, 1, 1),
 			message('D', uint32(7), 'O', tuple("42", nil, nil)), 'd', "", "3:42 1:",
 		},
 		{
 			"unchanged TOAST is absent",
-			primaryKeySelector{[]string{"name"}},
+			primaryKeySelector{extra: []string{"name"}},
 			products('d', 1, 0, 0),
 			message('U', uint32(7), 'N', tuple("42", "\x00", nil)), 'u', "3:42 0:", "",
 		},
@@ -209,7 +212,7 @@ func TestDecode_ErrorNamesUndecodableInput(t *testing.T) {
 }
 
 func TestDecode_MixesTextAndBinaryValues(t *testing.T) {
-	d := newDecoder(primaryKeySelector{[]string{"name", "price"}}, "id")
+	d := newDecoder(primaryKeySelector{extra: []string{"name", "price"}}, "id")
 	var b source.Batch
 	for _, m := range [][]byte{
 		begin, products('d', 1, 0, 0),

@@ -19,7 +19,7 @@ const ignoredUpdateMarker = 'i'
 // no column is ignored.
 func ignoredColumnMask(s source.Selector, table string, columns, primaryKey []string) []bool {
 	var found []bool
-	for _, name := range source.IgnoredColumns(s, table, primaryKey) {
+	for _, name := range s.IgnoredColumns(table, primaryKey) {
 		if i := slices.Index(columns, name); i >= 0 {
 			if found == nil {
 				found = make([]bool, len(columns))

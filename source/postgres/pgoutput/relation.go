@@ -154,7 +154,7 @@ func (rel *relation) addPartitions(sel source.Selector, partitions []uint32) {
 
 		rel.partitions = append(rel.partitions, oid)
 		rel.oldKeysVerified = false
-		if rel.table != nil && len(source.ColumnsReferencingParents(sel, rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
+		if rel.table != nil && len(sel.ColumnsReferencingParents(rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
 			// Apply the table rules again. Each partition has its own replica identity, so a new
 			// partition can change which old values the WAL lacks.
 			rel.resolved = false
@@ -213,7 +213,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	}
 
 	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.relations.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.relations.walLacksOldValues(rel, d.Selector.ColumnsReferencingParents(name))}
 	rel.table.Optional = optional
 	rel.table.OldUnknown = slices.DeleteFunc(rel.columnsReadByStoreQueries(d.Selector), func(column string) bool { return !d.relations.walLacksOldValues(rel, []string{column}) })
 	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.relations.walLacksOldValues(rel, unique) {
@@ -231,7 +231,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 // columnsReadByStoreQueries returns the table's columns that the SQL queries of stores (synced
 // search indexes or caches) read. The slice belongs to the caller.
 func (rel *relation) columnsReadByStoreQueries(sel source.Selector) []string {
-	return slices.Clone(source.ColumnsReadByStores(sel, rel.table.Name, rel.table.Columns))
+	return slices.Clone(sel.ColumnsReadByStores(rel.table.Name, rel.table.Columns))
 }
 
 // currentDefinition returns a table's definition from the catalog. If the table was dropped or has

@@ -17,7 +17,6 @@ func (observingSelector) WantedColumns(string, []string, []string) ([]string, er
 	return []string{"name"}, nil
 }
 func (observingSelector) Key(string, []string) []string                           { return []string{"name"} }
-func (observingSelector) IsCapturedOnlyForStores(string) bool                     { return false }
 func (observingSelector) ColumnsReadByStores(_ string, columns []string) []string { return columns }
 
 func TestDecode_ToleratesBadValueInColumnThatOnlyStoreQueriesRead(t *testing.T) {

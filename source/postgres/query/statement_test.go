@@ -24,7 +24,7 @@ func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 		`INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
 
-	db := &Database{Dialer: &server.Dialer{Settings: conn.Config()}, Selector: pgtest.Columns{"public.things": {"id"}}}
+	db := &Database{Dialer: &server.Dialer{Settings: conn.Config()}, Selector: pgtest.Select(pgtest.Columns{"public.things": {"id"}})}
 	l := db.NewLoader(func() source.Position { return "" })
 	defer l.Close(t.Context())
 

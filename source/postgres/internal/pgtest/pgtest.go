@@ -7,7 +7,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // Connect connects to a new database, with the same settings as a source, and creates a schema.
@@ -46,20 +48,19 @@ func Exec(t *testing.T, conn *pgx.Conn, statements ...string) {
 	}
 }
 
-// Columns is a selector that holds the wanted columns by table.
-type Columns map[string][]string
+// Columns holds the wanted columns by table.
+type Columns = sourcetest.Columns
 
-// Captures implements source.Selector.
-func (c Columns) Captures(table string) bool {
-	_, ok := c[table]
-	return ok
+// Select returns a selector of these columns, whose messages have the primary key as their key.
+func Select(wanted Columns) source.Selector { return keyedByPrimaryKey{wanted} }
+
+type keyedByPrimaryKey struct{ Columns }
+
+func (k keyedByPrimaryKey) WantedColumns(table string, _, _ []string) ([]string, error) {
+	return k.Columns[table], nil
 }
 
-// WantedColumns implements source.Selector.
-func (c Columns) WantedColumns(table string, _, _ []string) ([]string, error) { return c[table], nil }
-
-// Key implements source.Selector.
-func (Columns) Key(_ string, primaryKey []string) []string { return primaryKey }
+func (keyedByPrimaryKey) Key(_ string, primaryKey []string) []string { return primaryKey }
 
 // PrimaryKeys is a selector that captures every table with its primary key.
 type PrimaryKeys struct{ Columns }
