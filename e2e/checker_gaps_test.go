@@ -116,7 +116,7 @@ func (l *load) present(name string) tableLifetime {
 // isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which
 // reuses a name, converts a key and attaches a partition. Such a gap excuses no logged change.
 func isGapOfAlteredTable(g api.Gap) bool {
-	return strings.HasPrefix(g.Cause, source.CauseMigration) &&
+	return g.Kind == source.GapMigration &&
 		slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)
 }
 

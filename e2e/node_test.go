@@ -181,7 +181,7 @@ func (s *sandbox) get(ctx context.Context, path string) (code int, body []byte, 
 func (s *sandbox) status(ctx context.Context) (api.Status, error) {
 	status, err := s.fullStatus(ctx)
 	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
-		return g.Cause == source.CauseInitialSnapshot ||
+		return g.Kind == source.GapInitial ||
 			strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
 	})
 	return status, err

@@ -71,6 +71,8 @@ type Config struct {
 	// Answer handles the requests of AskLeader and AskNode on this node; nil refuses them.
 	// It may be called concurrently.
 	Answer func(ctx context.Context, payload []byte) ([]byte, error)
+	// Migration rewrites the contents of an old state; nil leaves them as they are.
+	Migration Migration
 	// Logger receives log messages for operators; nil discards them.
 	Logger *slog.Logger
 	// Observe is called with the latency of each commit. It may be nil.

@@ -42,19 +42,6 @@ func TestDefinitions_OutlastLeasesThatDoNotSaveThem(t *testing.T) {
 	checkDefinitions(t, n, "tables")
 }
 
-func TestDefinitions_AreDiscardedAfterEarlierRelease(t *testing.T) {
-	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-	saveDefinitions(t, n, "before the rollback")
-
-	if err := n.GrantLeaseAsEarlierRelease(t.Context(), "shop"); err != nil {
-		t.Fatal(err)
-	}
-	checkDefinitions(t, n, "")
-
-	saveDefinitions(t, n, "after the second upgrade")
-	checkDefinitions(t, n, "after the second upgrade")
-}
-
 func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
 	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	saveDefinitions(t, n, "tables")
@@ -64,22 +51,6 @@ func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
 	})
 
 	checkDefinitions(t, n, "")
-}
-
-func TestDefinitions_OutdatedLeaseCannotSaveThem(t *testing.T) {
-	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
-
-	var outdated *raftstate.Lease
-	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		outdated = l
-		return nil
-	})
-	saveDefinitions(t, n, "new")
-
-	if err := outdated.SaveDefinitions(t.Context(), "old"); !errors.Is(err, raftstate.ErrFenced) {
-		t.Errorf("got %v, want %v", err, raftstate.ErrFenced)
-	}
-	checkDefinitions(t, n, "new")
 }
 
 func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {

@@ -63,6 +63,7 @@
 //   - formation.go, membership.go, transfer.go: forming a cluster, changing its members, and
 //     handing over leadership
 //   - peer.go, peer_caller.go: the requests that nodes send each other outside Raft
+//   - migrate.go: bringing the state of an earlier format up to date, before any other write
 //   - delayrules.go: the members' delay rules
 //   - stores.go, staleness.go, deferred.go, horizons.go, consumers.go, events.go: values that other
 //     packages keep in buckets (see state.Bucket)

@@ -64,8 +64,21 @@ func (n *Node) TakeSnapshot() error {
 // MemberID returns the ID of this node's incarnation. The node must have opened its directory.
 func (n *Node) MemberID() string { return string(n.memberID()) }
 
-// GrantLeaseAsEarlierRelease grants a lease as a release that keeps no definitions does.
-func (n *Node) GrantLeaseAsEarlierRelease(ctx context.Context, pipeline string) error {
-	_, err := n.propose(ctx, state.GrantLease{Pipeline: pipeline, Holder: n.cfg.ID})
+// EncodedState returns the snapshot of this node's state.
+func (n *Node) EncodedState() []byte {
+	n.machine.mu.RLock()
+	defer n.machine.mu.RUnlock()
+	return state.EncodeSnapshot(n.machine.state)
+}
+
+// Propose stores a command.
+func (n *Node) Propose(ctx context.Context, c state.Command) error {
+	_, err := n.propose(ctx, c)
+	return err
+}
+
+// ProposeUnmigrated stores a command without migrating the state first, as format 11 did.
+func (n *Node) ProposeUnmigrated(ctx context.Context, c state.Command) error {
+	_, err := n.appendCommand(ctx, c)
 	return err
 }

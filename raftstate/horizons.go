@@ -17,9 +17,8 @@ func (n *Node) Horizons() (all []source.Horizon) {
 	return all
 }
 
-// SaveHorizons replaces a pipeline's horizons, and returns once a quorum has stored them. Only the
-// holder of the pipeline's lease may call it.
-func (n *Node) SaveHorizons(ctx context.Context, pipeline string, horizons []source.Horizon) error {
-	_, err := n.propose(ctx, state.HorizonsBucket().BuildPutCommand(pipeline, horizons))
-	return err
+// SaveHorizons replaces a pipeline's horizons, and returns once a quorum has stored them. epoch is
+// that of the caller's lease.
+func (n *Node) SaveHorizons(ctx context.Context, pipeline string, epoch uint64, horizons []source.Horizon) error {
+	return n.putFenced(ctx, state.HorizonsBucket().Put(pipeline, horizons), epoch)
 }

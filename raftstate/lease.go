@@ -15,10 +15,9 @@ import (
 )
 
 // Lease is the exclusive right to run a pipeline. Each new lease has a higher epoch, and makes
-// writes through older leases fail with ErrFenced. Writes to a state.Bucket are the exception,
-// because they carry no epoch. Until a newer lease is granted, a Lease can still commit positions,
-// even after its context is canceled. Its methods may be called concurrently, but only one
-// goroutine may call Commit.
+// writes through older leases fail with ErrFenced. Until a newer lease is granted, a Lease can
+// still commit positions, even after its context is canceled. Its methods may be called
+// concurrently, but only one goroutine may call Commit.
 type Lease struct {
 	node           *Node
 	pipeline       string
@@ -140,6 +139,9 @@ func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 	return nil
 }
 
+// put writes to one of the pipeline's buckets, unless a newer lease was granted.
+func (l *Lease) put(ctx context.Context, c state.Put) error { return l.node.putFenced(ctx, c, l.epoch) }
+
 // SlotClaim returns what this lease or an earlier one saved with SaveSlotClaim.
 func (l *Lease) SlotClaim() source.SlotClaim {
 	return bucketValue(l.node.machine, state.SlotClaimsBucket(), l.pipeline)
@@ -148,7 +150,7 @@ func (l *Lease) SlotClaim() source.SlotClaim {
 // SaveSlotClaim stores which replication slot is the pipeline's own, and waits for a quorum. The
 // zero value withdraws the claim.
 func (l *Lease) SaveSlotClaim(ctx context.Context, claim source.SlotClaim) error {
-	if _, err := l.node.propose(ctx, state.SlotClaimsBucket().BuildPutCommand(l.pipeline, claim)); err != nil {
+	if err := l.put(ctx, state.SlotClaimsBucket().Put(l.pipeline, claim)); err != nil {
 		return fmt.Errorf("recording the replication slot of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
@@ -273,10 +275,9 @@ func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, c
 }
 
 // SetPipelinePausedSince pauses the pipeline by storing the start time of the pause, and waits for
-// a quorum. The zero time resumes the pipeline. The change takes effect with the next lease. A node
-// that runs an old release (its feature Level is below PausesSince) would ignore the pause.
+// a quorum. The zero time resumes the pipeline. The change takes effect with the next lease.
 func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {
-	if _, err := l.node.propose(ctx, state.PauseTimesBucket().BuildPutCommand(l.pipeline, since)); err != nil {
+	if err := l.put(ctx, state.PauseTimesBucket().Put(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
@@ -291,7 +292,7 @@ func (l *Lease) SlotOverflowTimes() []time.Time {
 // SaveSlotOverflowTimes stores the list that SlotOverflowTimes returns, and waits for a
 // quorum.
 func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error {
-	if _, err := l.node.propose(ctx, state.SlotOverflowsBucket().BuildPutCommand(l.pipeline, times)); err != nil {
+	if err := l.put(ctx, state.SlotOverflowsBucket().Put(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
 	}
 	return nil
@@ -307,7 +308,7 @@ func (l *Lease) Topics() []string {
 // SaveTopicOffsets stores the offsets that Kafka has acknowledged for the pipeline's topics, and
 // waits for a quorum. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().BuildPutCommand(l.pipeline, topics)); err != nil {
+	if err := l.put(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
@@ -320,8 +321,7 @@ func (l *Lease) TruncatedTables() []string {
 
 // SaveTruncatedTables stores the recently truncated tables, and waits for a quorum.
 func (l *Lease) SaveTruncatedTables(ctx context.Context, tables []string) error {
-	_, err := l.node.propose(ctx, state.TruncatesBucket().BuildPutCommand(l.pipeline, tables))
-	return err
+	return l.put(ctx, state.TruncatesBucket().Put(l.pipeline, tables))
 }
 
 // DeletePipelineState deletes the pipeline's state except for its epoch and sequence number limit,
@@ -332,10 +332,9 @@ func (l *Lease) DeletePipelineState(ctx context.Context) error {
 	commands := []state.Command{state.DropPipeline{Pipeline: l.pipeline, Epoch: l.epoch}}
 	// Also delete the pipeline's entries in the state buckets, such as its pause time. Otherwise a
 	// later pipeline with the same name could start paused.
-	for _, note := range state.CommandsToDeletePipeline(l.pipeline) {
-		if len(l.node.machine.delayRulesOfMember(note.Member)) > 0 {
-			commands = append(commands, note)
-		}
+	for _, put := range l.node.machine.putsToDeletePipeline(l.pipeline) {
+		put.Epoch = l.epoch
+		commands = append(commands, put)
 	}
 
 	for _, c := range commands {
@@ -350,8 +349,7 @@ func (l *Lease) DeletePipelineState(ctx context.Context) error {
 // that are now repaired. It returns the stored backfill once a quorum has it. An f.ID of 0 creates
 // a backfill; an empty f.Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale.
 //
-// Only the leader may call it. The caller must first check that every node runs a release that
-// supports backfills (feature level >= BackfillsSince).
+// Only the leader may call it.
 func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, repaired []source.Gap) (Backfill, error) {
 	r, err := n.propose(ctx, state.SaveBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: repaired})
 	if err != nil {

@@ -129,10 +129,6 @@ func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline str
 		}
 	}
 
-	if err := n.passDefinitionsToNextEpoch(ctx, pipeline); err != nil {
-		return nil, err
-	}
-
 	r, err := n.propose(ctx, state.GrantLease{Pipeline: pipeline, Holder: n.cfg.ID, Micros: time.Now().UnixMicro()})
 	if err != nil {
 		return nil, err

@@ -61,6 +61,11 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 
 	revision := m.state.DelayRevision()
 	r, err := m.state.Apply(c)
+	if err := requireKnownFormat(&m.state); err != nil {
+		m.haltOnDecodeError(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
+		return outcome{err: m.err}
+	}
+
 	// Notify watchers if the list of delayed topics has changed. The revision increases when
 	// either the topics or the rules change, and SetDelayRules changes only the rules.
 	if _, registers := c.(state.SetDelayRules); !registers && m.state.DelayRevision() != revision {
@@ -109,6 +114,9 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("reading snapshot: %w", err)
 	}
 	s, err := state.DecodeSnapshot(data)
+	if err == nil {
+		err = requireKnownFormat(&s)
+	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -157,6 +165,12 @@ func (m *stateMachine) delayRulesOfMember(member string) []DelayRule {
 	return m.state.DelayRules()[member]
 }
 
+func (m *stateMachine) putsToDeletePipeline(pipeline string) []state.Put {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.state.PutsToDeletePipeline(pipeline)
+}
+
 // delayedTopicsAndRules returns the topics with a delay, the delay rules of all
 // members, and a revision number that grows whenever either list changes. All three are read under
 // one lock.
@@ -171,10 +185,9 @@ func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID:  m.state.ClusterID(),
-		Backfilled: m.state.HasAppliedBackfillCommand(),
-		Pairs:      slices.Clone(m.state.DelayedTopics()),
-		Pipelines:  m.lister.Pipelines(&m.state),
+		ClusterID: m.state.ClusterID(),
+		Pairs:     slices.Clone(m.state.DelayedTopics()),
+		Pipelines: m.lister.Pipelines(&m.state),
 	}
 }
 

@@ -27,6 +27,8 @@ type Node struct {
 	processID string
 	// appliedTerm is the last Raft term in which this node, as the leader, has passed a Barrier.
 	appliedTerm atomic.Uint64
+	// migrating holds a token while the state is being migrated.
+	migrating chan struct{}
 
 	mu      sync.Mutex
 	phase   phase
@@ -79,6 +81,7 @@ func New(cfg Config) (*Node, error) {
 		machine:   newStateMachine(),
 		processID: rand.Text(),
 		held:      map[string]struct{}{},
+		migrating: make(chan struct{}, 1),
 
 		admitted:      make(chan struct{}),
 		staleCallers:  make(chan string, 1),

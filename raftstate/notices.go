@@ -33,7 +33,7 @@ func (l *Lease) AddNotices(ctx context.Context, added []source.Notice) error {
 
 	encoded, err := json.Marshal(append(kept, added...))
 	if err == nil {
-		err = putForLease(ctx, l, state.NoticesBucket(), string(encoded))
+		err = l.put(ctx, state.NoticesBucket().Put(l.pipeline, string(encoded)))
 	}
 	if err != nil {
 		return fmt.Errorf("storing the notices of pipeline %q: %w", l.pipeline, err)

@@ -35,11 +35,7 @@ func (h *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 }
 
 // joinStateAndOldPosition joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a
-// space. They share the field state.Commit.Intact, because older releases could not decode an
-// additional field.
-//
-// With a MySQL source, older releases ignore what follows the space. With a Postgres source they
-// ignore the whole value, which only makes them overestimate missed changes.
+// space, because they share the field state.Commit.Intact.
 func joinStateAndOldPosition(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo
 }

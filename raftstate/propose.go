@@ -13,6 +13,27 @@ import (
 // propose stores c in the Raft log. It returns the pipeline's state once a quorum has stored c and
 // this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
 func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineState, error) {
+	if !n.machine.isMigrated() {
+		if err := n.Barrier(ctx); err != nil {
+			return state.PipelineState{}, err
+		}
+	}
+	return n.appendCommand(ctx, c)
+}
+
+// putFenced stores a value under a pipeline's name, if epoch is that of its newest lease.
+func (n *Node) putFenced(ctx context.Context, c state.Put, epoch uint64) error {
+	if epoch == 0 { // it would lift the fence
+		return fmt.Errorf("pipeline %q has no lease: %w", c.Key, ErrFenced)
+	}
+
+	c.Epoch = epoch
+	_, err := n.propose(ctx, c)
+	return err
+}
+
+// appendCommand is propose without the wait for the migration.
+func (n *Node) appendCommand(ctx context.Context, c state.Command) (state.PipelineState, error) {
 	data := state.Encode(c)
 	var applied raft.ApplyFuture
 	err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
@@ -31,7 +52,8 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineStat
 	return out.record, out.err
 }
 
-// Barrier returns once this node has applied all committed entries. Only the leader may call it.
+// Barrier returns once this node has applied all committed entries, and the state has today's
+// format. Only the leader may call it.
 func (n *Node) Barrier(ctx context.Context) error {
 	var term uint64
 	err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
@@ -39,6 +61,10 @@ func (n *Node) Barrier(ctx context.Context) error {
 		return r.Barrier(0)
 	})
 	if err != nil {
+		return err
+	}
+
+	if err := n.migrate(ctx); err != nil {
 		return err
 	}
 

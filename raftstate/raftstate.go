@@ -17,26 +17,6 @@ type (
 	DelayRule = state.DelayRule
 )
 
-const (
-	// BackfillsSince is the lowest feature level (see Level) at which a node can decode Raft
-	// commands about backfills.
-	BackfillsSince = state.BackfillsSince
-	// PausesSince is the lowest feature level (see Level) at which a node keeps a paused pipeline
-	// stopped.
-	PausesSince = state.PausesSince
-	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
-	// all tables that a store's query reads.
-	DependenciesSince = state.DependenciesSince
-	// StorePausesSince is the lowest feature level (see Level) at which a leader keeps a store
-	// paused. An older leader would drop the pause from the store's saved state.
-	StorePausesSince = state.DeferredRowsSince
-	// TenantsSince is the lowest feature level (see Level) at which a leader runs a store that has
-	// tenants.
-	TenantsSince = state.TenantsSince
-	// Level is this release's feature level, which determines the commands that it supports.
-	Level = state.Level
-)
-
 var (
 	// ErrFenced is returned for a write through a lease that a newer lease of the same pipeline has
 	// superseded, and for a commit that arrives after a later commit.

@@ -16,6 +16,6 @@ func (n *Node) Staleness() string {
 
 // SaveStaleness replaces the staleness of the stores, and returns once a quorum has stored it.
 func (n *Node) SaveStaleness(ctx context.Context, encoded string) error {
-	_, err := n.propose(ctx, state.StalenessBucket().BuildPutCommand(stalenessKey, encoded))
+	_, err := n.propose(ctx, state.StalenessBucket().Put(stalenessKey, encoded))
 	return err
 }

@@ -29,9 +29,6 @@ type Status struct {
 	Pipelines []Pipeline       // by name
 	Pairs     []kafkasync.Pair // sorted by topic and delay; do not modify their Ends
 
-	// Backfilled is true if a backfill command was ever written to the Raft log. That proves that
-	// every member can decode such commands.
-	Backfilled bool
 	// LeaderSeen is when this node last heard from a leader, voted for one or ceased to be one. It
 	// is zero if none of that has happened since the node started.
 	LeaderSeen time.Time

@@ -35,7 +35,7 @@ func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(re
 		return err
 	}
 
-	if _, err := n.propose(ctx, state.StoreRecordsBucket().BuildPutCommand(name, changed)); err != nil {
+	if _, err := n.propose(ctx, state.StoreRecordsBucket().Put(name, changed)); err != nil {
 		return fmt.Errorf("saving the replicated state of store %s: %w", name, err)
 	}
 	return nil
@@ -56,7 +56,7 @@ func (n *Node) UpdateOwnershipValue(ctx context.Context, key string, change func
 	if err := n.Barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
 	}
-	if _, err := n.propose(ctx, state.OwnershipBucket().BuildPutCommand(key, change(n.OwnershipValue(key)))); err != nil {
+	if _, err := n.propose(ctx, state.OwnershipBucket().Put(key, change(n.OwnershipValue(key)))); err != nil {
 		return fmt.Errorf("saving the ownership of the stores' targets: %w", err)
 	}
 	return nil

@@ -56,7 +56,7 @@ type CaptureState interface {
 	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
 	// SourceSpecificState returns the last value passed to SetSourceSpecificState, or "". The MySQL
 	// source saves its last binlog file position here. The Postgres source saves the name of its
-	// slot, but may find a WAL position that an earlier release saved.
+	// slot; an old checkpoint may have a WAL position instead.
 	SourceSpecificState() Position
 	// PositionMinutesAgo returns the pipeline's position of a few minutes ago, or its current
 	// position if no older one is known. A source uses the result if the server lacks the current
@@ -71,8 +71,7 @@ type CaptureState interface {
 // MigrationState stores what a source needs to find the effects of migrations.
 type MigrationState interface {
 	// Definitions returns what SaveDefinitions has stored, in the format of package definition. It
-	// returns "" if a part of the WAL or binlog has since been skipped, or read by a release that
-	// keeps no definitions.
+	// returns "" if a part of the WAL or binlog has since been skipped.
 	Definitions() string
 	SaveDefinitions(ctx context.Context, encoded string) error
 
@@ -119,7 +118,7 @@ const droppedIDPrefix = "dropped@"
 //
 // The table stays in the list because consumers may still hold its rows. If a table of the same
 // name is created later, even an empty one, the entry causes a Gap, so that a backfill replaces the
-// old rows. Earlier releases read the entry as an interrupted capture, with the same effect.
+// old rows.
 func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
 		c.ID = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID)
@@ -181,42 +180,6 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 		at, dropped := c.DroppedAt()
 		return dropped && at.Before(oldest)
 	})
-}
-
-// CauseInitialSnapshot is the Gap.Cause that requests the initial snapshot of a table. Such a gap
-// does not stand for missed changes, but for the rows that existed when the pipeline first started.
-// Never reword the text, because it is stored in Raft and compared like an enum value.
-const CauseInitialSnapshot = "the rows that were there at the first start"
-
-// CauseRecreated is the prefix of Gap.Cause for a table that was dropped and created again. The
-// application may still be inserting rows into the new table, so the backfill waits before it tells
-// consumers to remove stale rows. Never reword the text, because it is stored in Raft and compared
-// like an enum value.
-const CauseRecreated = "the table was dropped and created again"
-
-// CauseMigration is the prefix of Gap.Cause for DDL that has changed rows without logging them.
-// Stores notice DDL by themselves, so such a gap starts no pass. Never reword the text, because it
-// is stored in Raft and compared like an enum value.
-const CauseMigration = "after a migration, "
-
-// CauseCascade is the prefix of Gap.Cause for the changes of a foreign key that the source has
-// failed to follow. Stores learn of them by an Alteration, so such a gap starts no pass. Never
-// reword the text, because it is stored in Raft and compared like an enum value.
-const CauseCascade = "a cascade of a foreign key was not followed: "
-
-// Gap records that changes of a table may not have been published, so all of its rows must be
-// resent.
-type Gap struct {
-	Table string
-	From  Position // "": the table's beginning
-	// To is the position at which the gap was detected. It distinguishes gaps of the same table.
-	To    Position
-	Cause string // text for an operator
-}
-
-// StartsPass reports whether the stores that join the table need a pass because of the gap.
-func (g Gap) StartsPass() bool {
-	return !strings.HasPrefix(g.Cause, CauseMigration) && !strings.HasPrefix(g.Cause, CauseCascade)
 }
 
 // NoticeLifetime is how long a Notice is shown.

@@ -189,8 +189,8 @@ func firstStartStatus() api.Status {
 			Tables:   []string{"public.orders", "public.products"},
 		}},
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.orders", Cause: source.CauseInitialSnapshot, Closing: true},
-			{Pipeline: "shop", Table: "public.products", Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.orders", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot, Closing: true},
 		},
 		Backfills: []api.Backfill{{
 			ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap",

@@ -14,29 +14,9 @@ type Backfill struct {
 	Data     string // opaque here, so a new format needs no new command version
 }
 
-const (
-	// maxBackfillData bounds the size of a backfill in the Raft log and in snapshots. It must never
-	// change, because nodes on different releases must reject the same commands.
-	maxBackfillData = 64 << 10
-	// BackfillsSince is the lowest feature level (see Level) at which a node can decode Raft
-	// commands about backfills.
-	BackfillsSince = 1
-	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
-	// all tables that a store's query reads, including joined tables. An older leader would drop
-	// the joined tables from the stores' saved state. An older leader also captures only the tables
-	// that the config file lists, so it would wait for the operator to add the joined tables.
-	DependenciesSince = 3
-	// DeferredRowsSince is the lowest feature level (see Level) at which a leader looks up the
-	// deferred rows that another node has saved.
-	DeferredRowsSince = 4
-	// TenantsSince is the lowest feature level (see Level) at which a leader runs a store that has
-	// tenants. An older leader would drop them from the store's saved state.
-	TenantsSince = 5
-	// Level is this release's feature level, which says which Raft commands it supports. An unknown
-	// command halts a node, so a command is proposed only if every member has the required level. A
-	// release that predates feature levels has level 0.
-	Level = TenantsSince
-)
+// maxBackfillData bounds the size of a backfill in the Raft log and in snapshots. It must never
+// change, because a replay of the log must reject the same commands.
+const maxBackfillData = 64 << 10
 
 // SaveBackfill is the Raft command that creates, updates or deletes one backfill, and atomically
 // removes the gaps (missed changes) that are now repaired.
@@ -68,9 +48,7 @@ func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 		return r, fmt.Errorf("the backfill's state is too large (%d bytes, at most %d); if you used --where, shorten the condition: %w",
 			len(c.Data), maxBackfillData, errRejected)
 	case c.ID == 0:
-		// Increment the counter even if the command creates no backfill. A nonzero counter proves
-		// that the Raft log already holds a backfill command, so later ones can be proposed without
-		// checking that every node's release supports them.
+		// Even without Data, or a replay of the log would give later backfills other IDs.
 		s.lastBackfill++
 		if c.Data != "" {
 			// Readers share the array, but never look past the length that they were given.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/hex"
 	"errors"
 	"math/rand/v2"
 	"reflect"
@@ -117,30 +116,5 @@ func TestSaveBackfill_ClearsOnlyTheMissedChangesThatItRepaired(t *testing.T) {
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Closed: []source.Gap{first}})
 	if got := s.pipelines["shop"].gaps; !slices.Equal(got, []source.Gap{second}) {
 		t.Errorf("got %v, want only the gap that nobody has backfilled: %v", got, second)
-	}
-}
-
-// A cluster that has never had a backfill may still have members on the previous release.
-func TestEncodeSnapshot_WritesVersion3UntilFirstBackfill(t *testing.T) {
-	s := New()
-	mustApply(t, &s, GrantLease{"shop", "a", 100})
-
-	if got := EncodeSnapshot(s)[0]; got != 3 {
-		t.Errorf("got version %d without a backfill, want 3", got)
-	}
-
-	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "x"})
-	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
-	want := "04" + "00000000" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000001" + "0000000161" + "0000000000000000" + "00000000" + "0000000000000064" +
-		"00" +
-		"0000000000000000" + "0000000000000000" + "00" + "00000000" +
-		"0000000000000001" + "0000000000000001" + "0000000000000002" + "000000027879" +
-		"0000000000000000" + "0000000000000000" + "0000000000000000" + "0000000000000001"
-	if got := hex.EncodeToString(EncodeSnapshot(s)); got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
-	if got := decodeHexSnapshot(t, want); !reflect.DeepEqual(got, s) {
-		t.Errorf("got %+v, want %+v", got, s)
 	}
 }

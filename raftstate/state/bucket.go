@@ -1,44 +1,73 @@
 package state
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// PausesSince is the lowest feature level (see Level) at which a node keeps a paused pipeline
-// stopped. An older node stores the pause, but would still run the pipeline if it became the
-// leader.
-const PausesSince = 2
-
-// Bucket is a typed key-value map in the replicated state.
-//
-// Buckets are a workaround for rolling upgrades. A node stops permanently at a Raft command that it
-// does not know, so new kinds of data are disguised as a command that every release can decode:
-// SetDelayRules, which stores a list of rules under a member ID. A bucket puts its prefix and
-// the key in place of the member ID, and encodes the value as rules.
-//
-// The disguised entries have no effect. No node has such an ID, and the rules match no topic,
-// because a topic name is never empty and never contains a space. Only this file depends on the
-// encoding.
-type Bucket[T any] struct {
-	prefix string
-	encode func(T) []DelayRule // returns nil for the zero value
-	decode func([]DelayRule) T // never called with an empty slice
+// Put is the command that stores a value in a bucket.
+type Put struct {
+	Bucket, Key string
+	Value       string // "" deletes the key
+	// Epoch fences the write unless it is zero: Key must then be a pipeline with that epoch.
+	Epoch uint64
 }
 
-// BuildPutCommand returns the Raft command that stores a value under a key. Storing the zero value
-// deletes the key. The write is disguised as a SetDelayRules command, so that nodes of older
-// releases can decode it during a rolling upgrade.
-func (b Bucket[T]) BuildPutCommand(key string, value T) SetDelayRules {
-	return SetDelayRules{Member: b.prefix + key, DelayRules: b.encode(value)}
+func (Put) commandKind() kind { return kindPut }
+
+func (c Put) appendEncodedFields(b []byte) []byte {
+	b = codec.PutString(b, c.Bucket)
+	b = codec.PutString(b, c.Key)
+	b = codec.PutString(b, c.Value)
+	return codec.PutUint(b, c.Epoch)
+}
+
+func (s *State) applyPut(c Put) (PipelineState, error) {
+	if c.Epoch != 0 {
+		if r, err := s.pipelineIfEpochIsCurrent(c.Key, c.Epoch); err != nil {
+			return r, err
+		}
+	}
+
+	s.put(c.Bucket, c.Key, c.Value)
+	return PipelineState{}, nil
+}
+
+func (s *State) put(bucket, key, value string) {
+	if value == "" {
+		delete(s.buckets[bucket], key)
+		if len(s.buckets[bucket]) == 0 {
+			delete(s.buckets, bucket)
+		}
+		return
+	}
+
+	if s.buckets[bucket] == nil {
+		s.buckets[bucket] = map[string]string{}
+	}
+	s.buckets[bucket][key] = value
+}
+
+// Bucket is a typed key-value map in the replicated state.
+type Bucket[T any] struct {
+	name   string
+	encode func(T) string // returns "" for the zero value
+	decode func(string) T // never called with ""
+}
+
+// Put returns the unfenced command that stores a value. The zero value deletes the key.
+func (b Bucket[T]) Put(key string, value T) Put {
+	return Put{Bucket: b.name, Key: key, Value: b.encode(value)}
 }
 
 // Get returns the value of a key, or the zero value.
 func (b Bucket[T]) Get(s *State, key string) (value T) {
-	if delayRules := s.rulesByMember[b.prefix+key]; len(delayRules) > 0 {
-		value = b.decode(delayRules)
+	if encoded := s.buckets[b.name][key]; encoded != "" {
+		value = b.decode(encoded)
 	}
 	return value
 }
@@ -46,64 +75,66 @@ func (b Bucket[T]) Get(s *State, key string) (value T) {
 // All returns all keys of the bucket with their values.
 func (b Bucket[T]) All(s *State) map[string]T {
 	all := map[string]T{}
-	for member, delayRules := range s.rulesByMember {
-		if key, ok := strings.CutPrefix(member, b.prefix); ok {
-			all[key] = b.decode(delayRules)
-		}
+	for key, encoded := range s.buckets[b.name] {
+		all[key] = b.decode(encoded)
 	}
 	return all
 }
 
+// formatKey is the only key of formatBucket.
+const formatKey = "number"
+
+func formatBucket() Bucket[uint64] { return newNumberBucket("format") }
+
+// Format returns the number of the format to which the contents of the state were migrated. It is 0
+// for a new cluster, and for the formats before 12, which stored no number.
+func (s *State) Format() uint64 { return formatBucket().Get(s, formatKey) }
+
+// PutFormat returns the command that sets State.Format.
+func PutFormat(number uint64) Put { return formatBucket().Put(formatKey, number) }
+
 // PauseTimesBucket holds the time at which each paused pipeline was paused.
 func PauseTimesBucket() Bucket[time.Time] {
 	return Bucket[time.Time]{
-		prefix: "paused/",
-		encode: func(since time.Time) []DelayRule {
+		name: "paused",
+		encode: func(since time.Time) string {
 			if since.IsZero() {
-				return nil
+				return ""
 			}
-			return []DelayRule{packTimeIntoRule(since)}
+			return string(appendTime(nil, since))
 		},
-		decode: func(delayRules []DelayRule) time.Time { return unpackTimeFromRule(delayRules[0]) },
+		decode: func(encoded string) time.Time { return readTime(&codec.Reader{Rest: []byte(encoded)}) },
 	}
 }
 
 // SlotOverflowsBucket records when each pipeline resumed after an overflow. An overflow
 // means that the pipeline's replication slot exceeded the WAL retention limit.
 func SlotOverflowsBucket() Bucket[[]time.Time] {
-	return newSliceBucket("overflows/", packTimeIntoRule, unpackTimeFromRule)
+	return newListBucket("overflows", appendTime, readTime)
 }
 
 // TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
 // such as "products TOPIC_ID 120,98". Package pipeline defines the format.
-//
-// Each string is stored as the topic pattern of a fake delay rule (see Bucket). It must
-// contain a space, so that the rule never matches a real topic.
-func TopicOffsetsBucket() Bucket[[]string] {
-	return newSliceBucket("topics/",
-		func(text string) DelayRule { return DelayRule{Topics: text} },
-		func(n DelayRule) string { return n.Topics })
-}
+func TopicOffsetsBucket() Bucket[[]string] { return newTextsBucket[string]("topics") }
 
 // TruncatesBucket holds the tables of each pipeline that were truncated in the last minutes.
-func TruncatesBucket() Bucket[[]string] { return newTextsBucket[string]("truncates/") }
+func TruncatesBucket() Bucket[[]string] { return newTextsBucket[string]("truncates") }
 
 // HorizonsBucket holds, for each pipeline, the horizons of its checkpoint and its gaps.
-func HorizonsBucket() Bucket[[]source.Horizon] { return newTextsBucket[source.Horizon]("horizons/") }
+func HorizonsBucket() Bucket[[]source.Horizon] { return newTextsBucket[source.Horizon]("horizons") }
 
 // SlotClaimsBucket holds the replication slot that each pipeline has claimed, as NAME@SERVER.
 func SlotClaimsBucket() Bucket[source.SlotClaim] {
-	texts := newStringBucket("slots/")
 	return Bucket[source.SlotClaim]{
-		prefix: texts.prefix,
-		encode: func(claim source.SlotClaim) []DelayRule {
+		name: "slots",
+		encode: func(claim source.SlotClaim) string {
 			if claim.Name == "" {
-				return nil
+				return ""
 			}
-			return texts.encode(claim.Name + "@" + claim.Server)
+			return claim.Name + "@" + claim.Server
 		},
-		decode: func(delayRules []DelayRule) source.SlotClaim {
-			name, server, _ := strings.Cut(texts.decode(delayRules), "@")
+		decode: func(encoded string) source.SlotClaim {
+			name, server, _ := strings.Cut(encoded, "@")
 			return source.SlotClaim{Name: name, Server: server}
 		},
 	}
@@ -111,108 +142,101 @@ func SlotClaimsBucket() Bucket[source.SlotClaim] {
 
 // DefinitionsBucket holds the definitions of each pipeline's tables, in the format of package
 // definition.
-func DefinitionsBucket() Bucket[string] { return newStringBucket("definitions/") }
-
-// DefinitionsEpochBucket holds, for each pipeline, the last epoch whose lease went to a release
-// that keeps the definitions current.
-func DefinitionsEpochBucket() Bucket[uint64] {
-	return Bucket[uint64]{
-		prefix: "definitions-epoch/",
-		encode: func(epoch uint64) []DelayRule {
-			if epoch == 0 {
-				return nil
-			}
-			return []DelayRule{{Delay: time.Duration(epoch)}}
-		},
-		decode: func(delayRules []DelayRule) uint64 { return uint64(delayRules[0].Delay) },
-	}
-}
+func DefinitionsBucket() Bucket[string] { return newStringBucket("definitions") }
 
 // DefinitionsHorizonBucket holds the horizon of each pipeline's definitions.
-func DefinitionsHorizonBucket() Bucket[string] { return newStringBucket("definitions-horizon/") }
+func DefinitionsHorizonBucket() Bucket[string] { return newStringBucket("definitions-horizon") }
 
 // NoticesBucket holds the notices of each pipeline, as JSON.
-func NoticesBucket() Bucket[string] { return newStringBucket("notices/") }
+func NoticesBucket() Bucket[string] { return newStringBucket("notices") }
 
-// StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
-// equal to it), by store name.
-func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
+// DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
+func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred") }
+
+// PutsToDeletePipeline returns the unfenced commands that delete a pipeline from its buckets.
+func (s *State) PutsToDeletePipeline(pipeline string) (puts []Put) {
+	for _, bucket := range []string{
+		PauseTimesBucket().name,
+		SlotOverflowsBucket().name,
+		TopicOffsetsBucket().name,
+		TruncatesBucket().name,
+		HorizonsBucket().name,
+		SlotClaimsBucket().name,
+		DefinitionsBucket().name,
+		DefinitionsHorizonBucket().name,
+		NoticesBucket().name,
+		DeferredRowsBucket().name,
+	} {
+		if s.buckets[bucket][pipeline] != "" {
+			puts = append(puts, Put{Bucket: bucket, Key: pipeline})
+		}
+	}
+	return puts
+}
+
+// StoreRecordsBucket holds the encoded record of each store, by store name.
+func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores") }
 
 // OwnershipBucket holds the data that keeps two installations, such as staging and production,
 // from writing to the same index or cache. The data is this installation's random ID, and the
 // permissions to take over another installation's index, which `kafkasync store adopt` grants.
-func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
+func OwnershipBucket() Bucket[string] { return newStringBucket("ownership") }
 
-// DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
-func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
+// EventsKey is the only key of EventsBucket.
+const EventsKey = "journal"
 
 // EventsBucket holds the cluster's last events, in the format of package events.
-func EventsBucket() Bucket[string] { return newStringBucket("events/") }
+func EventsBucket() Bucket[string] { return newStringBucket("events") }
 
 // StalenessBucket holds the staleness of the stores, in the format of package leader.
-func StalenessBucket() Bucket[string] { return newStringBucket("staleness/") }
+func StalenessBucket() Bucket[string] { return newStringBucket("staleness") }
 
 // ConsumersBucket holds the consumer groups that the nodes know, in the format of package status.
-func ConsumersBucket() Bucket[string] { return newStringBucket("consumers/") }
+func ConsumersBucket() Bucket[string] { return newStringBucket("consumers") }
 
-func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
-	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
-		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })
+func newStringBucket(name string) Bucket[string] {
+	unchanged := func(value string) string { return value }
+	return Bucket[string]{name: name, encode: unchanged, decode: unchanged}
 }
 
-func newStringBucket(prefix string) Bucket[string] {
-	return Bucket[string]{
-		prefix: prefix,
-		encode: func(record string) []DelayRule {
-			if record == "" {
-				return nil
+func newNumberBucket(name string) Bucket[uint64] {
+	return Bucket[uint64]{
+		name: name,
+		encode: func(number uint64) string {
+			if number == 0 {
+				return ""
 			}
-			return []DelayRule{{Topics: " " + record}}
+			return strconv.FormatUint(number, 10)
 		},
-		decode: func(delayRules []DelayRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
+		decode: func(encoded string) uint64 {
+			number, _ := strconv.ParseUint(encoded, 10, 64) // only encode writes the value
+			return number
+		},
 	}
 }
 
-// CommandsToDeletePipeline returns the Raft commands that delete a pipeline from all buckets.
-func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
-	return []SetDelayRules{
-		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}),
-		TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
-		SlotOverflowsBucket().BuildPutCommand(pipeline, nil),
-		DeferredRowsBucket().BuildPutCommand(pipeline, ""),
-		TruncatesBucket().BuildPutCommand(pipeline, nil),
-		HorizonsBucket().BuildPutCommand(pipeline, nil),
-		SlotClaimsBucket().BuildPutCommand(pipeline, source.SlotClaim{}),
-		DefinitionsBucket().BuildPutCommand(pipeline, ""),
-		DefinitionsEpochBucket().BuildPutCommand(pipeline, 0),
-		DefinitionsHorizonBucket().BuildPutCommand(pipeline, ""),
-		NoticesBucket().BuildPutCommand(pipeline, ""),
-	}
+func newTextsBucket[T ~string](name string) Bucket[[]T] {
+	return newListBucket(name,
+		func(b []byte, text T) []byte { return codec.PutString(b, string(text)) },
+		func(r *codec.Reader) T { return T(r.Text()) })
 }
 
-// newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a
-// Bucket must disguise each value as a list of DelayRule (see Bucket), so encode and decode
-// convert one element to and from that type.
-func newSliceBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
+func newListBucket[E any](name string, put func([]byte, E) []byte, read func(*codec.Reader) E) Bucket[[]E] {
 	return Bucket[[]E]{
-		prefix: prefix,
-		encode: func(list []E) []DelayRule { return mapSlice(list, encode) },
-		decode: func(delayRules []DelayRule) []E { return mapSlice(delayRules, decode) },
+		name: name,
+		encode: func(list []E) string {
+			if len(list) == 0 {
+				return ""
+			}
+			return string(codec.PutList(nil, list, put))
+		},
+		decode: func(encoded string) []E {
+			r := &codec.Reader{Rest: []byte(encoded)}
+			return codec.List(r, func() E { return read(r) })
+		},
 	}
 }
 
-func mapSlice[From, To any](list []From, convert func(From) To) (converted []To) {
-	for _, element := range list {
-		converted = append(converted, convert(element))
-	}
-	return converted
-}
+func appendTime(b []byte, at time.Time) []byte { return codec.PutInt(b, at.UnixNano()) }
 
-// packTimeIntoRule disguises a time as a DelayRule whose Delay is the nanoseconds since 1970.
-// Older releases cannot decode new Raft commands, so the time has to travel in an existing command,
-// which carries only such rules (see Bucket).
-func packTimeIntoRule(at time.Time) DelayRule {
-	return DelayRule{Delay: time.Duration(at.UnixNano())}
-}
-
-func unpackTimeFromRule(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }
+func readTime(r *codec.Reader) time.Time { return time.Unix(0, r.Int()).UTC() }

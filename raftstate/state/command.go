@@ -26,15 +26,20 @@ const (
 	kindSetDelayRules
 	kindUnregisterTopic
 	kindBackfill
+	kindPut
 )
 
-// version returns the encoding version that this release writes for commands of kind k. Decode also
-// reads all earlier versions.
-func (k kind) version() byte {
-	if k == kindCommit {
-		return 2 // version 1 lacks Intact
+// versions returns the oldest version that Decode reads for commands of kind k, and the version
+// that Encode writes.
+func (k kind) versions() (oldest, current byte) {
+	switch k {
+	case kindCommit:
+		return 2, 2
+	case kindSetCapturedTables, kindBackfill:
+		return 1, 2 // in version 1, a gap has no kind
+	default:
+		return 1, 1
 	}
-	return 1
 }
 
 // Command is one change to the state. Its effect depends only on its fields and on the state.
@@ -202,20 +207,21 @@ func (t UnregisterDelayedTopic) appendEncodedFields(b []byte) []byte {
 
 // Encode returns the bytes of a command. The first is its kind, the second its version.
 func Encode(c Command) []byte {
-	return c.appendEncodedFields([]byte{byte(c.commandKind()), c.commandKind().version()})
+	_, version := c.commandKind().versions()
+	return c.appendEncodedFields([]byte{byte(c.commandKind()), version})
 }
 
 // commandReader decodes the parts of commands and snapshots. Each method is defined next to the
 // function that encodes the same part.
 type commandReader struct{ codec.Reader }
 
-// Decode returns the command that the bytes hold. It fails for kinds and versions that this release
-// does not know; a newer release may have written them.
+// Decode returns the command that the bytes hold. It fails for unknown kinds and versions, which
+// may belong to a newer format.
 func Decode(data []byte) (Command, error) {
 	r := &commandReader{codec.Reader{Rest: data}}
 	k := kind(r.Byte())
 	version := r.Byte()
-	if version < 1 || version > k.version() {
+	if oldest, current := k.versions(); version < oldest || version > current {
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
 
@@ -226,13 +232,13 @@ func Decode(data []byte) (Command, error) {
 	case kindGrantLease:
 		c = GrantLease{Pipeline: r.Text(), Holder: r.Text(), Micros: r.Int()}
 	case kindCommit:
-		c = r.readCommit(version)
+		c = Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text()), Intact: source.Position(r.Text())}
 	case kindReserveSequenceNumbers:
 		c = ReserveSequenceNumbers{Pipeline: r.Text(), Epoch: r.Uint(), Ceiling: r.Int()}
 	case kindMarkSetupStarted:
 		c = MarkDatabaseSetupStarted{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindSetCapturedTables:
-		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readGaps()}
+		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readGaps(version > 1)}
 	case kindSkipChanges:
 		c = SkipChanges{Pipeline: r.Text(), Epoch: r.Uint(), Position: source.Position(r.Text()), Cause: r.Text()}
 	case kindDropPipeline:
@@ -240,11 +246,13 @@ func Decode(data []byte) (Command, error) {
 	case kindRegisterTopic:
 		c = RegisterDelayedTopic{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.readDelayedTopic()}
 	case kindSetDelayRules:
-		c = SetDelayRules{Member: r.Text(), DelayRules: r.readDelayRules()}
+		c = translateDelayRules(SetDelayRules{Member: r.Text(), DelayRules: r.readDelayRules()})
 	case kindUnregisterTopic:
 		c = UnregisterDelayedTopic{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:
-		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps()}
+		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps(version > 1)}
+	case kindPut:
+		c = Put{Bucket: r.Text(), Key: r.Text(), Value: r.Text(), Epoch: r.Uint()}
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
@@ -253,12 +261,4 @@ func Decode(data []byte) (Command, error) {
 		return nil, fmt.Errorf("decoding a Raft command (type %d, version %d): %w", k, version, err)
 	}
 	return c, nil
-}
-
-func (r *commandReader) readCommit(version byte) Commit {
-	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text())}
-	if version > 1 {
-		c.Intact = source.Position(r.Text())
-	}
-	return c
 }

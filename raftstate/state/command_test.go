@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,15 +38,16 @@ func TestEncode_BytesAreStable(t *testing.T) {
 			SetCapturedTables{
 				Pipeline: "shop", Epoch: 3,
 				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}, {Table: "u"}},
-				Gaps:    []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
-			}, "0601" + "0000000473686f70" + "0000000000000003" +
+				Gaps:    []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x", Kind: source.GapInitial}},
+			}, "0602" + "0000000473686f70" + "0000000000000003" +
 				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" + "0000000175" +
 				"000000000000000000000000" +
-				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
+				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178" +
+				"00000007696e697469616c",
 		},
 		{
 			SetCapturedTables{Pipeline: "shop", Epoch: 3},
-			"0601" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000",
+			"0602" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000",
 		},
 		{
 			SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
@@ -87,8 +89,12 @@ func TestEncode_BytesAreStable(t *testing.T) {
 				Data:     "{}",
 				Closed:   []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
 			},
-			"0c01" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
-				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
+			"0c02" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
+				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178" + "00000000",
+		},
+		{
+			Put{Bucket: "s", Key: "shop", Value: "{}", Epoch: 3},
+			"0d01" + "0000000173" + "0000000473686f70" + "000000027b7d" + "0000000000000003",
 		},
 	}
 
@@ -108,24 +114,6 @@ func TestEncode_BytesAreStable(t *testing.T) {
 	}
 }
 
-func TestDecode_ReadsVersion1Commit(t *testing.T) {
-	data, err := hex.DecodeString("0301" + "0000000473686f70" + "0000000000000003" + "0000000000000007" +
-		"00000004302f3136")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16"}
-	if got, err := Decode(data); err != nil || got != Command(want) {
-		t.Errorf("got %#v, %v, want %#v", got, err, want)
-	}
-
-	for i := range data {
-		if got, err := Decode(data[:i]); err == nil {
-			t.Errorf("the first %d bytes: got %#v, want an error", i, got)
-		}
-	}
-}
-
 func TestDecode_RejectsMalformedCommands(t *testing.T) {
 	whole := Encode(Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"})
 	tests := map[string][]byte{
@@ -136,7 +124,7 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"a newer version":      {byte(kindMarkSetupStarted), 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
 		"version zero":         {byte(kindMarkSetupStarted), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
 		"a newer commit":       append([]byte{byte(kindCommit), 3}, whole[2:]...),
-		"more than version 1":  append([]byte{byte(kindCommit), 1}, whole[2:]...),
+		"an older commit":      append([]byte{byte(kindCommit), 1}, whole[2:]...),
 		"something left over":  append(bytes.Clone(whole), 0),
 		"a length beyond it":   {byte(kindSetClusterID), 1, 0, 0, 0, 9, 'x'},
 		"a length beyond 2 GB": {byte(kindSetClusterID), 1, 0xff, 0xff, 0xff, 0xff, 'x'},
@@ -180,6 +168,8 @@ func FuzzDecodeCommand(f *testing.F) {
 		RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
 		SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "t*", Delay: time.Second}}},
 		SetDelayRules{Member: "a"},
+		SetDelayRules{Member: "paused/shop", DelayRules: []DelayRule{{Delay: 7}}},
+		Put{Bucket: "stores", Key: "shop", Value: "{}", Epoch: 3},
 		UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 4},
 		SaveBackfill{
 			Pipeline: "shop",
@@ -193,7 +183,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	}
 
 	f.Add([]byte{3, 1, 0, 0, 0, 200})
-	f.Add(append([]byte{3, 1}, make([]byte, 4+8+8+4)...))
+	f.Add(append([]byte{6, 1}, make([]byte, 4+8+8+8)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := Decode(data)
 		if err != nil {
@@ -203,7 +193,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		s := New()
 		_, _ = s.Apply(c) // must not panic either
 		written := Encode(c)
-		if data[1] == c.commandKind().version() && !bytes.Equal(written, data) {
+		if _, current := c.commandKind().versions(); data[1] == current && !bytes.Equal(written, data) {
 			t.Errorf("%x is %#v, which encodes to %x", data, c, written)
 		}
 		if again, err := Decode(written); err != nil || !reflect.DeepEqual(again, c) {
@@ -231,7 +221,7 @@ func FuzzEncodeCommand(f *testing.F) {
 			SetCapturedTables{
 				Pipeline: pipeline, Epoch: epoch,
 				Covered: []source.Coverage{{Table: text, Since: source.Position(pipeline)}, {ID: text}},
-				Gaps:    []source.Gap{{Table: pipeline, To: source.Position(text)}, {Cause: text}},
+				Gaps:    []source.Gap{{Table: pipeline, To: source.Position(text)}, {Cause: text, Kind: source.GapKind(pipeline)}},
 			},
 			SkipChanges{Pipeline: pipeline, Epoch: epoch, Position: source.Position(text), Cause: pipeline},
 			DropPipeline{Pipeline: pipeline, Epoch: epoch},
@@ -239,9 +229,10 @@ func FuzzEncodeCommand(f *testing.F) {
 				Topic: text, Delay: time.Duration(number), ID: pipeline, Ends: []int64{number, -number},
 			}},
 			SetDelayRules{
-				Member:     text,
+				Member:     strings.ReplaceAll(text, "/", ""), // see migrate.go
 				DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}},
 			},
+			Put{Bucket: text, Key: pipeline, Value: text, Epoch: epoch},
 			UnregisterDelayedTopic{Topic: text, Delay: time.Duration(number), Revision: n},
 			SaveBackfill{
 				Pipeline: pipeline,

@@ -194,13 +194,20 @@ func appendEncodedGaps(b []byte, gaps []source.Gap) []byte {
 		b = codec.PutString(b, g.Table)
 		b = codec.PutString(b, string(g.From))
 		b = codec.PutString(b, string(g.To))
-		return codec.PutString(b, g.Cause)
+		b = codec.PutString(b, g.Cause)
+		return codec.PutString(b, string(g.Kind))
 	})
 }
 
-func (r *commandReader) readGaps() []source.Gap {
+func (r *commandReader) readGaps(hasKinds bool) []source.Gap {
 	return codec.List(&r.Reader, func() source.Gap {
-		return source.Gap{Table: r.Text(), From: source.Position(r.Text()), To: source.Position(r.Text()), Cause: r.Text()}
+		g := source.Gap{Table: r.Text(), From: source.Position(r.Text()), To: source.Position(r.Text()), Cause: r.Text()}
+		if hasKinds {
+			g.Kind = source.GapKind(r.Text())
+		} else {
+			g.Kind = KindOfOldGap(g.Cause)
+		}
+		return g
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,8 +13,8 @@ import (
 )
 
 // maxPartitions limits the partitions of a topic with a delay, because the Raft log and
-// snapshots hold one offset per partition. It must never change, because nodes on different
-// releases must reject the same commands.
+// snapshots hold one offset per partition. It must never change, because a replay of the log
+// must reject the same commands.
 const maxPartitions = 100_000
 
 // DelayRule is a topic glob with a delay: messages of the matching topics are resent
@@ -164,24 +163,4 @@ func appendDelayRules(b []byte, delayRules []DelayRule) []byte {
 
 func (r *commandReader) readDelayRules() []DelayRule {
 	return codec.List(&r.Reader, func() DelayRule { return DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())} })
-}
-
-func appendDelayRulesMap(b []byte, byMember map[string][]DelayRule) []byte {
-	return codec.PutList(b, slices.Sorted(maps.Keys(byMember)), func(b []byte, member string) []byte {
-		return appendDelayRules(codec.PutString(b, member), byMember[member])
-	})
-}
-
-func (r *commandReader) readDelayRulesMap() map[string][]DelayRule {
-	named := map[string][]DelayRule{}
-	last := ""
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		member := r.Text()
-		if i > 0 && member <= last {
-			r.Failed = true
-		}
-		last = member
-		named[member] = r.readDelayRules()
-	}
-	return named
 }

@@ -17,10 +17,11 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 	s := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
-			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			skipped: &skippedWALRange{from: "0/4", cause: "y"},
-			Intact:  "0/15",
+			Covered:   []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
+			gaps:      []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x", Kind: source.GapInitial}},
+			backfills: []Backfill{{ID: 1, Revision: 2, Data: "xy"}},
+			skipped:   &skippedWALRange{from: "0/4", cause: "y"},
+			Intact:    "0/15",
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
 	}, delayedTopics: []kafkasync.Pair{
@@ -30,17 +31,19 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 	}, rulesByMember: map[string][]DelayRule{
 		"b": {{Topics: "*", Delay: time.Second}},
 		"a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
-	}, revision: 6}
+	}, revision: 6, lastBackfill: 1, buckets: map[string]map[string]string{"s": {"b": "y", "a": "x"}}}
 
-	want := "03" + "000000026331" + "0000000000000002" +
+	want := "05" + "000000026331" + "0000000000000002" +
 		"0000000363726d" + "0000000000000001" + "000000026263" + "0000000000000000" + "00000000" + "0000000000000005" +
 		"00" +
-		"0000000000000000" + "0000000000000000" + "00" + "00000000" +
+		"0000000000000000" + "0000000000000000" + "00" + "00000000" + "0000000000000000" +
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
 		"00060a24181e4000" + "01" +
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
 		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
+		"00000007696e697469616c" +
 		"01" + "00000003302f34" + "0000000179" + "00000004302f3135" +
+		"0000000000000001" + "0000000000000001" + "0000000000000002" + "000000027879" +
 		"0000000000000006" + "0000000000000003" +
 		"0000000174" + "000000003b9aca00" + "0000000178" + "0000000000000002" + "0000000000000007" +
 		"0000000000000000" +
@@ -49,47 +52,15 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 		"0000000000000002" +
 		"0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" +
 		"00000045d964b800" +
-		"0000000162" + "0000000000000001" + "000000012a" + "000000003b9aca00"
+		"0000000162" + "0000000000000001" + "000000012a" + "000000003b9aca00" +
+		"0000000000000001" +
+		"0000000000000001" + "0000000173" + "0000000000000002" + "0000000161" + "0000000178" + "0000000162" + "0000000179"
 
 	if got := hex.EncodeToString(EncodeSnapshot(s)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if got := decodeHexSnapshot(t, want); !reflect.DeepEqual(got, s) {
 		t.Errorf("got %+v, want %+v", got, s)
-	}
-}
-
-func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
-	old := "01" + "000000026331" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
-		"00060a24181e4000" + "01"
-	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
-		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
-	}, rulesByMember: map[string][]DelayRule{}}
-	if got := decodeHexSnapshot(t, old); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-}
-
-func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
-	old := "02" + "000000026331" + "0000000000000001" +
-		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
-		"00060a24181e4000" + "01" +
-		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
-		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
-		"01" + "00000003302f34" + "0000000179" + "00000004302f3135"
-
-	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
-		"shop": {
-			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
-			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			skipped: &skippedWALRange{from: "0/4", cause: "y"},
-			Intact:  "0/15",
-		},
-	}, rulesByMember: map[string][]DelayRule{}}
-	if got := decodeHexSnapshot(t, old); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
@@ -143,9 +114,8 @@ func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 	twice.delayedTopics = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
 	turned := New()
 	turned.delayedTopics = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
-	member := EncodeSnapshot(New())
-	member = append(member[:len(member)-1], 2, 0, 0, 0, 1, 'b', 0, 0, 0,
-		0, 0, 0, 0, 0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 0, 0, 0, 0)
+	mustApply(t, &s, SetDelayRules{"b", []DelayRule{{"t", time.Second}}})
+	member := bytes.Replace(EncodeSnapshot(s), []byte("\x01b"), []byte("\x01A"), 1)
 
 	for name, data := range map[string][]byte{
 		"empty":               {},
@@ -155,7 +125,8 @@ func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 		"a pair twice":        EncodeSnapshot(twice),
 		"pairs in no order":   EncodeSnapshot(turned),
 		"members in no order": member,
-		"a huge count":        {1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
+		"an older version":    {oldestSnapshotVersion - 1},
+		"a huge count":        {snapshotVersion, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
 	} {
 		if got, err := DecodeSnapshot(data); err == nil {
 			t.Errorf("%s: got %+v, want an error", name, got)
@@ -183,12 +154,11 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			"b": {{Topics: "u", Delay: time.Minute}},
 		},
 		revision: 4,
+		buckets:  map[string]map[string]string{"stores": {"search": "{}"}},
 	}))
 
-	// Version 1.
-	f.Add(append([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 37)...))
-	// Version 2.
-	f.Add(append([]byte{2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 58)...))
+	// Version 3.
+	f.Add(append([]byte{3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 82)...))
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := DecodeSnapshot(data)

@@ -33,8 +33,8 @@ var (
 	// ErrBackfillChanged rejects the update of a backfill that was changed or deleted since the
 	// proposer read it.
 	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
-	// ErrNewer is returned for a snapshot whose version this release does not know.
-	ErrNewer = errors.New("the snapshot was written by a newer version of kafkasync")
+	// ErrNewer is returned for stored data of a newer format.
+	ErrNewer = errors.New("the data was written by a newer version of kafkasync")
 	// errRejected is returned for commands that would violate an invariant of the state.
 	errRejected = errors.New("the Raft command was rejected")
 )
@@ -47,6 +47,8 @@ type State struct {
 	rulesByMember map[string][]DelayRule // delay rules by member; never an empty list
 	revision      uint64                 // counts changes to the two fields above
 	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
+
+	buckets map[string]map[string]string // by name and key; never an empty map or value
 }
 
 // PipelineState is the state of one pipeline. Its zero value is a pipeline whose lease was never
@@ -78,7 +80,7 @@ type skippedWALRange struct {
 
 // New returns the state before the first command.
 func New() State {
-	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]DelayRule{}}
+	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]DelayRule{}, buckets: map[string]map[string]string{}}
 }
 
 // Apply applies a command. If the command concerns a pipeline, Apply returns that pipeline's new
@@ -112,6 +114,11 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.unregisterDelayedTopic(c)
 	case SaveBackfill:
 		return s.applySaveBackfill(c)
+	case Put:
+		return s.applyPut(c)
+	case disguisedPut:
+		s.applyDisguisedPut(c)
+		return PipelineState{}, nil
 	default:
 		return PipelineState{}, fmt.Errorf("command type %d is unknown: %w", c.commandKind(), errRejected)
 	}
@@ -131,9 +138,6 @@ func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
 // DelayRevision returns a counter that every change of the delayed topics or delay
 // rules increments.
 func (s *State) DelayRevision() uint64 { return s.revision }
-
-// HasAppliedBackfillCommand reports whether a command about backfills was ever applied.
-func (s *State) HasAppliedBackfillCommand() bool { return s.lastBackfill > 0 }
 
 // PipelineState returns the state of a pipeline.
 func (s *State) PipelineState(pipeline string) PipelineState { return s.pipelines[pipeline] }

@@ -78,6 +78,8 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		},
 		{"a skip of an older epoch", SkipChanges{"shop", 1, "p9", "x"}, ErrFenced},
 		{"a skip of an unknown pipeline", SkipChanges{"crm", 0, "", "x"}, ErrFenced},
+		{"a put of an older epoch", Put{"slots", "shop", "x", 1}, ErrFenced},
+		{"a fenced put of an unknown pipeline", Put{"slots", "crm", "x", 2}, ErrFenced},
 		{"a drop of an older epoch", DropPipeline{"shop", 1}, ErrFenced},
 		{"a pair of an older epoch", RegisterDelayedTopic{"shop", 1, testPair("u", time.Second)}, ErrFenced},
 		{"a pair of an unknown pipeline", RegisterDelayedTopic{"crm", 0, testPair("u", time.Second)}, ErrFenced},

@@ -280,7 +280,7 @@ func TestCapture_RecordsMissedChangesForRecreatedTable(t *testing.T) {
 				gaps := p.memory.Gaps()
 				last := gaps[len(gaps)-1]
 				if len(gaps) != len(seen)+1 || seen[last] || last.Table != db.prefix()+"t" ||
-					last.Cause != source.CauseRecreated && i != 3 {
+					last.Kind != source.GapRecreated && i != 3 {
 					t.Errorf("%q, restarted: %t: got the gaps %+v, want a new one of t", way, restart, gaps[len(seen):])
 				}
 				for _, g := range gaps {

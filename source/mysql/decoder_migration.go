@@ -14,7 +14,7 @@ import (
 func (h *statementHandler) followMigration(ctx context.Context, s *ddl.Statement) error {
 	for _, table := range h.normalizeNames(s.Discard) {
 		if h.selector.Captures(table) {
-			h.coverage.QueueGap(ctx, capture.CauseDiscarded, table)
+			h.coverage.QueueGapOfKind(ctx, source.GapMigration, capture.CauseDiscarded, table)
 		}
 	}
 
@@ -44,7 +44,7 @@ func (h *statementHandler) followRepair(ctx context.Context, table string) error
 
 	t, err := h.catalog.Find(ctx, table)
 	if err == nil && (t == nil || t.Engine != "InnoDB") {
-		h.coverage.QueueGap(ctx, capture.CauseRepaired, table)
+		h.coverage.QueueGapOfKind(ctx, source.GapMigration, capture.CauseRepaired, table)
 	}
 	return err
 }

@@ -239,8 +239,8 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 	p := db.startStream(t, columns{"public.t": nil, "public.u": nil})
 
 	db.run(t, "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	if gap := awaitGap(t, p.memory, "public.t"); gap.Cause != source.CauseRecreated {
-		t.Errorf("got the cause %q, want %q", gap.Cause, source.CauseRecreated)
+	if gap := awaitGap(t, p.memory, "public.t"); gap.Kind != source.GapRecreated {
+		t.Errorf("got the kind %q, want %q", gap.Kind, source.GapRecreated)
 	}
 
 	db.run(t, "INSERT INTO t VALUES (2)")
@@ -257,7 +257,7 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 
 	p = db.resumeStream(t, columns{"public.t": nil, "public.u": nil}, p)
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
-	if gap := awaitGap(t, p.memory, "public.u"); gap.Cause != source.CauseRecreated || gap.To == "" {
+	if gap := awaitGap(t, p.memory, "public.u"); gap.Kind != source.GapRecreated || gap.To == "" {
 		t.Errorf("got the gap %+v, want one because of %q", gap, source.CauseRecreated)
 	}
 }

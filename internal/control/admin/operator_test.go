@@ -39,7 +39,13 @@ func gapsOf(from, to, cause string) []api.Gap {
 
 // snapshotGaps returns the gaps that stand for the initial snapshot of a pipeline that started at a
 // position.
-func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.CauseInitialSnapshot) }
+func snapshotGaps(at string) []api.Gap {
+	gaps := gapsOf("", at, source.CauseInitialSnapshot)
+	for i := range gaps {
+		gaps[i].Kind = source.GapInitial
+	}
+	return gaps
+}
 
 func TestRecover_ResumesPipelineOnNewSlotAndRecordsMissedChanges(t *testing.T) {
 	t.Parallel()

@@ -204,8 +204,10 @@ type Gap struct {
 	From     string `json:"from"` // "": the table's beginning
 	To       string `json:"to"`   // "": still open-ended
 	Cause    string `json:"cause"`
-	Fix      string `json:"fix"`
-	Closing  bool   `json:"closing"` // a backfill will close it without operator action
+	// Kind is omitted for ordinary missed changes.
+	Kind    source.GapKind `json:"kind,omitempty"`
+	Fix     string         `json:"fix"`
+	Closing bool           `json:"closing"` // a backfill will close it without operator action
 	// Fault is the error of the waiting or failed backfill that should resend the missed rows; null
 	// if there is no such backfill. If Fault is set, Fix holds the error's full text.
 	Fault *kafkasync.Fault `json:"fault"`
@@ -216,7 +218,7 @@ type Gap struct {
 // IsInitialSnapshot reports whether g is the entry for the rows that existed before the pipeline
 // first started. These rows are recorded like missed changes, so that a backfill publishes them,
 // but are not displayed as missed changes.
-func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.CauseInitialSnapshot }
+func (g *Gap) IsInitialSnapshot() bool { return g.Kind == source.GapInitial }
 
 // ShouldListAsProblem reports whether the status should list the gap as a problem. That is the case
 // if nothing will repair the gap automatically, with two exceptions. The initial snapshot is not a

@@ -176,7 +176,7 @@ func summarizeGaps(gaps []Gap) []Gap {
 		if g.Count > 0 || g.Fault != nil || g.ShouldListAsProblem() {
 			return "", Gap{}
 		}
-		return g.Table, Gap{Pipeline: g.Pipeline, From: g.From, To: g.To, Cause: g.Cause, Closing: g.Closing}
+		return g.Table, Gap{Pipeline: g.Pipeline, From: g.From, To: g.To, Kind: g.Kind, Cause: g.Cause, Closing: g.Closing}
 	}
 
 	return FoldTenants(gaps, describe, func(pattern string, group []*Gap) Gap {

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -42,8 +41,6 @@ const (
 type journal struct {
 	Entries []entry             `json:"events"` // the oldest first
 	Open    map[string]openFact `json:"open"`   // by fact.key
-	// Clean is set if no event quotes row data. A leader of an earlier release drops the field.
-	Clean bool `json:"clean"`
 
 	changed bool // since it was last stored
 }
@@ -77,7 +74,7 @@ func (j *journal) begin(current []fact, now time.Time) (found bool) {
 		}
 
 		if !known {
-			open = j.open(f, current, now)
+			open = j.open(f, now)
 			found = true
 		}
 
@@ -90,35 +87,13 @@ func (j *journal) begin(current []fact, now time.Time) (found bool) {
 }
 
 // open returns the state of a fact that has no key in the journal, and adds its event.
-func (j *journal) open(f *fact, current []fact, now time.Time) openFact {
+func (j *journal) open(f *fact, now time.Time) openFact {
 	j.changed = true
-	if inherited, ok := j.inherit(f, current); ok {
-		return inherited
-	}
-
 	f.event.Time = cmp.Or(f.event.Time, now)
 	if !f.silent {
 		j.addOrMerge(entry{f.event, f.key})
 	}
 	return openFact{Since: f.event.Time, End: f.end}
-}
-
-// inherit takes over a problem that a leader of an earlier release has opened under another key, so
-// that an upgrade neither resolves it nor begins it again.
-func (j *journal) inherit(f *fact, current []fact) (_ openFact, ok bool) {
-	if shared := j.Open[f.listed]; shared.End != nil && path.Base(f.listed) == "error" {
-		j.Open[f.listed] = openFact{Since: shared.Since, Lingers: true, seen: true}
-		return shared, true
-	}
-
-	for key, open := range j.Open {
-		same := !open.seen && open.End != nil && f.end != nil && path.Dir(key) == path.Dir(f.key) && open.End.Text == f.end.Text
-		if same && !slices.ContainsFunc(current, func(other fact) bool { return other.key == key }) {
-			delete(j.Open, key)
-			return open, true
-		}
-	}
-	return openFact{}, false
 }
 
 // end closes the open facts that are no longer current. An end is dated by ends, or else
@@ -286,7 +261,7 @@ func (j *journal) encode() (string, error) {
 
 // decodeJournal reads what encode has written. With an error, it returns an empty journal.
 func decodeJournal(encoded string) (*journal, error) {
-	empty := &journal{Open: map[string]openFact{}, Clean: true}
+	empty := &journal{Open: map[string]openFact{}}
 	if encoded == "" {
 		return empty, nil
 	}
@@ -304,19 +279,5 @@ func decodeJournal(encoded string) (*journal, error) {
 	if stored.Open == nil {
 		stored.Open = empty.Open
 	}
-	if !stored.Clean {
-		stored.removeRowData()
-	}
 	return &stored, nil
-}
-
-// removeRowData removes the details in which earlier releases have quoted rows.
-func (j *journal) removeRowData() {
-	for i := range j.Entries {
-		if e := &j.Entries[i]; e.Kind == api.EventProblem || e.Kind == api.EventCommand {
-			e.Detail = ""
-		}
-	}
-	j.Clean = true
-	j.changed = true
 }

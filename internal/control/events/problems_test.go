@@ -1,7 +1,6 @@
 package events_test
 
 import (
-	"bytes"
 	"compress/gzip"
 	"encoding/base64"
 	"errors"
@@ -35,22 +34,6 @@ func (f *fixture) storedJSON() string {
 	return string(text)
 }
 
-// inheritJournal makes the node the successor of a leader that has stored this journal.
-func (f *fixture) inheritJournal(journal string) {
-	f.t.Helper()
-
-	var packed bytes.Buffer
-	zip := gzip.NewWriter(&packed)
-	if _, err := io.WriteString(zip, journal); errors.Join(err, zip.Close()) != nil {
-		f.t.Fatal(err)
-	}
-
-	f.edit(func() {
-		f.stored = base64.StdEncoding.EncodeToString(packed.Bytes())
-		f.state.Term++
-	})
-}
-
 func TestRecorder_StoresNoRowData(t *testing.T) {
 	servers := errors.New("Duplicate entry 'o'" + secret + "' for an index")
 
@@ -77,10 +60,9 @@ func TestRecorder_StoresNoRowData(t *testing.T) {
 			w.RecordCommand(api.StartBackfill{
 				Pipeline: "shop", Table: "public.users", Where: "email = " + secret,
 			}, api.Result{}, time.Now())
-			w.RecordForwarded([]api.Event{{Kind: api.EventCommand, Text: "An operator ran a command", Detail: secret}})
 			w.advance(time.Minute)
 
-			if got := len(w.eventsOfKind(api.EventProblem)) + len(w.eventsOfKind(api.EventCommand)); got < 5 {
+			if got := len(w.eventsOfKind(api.EventProblem)) + len(w.eventsOfKind(api.EventCommand)); got < 4 {
 				t.Errorf("%v: got %+v, want the problems and the commands", err, w.Events())
 			}
 			if got := fmt.Sprint(w.storedJSON(), w.currentStatus().Problems); strings.Contains(got, secret) {
@@ -88,47 +70,6 @@ func TestRecorder_StoresNoRowData(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestRecorder_ContinuesJournalOfEarlierRelease(t *testing.T) {
-	const journal = `{
-		"events": [
-			{"time": "1999-12-31T23:00:00Z", "kind": "problem", "store": "search", "source": "store/search/error",
-			 "text": "Store search is waiting: the target is down", "detail": "` + secret + `"},
-			{"time": "1999-12-31T23:30:00Z", "kind": "problem", "store": "search", "source": "store/search/5c1f09aa",
-			 "text": "Store search: the replica is behind"}
-		],
-		"open": {
-			"store/search/error": {"since": "1999-12-31T23:00:00Z",
-				"end": {"kind": "resolved", "store": "search", "text": "Resolved: Store search is waiting: the target is down"}},
-			"store/search/5c1f09aa": {"since": "1999-12-31T23:30:00Z",
-				"end": {"kind": "resolved", "store": "search", "text": "Resolved: Store search: the replica is behind"}}
-		}
-	}`
-
-	simulate(t, func(w *fixture) {
-		replica := condition.Warnings(condition.ReplicaFails, "", kafkasync.Fault{What: "the replica is behind"})
-		w.inheritJournal(journal)
-		w.setStore(api.Store{Name: "search"}, slices.Concat(condition.Of("", targetDown()), replica)...)
-		w.advance(10 * time.Minute)
-
-		w.expectEvents(api.EventProblem, "Store search is waiting: the target is down",
-			"Store search: the replica is behind")
-		w.expectEvents(api.EventResolved)
-		if got := w.storedJSON(); strings.Contains(got, secret) {
-			t.Errorf("got %s, want the row data removed", got)
-		}
-		for _, c := range w.currentStatus().Stores[0].Conditions {
-			if c.Since.Year() != 1999 {
-				t.Errorf("got %s since %s, want the start that the earlier release has stored", c.Kind, c.Since)
-			}
-		}
-
-		w.setStore(api.Store{Name: "search"})
-		w.advance(time.Minute)
-		w.expectEvents(api.EventResolved, "Resolved: Store search is waiting: the target is down",
-			"Resolved: Store search: the replica is behind")
-	})
 }
 
 func TestRecorder_KeepsFirstTenantOpenWhenSecondFails(t *testing.T) {

@@ -86,17 +86,6 @@ func (r *Recorder) Record(events ...api.Event) {
 	wait.Notify(r.wake)
 }
 
-// RecordForwarded records the events of another node. An earlier release quotes row data in the
-// details of a command.
-func (r *Recorder) RecordForwarded(events []api.Event) {
-	for i := range events {
-		if events[i].Kind == api.EventCommand {
-			events[i].Detail = ""
-		}
-	}
-	r.Record(events...)
-}
-
 // Events returns the events that this node knows, the oldest first. It needs no leader.
 func (r *Recorder) Events() []api.Event {
 	// Read the queue first. Otherwise an event could leave it after the journal has been read.
@@ -222,7 +211,7 @@ func (r *Recorder) runRound(ctx context.Context, state raftstate.Status) error {
 	switch {
 	case cluster.IsLeader(state):
 		err = r.update(ctx, state, pending)
-	case len(pending) > 0: // a leader of an earlier release refuses them, so they wait for another
+	case len(pending) > 0:
 		_, err = cluster.SendRequest[bool](ctx, r.raft.AskLeader, cluster.AskRecordEvents, pending)
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package events_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -65,9 +64,8 @@ func (r fakeRaft) SaveEvents(_ context.Context, encoded string) error {
 
 func (fakeRaft) ConfirmLeadership(context.Context) error { return nil }
 
-// AskLeader responds like a leader of an earlier release.
 func (fakeRaft) AskLeader(context.Context, []byte) ([]byte, error) {
-	return nil, errors.New("this release does not support the request")
+	return nil, raftstate.ErrNoResponse
 }
 
 func (fakeRaft) AskNode(context.Context, string, []byte) ([]byte, error) {

@@ -152,7 +152,7 @@ func (c *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 	table, id := gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
-			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.CauseInitialSnapshot })
+			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Kind == source.GapInitial })
 		})
 		switch {
 		case at < 0 && isInitialSnapshotPending(c.pipeline, &view, table):
@@ -214,7 +214,7 @@ func (c *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 // incomplete.
 func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.CauseInitialSnapshot && m.Backfills.Mode.ShouldStartBackfillFor(g)
+		return g.Table == table && g.Kind == source.GapInitial && m.Backfills.Mode.ShouldStartBackfillFor(g)
 	})
 }
 

@@ -17,13 +17,14 @@ import (
 
 // newDependencyTracker returns a pipeline's dependency tracker, which maps each changed row to the
 // store documents that depend on that row.
-func (n *Node) newDependencyTracker(p config.Pipeline, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
-	state := storeStateOfPipeline{n, p.Name}
+func (n *Node) newDependencyTracker(
+	p config.Pipeline, router *route.Router, db database.Source, deferred dependency.DeferredStorage, log *slog.Logger,
+) *dependency.Tracker {
 	return dependency.New(dependency.Config{
 		Cluster:     n.cfg.Name,
 		Router:      router,
-		Records:     state,
-		Deferred:    state,
+		Records:     storeStateOfPipeline{n, p.Name},
+		Deferred:    deferred,
 		RepeatShare: p.RepeatShare,
 		Database:    db,
 		Logger:      log,
@@ -62,12 +63,6 @@ func (p storeStateOfPipeline) RequestPass(
 
 func (p storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
 	return p.node.stores.StoreLoad(gen)
-}
-
-func (p storeStateOfPipeline) DeferredRows() string { return p.node.raft.DeferredRows(p.pipeline) }
-
-func (p storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded string) error {
-	return p.node.raft.SaveDeferredRows(ctx, p.pipeline, encoded)
 }
 
 // newTableFilter returns a function that picks the captured tables that this node's config does not

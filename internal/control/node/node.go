@@ -23,6 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/delays"
 	"github.com/kafkasync/kafkasync/internal/control/events"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
+	"github.com/kafkasync/kafkasync/internal/control/migrate"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/control/web"
@@ -62,6 +63,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	var metrics *web.Metrics
 	settings := parts.Raft
 	settings.Logger = log
+	settings.Migration = migrate.Plan
 	settings.Answer = n.handlePeerRequest
 	settings.Observe = func(took time.Duration) { metrics.ObserveRaftCommit(took) }
 	var err error

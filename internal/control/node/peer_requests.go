@@ -36,7 +36,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 
 	case cluster.AskRecordEvents:
 		return cluster.HandleRequest(q, func(events []api.Event) (bool, error) {
-			n.events.RecordForwarded(events)
+			n.events.Record(events...)
 			return true, nil
 		})
 

@@ -52,8 +52,9 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	wake := make(chan struct{}, 1)
-	tracker := n.newDependencyTracker(p, router, source, log)
-	beside, err := n.newBackfillRunner(p, router, source, stored, tracker, wake, log)
+	buckets := &leasedBuckets{raft: n.raft, pipeline: p.Name}
+	tracker := n.newDependencyTracker(p, router, source, buckets, log)
+	beside, err := n.newBackfillRunner(p, router, source, stored, buckets, tracker, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
@@ -100,7 +101,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	supervised := supervisor.Config{
 		Name:     p.Name,
 		Raft:     n.raft,
-		Run:      n.withDelayRulesSavedToRaft(run),
+		Run:      n.withDelayRulesSavedToRaft(buckets.withEpochRecorded(run)),
 		Source:   source,
 		Status:   pipe.Status(),
 		Logger:   n.log,

@@ -88,8 +88,8 @@ func withPeriodicTableSchemaReload(runBackfills backfillsFunc, router *route.Rou
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
 func (n *Node) newBackfillRunner(
-	p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, dependents backfill.Dependents,
-	wake <-chan struct{}, log *slog.Logger,
+	p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, horizons backfill.HorizonStore,
+	dependents backfill.Dependents, wake <-chan struct{}, log *slog.Logger,
 ) (backfillsFunc, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline:       p.Name,
@@ -103,7 +103,7 @@ func (n *Node) newBackfillRunner(
 		Refresh:        router.PeriodicBackfillInterval,
 		Timing:         n.deps.Timing.Backfill,
 		Children:       storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
-		Horizons:       n.raft,
+		Horizons:       horizons,
 		Dependents:     dependents,
 		SweepIsGuarded: router.IsPublishedOnlyForTenants,
 		Held:           func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },

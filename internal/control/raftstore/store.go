@@ -83,9 +83,6 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 		bf.SetFault(&kafkasync.Fault{What: "the backfill's stored state cannot be read", Err: err})
 	}
 
-	if bf.Error != "" && bf.Fault == nil { // a stored backfill may have only the text
-		bf.Fault = &kafkasync.Fault{What: bf.Error}
-	}
 	bf.ID = s.ID
 	bf.Revision = s.Revision
 	return bf

@@ -169,7 +169,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 	for _, g := range status.Gaps {
 		switch {
 		case g.Pipeline != pipeline || !g.NeedsManualBackfill():
-		case g.Cause == source.CauseInitialSnapshot:
+		case g.Kind == source.GapInitial:
 			unsent = append(unsent, g)
 		default:
 			lost = append(lost, g)

@@ -257,13 +257,13 @@ func TestCheckpointFetcher_ReturnsPositionOnlyIfClusterHasLeader(t *testing.T) {
 }
 
 func TestCheck_ReportsMissedChangesThatNeedOperator(t *testing.T) {
-	gap := func(pipeline, table, cause, fix string) api.Gap {
-		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
+	gap := func(pipeline, table string, kind source.GapKind, fix string) api.Gap {
+		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Kind: kind, Fix: fix}
 	}
 	got := setup.GapFindings(&api.Status{Gaps: []api.Gap{
-		gap("shop", "public.a", source.CauseInitialSnapshot, "kafkasync backfill start shop --table public.a"),
-		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
-		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
+		gap("shop", "public.a", source.GapInitial, "kafkasync backfill start shop --table public.a"),
+		gap("shop", "public.b", source.GapMissed, "kafkasync backfill start shop --table public.b"),
+		gap("shop", "public.b", source.GapMissed, "kafkasync backfill start shop --table public.b"),
 		{Pipeline: "shop", Table: "public.c", To: "2", Fix: "wait: a backfill will resend the table", Closing: true},
 		{Pipeline: "shop", Table: "public.open", Fix: "once the pipeline captures the table's changes again: ..."},
 		{
@@ -273,7 +273,7 @@ func TestCheck_ReportsMissedChangesThatNeedOperator(t *testing.T) {
 			Fix:      "no privileges",
 			Fault:    &kafkasync.Fault{What: "no privileges"},
 		},
-		gap("other", "public.d", source.CauseInitialSnapshot, "kafkasync backfill start other --table public.d"),
+		gap("other", "public.d", source.GapInitial, "kafkasync backfill start other --table public.d"),
 	}}, "shop")
 
 	if len(got) != 2 {

@@ -88,7 +88,7 @@ func (c *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill
 	}
 
 	for _, g := range one.Gaps {
-		if g.Cause != source.CauseInitialSnapshot {
+		if g.Kind != source.GapInitial {
 			all = append(all, api.Repair{
 				Pipeline: pipeline,
 				Table:    g.Table,
@@ -152,6 +152,7 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 		From:     string(g.From),
 		To:       string(g.To),
 		Cause:    g.Cause,
+		Kind:     g.Kind,
 		Fix:      fix,
 		Closing:  closing,
 	}

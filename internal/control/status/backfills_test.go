@@ -64,7 +64,7 @@ func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing
 func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
 	gaps := []source.Gap{
-		{Table: "public.items", To: "1", Cause: source.CauseInitialSnapshot},
+		{Table: "public.items", To: "1", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot},
 		{Table: "public.items", To: "2", Cause: "a lost slot"},
 	}
 	for name, tt := range map[string]struct {

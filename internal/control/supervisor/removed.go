@@ -126,4 +126,4 @@ func PipelineDroppedFault(pipeline string) *kafkasync.Fault {
 
 // HasMissedChanges reports whether g records changes that were really missed. It returns false for
 // a Gap that only marks a table's existing rows as awaiting their initial snapshot.
-func HasMissedChanges(g source.Gap) bool { return g.Cause != source.CauseInitialSnapshot }
+func HasMissedChanges(g source.Gap) bool { return g.Kind != source.GapInitial }

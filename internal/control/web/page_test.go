@@ -90,8 +90,8 @@ func firstStartStatus() api.Status {
 			TouchesOnly: map[string][]string{"public.categories": {"public.products"}},
 		}},
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.orders", Cause: source.CauseInitialSnapshot, Closing: true},
-			{Pipeline: "shop", Table: "public.products", Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.orders", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot, Closing: true},
 		},
 		Backfills: []api.Backfill{{
 			ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap",

@@ -54,7 +54,7 @@ const (
 // ShouldStartBackfillFor reports whether this mode automatically starts a backfill to repair the
 // given missed changes.
 func (m AutoStartMode) ShouldStartBackfillFor(missed source.Gap) bool {
-	return m == All || m == Gaps && missed.Cause != source.CauseInitialSnapshot
+	return m == All || m == Gaps && missed.Kind != source.GapInitial
 }
 
 // Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.

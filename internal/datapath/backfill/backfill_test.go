@@ -14,14 +14,14 @@ import (
 )
 
 func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
-	for cause, want := range map[string]string{
-		source.CauseInitialSnapshot: `"the initial load is complete" table=` + items + " rows=3\n",
-		"a lost slot":               "why=gap gaps=1\n",
+	for kind, want := range map[source.GapKind]string{
+		source.GapInitial: `"the initial load is complete" table=` + items + " rows=3\n",
+		source.GapMissed:  "why=gap gaps=1\n",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newSimulation(3)
 			missed := gap(items)
-			missed.Cause = cause
+			missed.Kind = kind
 			w.view.Gaps = []source.Gap{missed}
 
 			var log strings.Builder

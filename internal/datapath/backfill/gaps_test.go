@@ -111,7 +111,7 @@ func TestGapRepair_DoesNotReadUnpublishedTable(t *testing.T) {
 }
 
 func TestAutoStartMode_SelectsWhichBackfillsStart(t *testing.T) {
-	existing := source.Gap{Table: lines, To: "1", Cause: source.CauseInitialSnapshot}
+	existing := source.Gap{Table: lines, To: "1", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot}
 	for mode, left := range map[backfill.AutoStartMode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -7,13 +7,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// HorizonStore keeps horizons in the cluster. It is implemented by *raftstate.Node.
+// HorizonStore keeps horizons in the cluster.
 type HorizonStore interface {
 	// Horizons returns those of all pipelines, because a renamed pipeline has gaps that begin at
 	// the checkpoint of its former name.
 	Horizons() []source.Horizon
-	// SaveHorizons replaces the horizons of a pipeline.
-	SaveHorizons(ctx context.Context, pipeline string, horizons []source.Horizon) error
+	// SaveHorizons replaces the horizons of this pipeline.
+	SaveHorizons(ctx context.Context, horizons []source.Horizon) error
 }
 
 // horizonAt returns the horizon for the changes after a position, or "" if none is known.
@@ -51,7 +51,7 @@ func (s *schedule) saveHorizons(ctx context.Context, view *View) {
 		}
 	}
 
-	if err := s.Horizons.SaveHorizons(ctx, s.Pipeline, keep); err != nil {
+	if err := s.Horizons.SaveHorizons(ctx, keep); err != nil {
 		s.Logger.DebugContext(ctx, "the horizon for the repair of gaps could not be saved", "err", err)
 		return
 	}

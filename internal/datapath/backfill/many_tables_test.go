@@ -38,7 +38,7 @@ func newManyTables(tables int) *manyTables {
 			w.tables[table] = []int64{int64(2 * i), int64(2*i + 1)}
 		}
 		w.view.Covered = append(w.view.Covered, source.Coverage{Table: table})
-		w.view.Gaps = append(w.view.Gaps, source.Gap{Table: table, To: "1", Cause: source.CauseInitialSnapshot})
+		w.view.Gaps = append(w.view.Gaps, source.Gap{Table: table, To: "1", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot})
 	}
 	return w
 }

@@ -76,7 +76,7 @@ func (s *recentSimulation) Horizons() (all []source.Horizon) {
 	return all
 }
 
-func (s *recentSimulation) SaveHorizons(_ context.Context, _ string, all []source.Horizon) error {
+func (s *recentSimulation) SaveHorizons(_ context.Context, all []source.Horizon) error {
 	s.locked(func() { s.horizons = slices.Sorted(slices.Values(all)) })
 	return nil
 }

@@ -57,7 +57,7 @@ type Backfill struct {
 
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"` // why it waits or has failed
-	// Fault is the structured form of Error. Earlier releases stored only the text.
+	// Fault is the structured form of Error.
 	Fault *kafkasync.Fault `json:"fault,omitempty"`
 	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it repairs, as of its start
 
@@ -172,8 +172,7 @@ type Repository interface {
 
 // completionSummary returns the record that is kept of a completed backfill: the table's row count,
 // the missed changes that were repaired, and the duration. The latest summary of each table is
-// kept. After an upgrade a table may have none, because older kafkasync releases kept only a few
-// summaries for all tables together.
+// kept, but a table may have none.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID:       b.ID,
@@ -203,7 +202,7 @@ func (b *Backfill) HasResentTable() bool { return b.State == Done && b.canRepair
 // false for an initial load, although the rows that predate the pipeline are also recorded as a
 // Gap.
 func (b *Backfill) RepairsLostChanges() bool {
-	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.CauseInitialSnapshot })
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Kind != source.GapInitial })
 }
 
 // IsInitialLoad reports whether the backfill is the initial load, which sends only the rows that

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -231,7 +230,7 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 	mayResolve := time.Since(b.Sent) < maxSweepDelay
 	switch {
 	case b.Why == Requested, w.Timing.Unguarded, w.SweepIsGuarded != nil && w.SweepIsGuarded(b.Table):
-	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.mayHaveRecentInserts(b):
+	case mayResolve && b.repairsGapOfKind(source.GapRecreated) && w.mayHaveRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
@@ -244,7 +243,7 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 		}
 	// The table may have been emptied by mistake. That is possible even if the previous backfill
 	// also found it empty, because any number of rows may have been inserted in between.
-	case mayResolve && b.Rows == 0 && (!known || b.Why == GapRepair) && !b.repairsGapCausedBy(source.CauseInitialSnapshot):
+	case mayResolve && b.Rows == 0 && (!known || b.Why == GapRepair) && !b.repairsGapOfKind(source.GapInitial):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
@@ -281,8 +280,6 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	return b.Why == GapRepair && b.Rows > 0 && !slicesx.ContainsAll(b.Gaps, w.schedule.readyGaps[b.Table])
 }
 
-// repairsGapCausedBy reports whether the backfill repairs missed changes whose recorded
-// cause starts with the given text.
-func (b *Backfill) repairsGapCausedBy(cause string) bool {
-	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
+func (b *Backfill) repairsGapOfKind(kind source.GapKind) bool {
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Kind == kind })
 }

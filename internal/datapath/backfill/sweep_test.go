@@ -15,10 +15,10 @@ import (
 
 // addGap stores a gap in items. As in the cluster's state, a gap without a start position replaces
 // the earlier gaps.
-func (s *simulation) addGap(token source.Position, cause string) {
+func (s *simulation) addGap(token source.Position, kind source.GapKind) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.view.Gaps = []source.Gap{{Table: items, To: token, Cause: cause}}
+	s.view.Gaps = []source.Gap{{Table: items, To: token, Kind: kind}}
 }
 
 // setRows sets the rows of items to a range of ids.
@@ -76,7 +76,7 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 						State: backfill.Done, Rows: rows,
 					}}
 					w.setRows(left.from, left.to)
-					w.addGap("1", "the slot was lost")
+					w.addGap("1", source.GapMissed)
 
 					for range 2 { // nodes
 						stop := w.run(t, nil)
@@ -147,11 +147,11 @@ func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 
 // After an upgrade, the previous row counts are unknown.
 func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
-	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.CauseInitialSnapshot: 0} {
-		t.Run(cause, func(t *testing.T) {
+	for kind, held := range map[source.GapKind]time.Duration{source.GapMissed: time.Hour, source.GapInitial: 0} {
+		t.Run("kind="+string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
-				w.addGap("1", cause)
+				w.addGap("1", kind)
 
 				for range 4 {
 					if held == 0 {
@@ -181,7 +181,7 @@ func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 		defer w.run(t, nil)()
 
 		for n := range 7 {
-			w.addGap(source.Position(strconv.Itoa(n)), "a statement was logged without its rows")
+			w.addGap(source.Position(strconv.Itoa(n)), source.GapMissed)
 			advance(10 * time.Minute)
 		}
 
@@ -195,11 +195,11 @@ func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 func TestSweep_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
-		w.addGap("1", source.CauseInitialSnapshot)
+		w.addGap("1", source.GapInitial)
 		defer w.run(t, nil)()
 		w.waitFor(t, time.Minute, "the first fill has ended", w.gapsClosed)
 
-		w.addGap("2", "the slot was lost")
+		w.addGap("2", source.GapMissed)
 		advance(59 * time.Minute)
 		if w.sweeps() != 1 {
 			t.Errorf("got %d sweeps, want only that of the first fill", w.sweeps())
@@ -216,7 +216,7 @@ func TestSweep_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
-				w.addGap("1", source.CauseRecreated+" at 03:12")
+				w.addGap("1", source.GapRecreated)
 
 				began, ended := time.Now(), make(chan struct{})
 				go func() { // like loading a dump, whose rows are also in the WAL or binlog
@@ -252,15 +252,15 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
 
-		w.addGap("0", source.CauseInitialSnapshot)
+		w.addGap("0", source.GapInitial)
 		end := w.run(t, slow)
 		w.waitFor(t, 2*time.Minute, "the first rows are sent", w.gapsClosed)
 
-		w.addGap("1", "a statement was logged without its rows")
+		w.addGap("1", source.GapMissed)
 		w.waitFor(t, 2*time.Minute, "the first repair does not wait", w.gapsClosed)
 
 		for minute := range 60 {
-			w.addGap(source.Position(strconv.Itoa(minute+2)), "a statement was logged without its rows")
+			w.addGap(source.Position(strconv.Itoa(minute+2)), source.GapMissed)
 			advance(time.Minute)
 			if minute%7 == 0 {
 				end()
@@ -282,7 +282,7 @@ func TestBackfill_KafkaOutageDoesNotDelayNextBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
-		w.addGap("1", "the slot was lost")
+		w.addGap("1", source.GapMissed)
 
 		defer w.run(t, nil)()
 		w.waitFor(t, 2*time.Hour, "the first repair is done", w.gapsClosed)
@@ -290,7 +290,7 @@ func TestBackfill_KafkaOutageDoesNotDelayNextBackfill(t *testing.T) {
 		w.mu.Lock()
 		w.perRow = 0
 		w.mu.Unlock()
-		w.addGap("2", "the slot was lost")
+		w.addGap("2", source.GapMissed)
 		w.waitFor(t, 2*time.Minute, "the second repair is done", w.gapsClosed)
 	})
 }
@@ -304,12 +304,12 @@ func TestBackfill_RunsAgainIfMoreChangesAreMissedWhileItIsRunning(t *testing.T) 
 			w.view.Gaps = append(slices.Clone(w.view.Gaps),
 				source.Gap{Table: items, To: "2", Cause: "the slot was lost"})
 		},
-		"a gap in its place": func(w *simulation) { w.addGap("2", "the slot was lost") },
+		"a gap in its place": func(w *simulation) { w.addGap("2", source.GapMissed) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(5000)
-				w.addGap("1", "the slot was lost")
+				w.addGap("1", source.GapMissed)
 
 				defer w.run(t, func(c *backfill.Config) { c.Rate = 1000 })()
 				w.waitFor(t, time.Minute, "the backfill has begun", func() bool { return len(w.messages) > 1000 })
@@ -390,14 +390,14 @@ func TestWaitingBackfill_RestartsIfMoreChangesAreMissed(t *testing.T) {
 			ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
 			State: backfill.Done, Rows: 1000,
 		}}
-		w.addGap("1", "the slot was lost")
+		w.addGap("1", source.GapMissed)
 
 		defer w.run(t, nil)()
 		w.waitFor(t, time.Minute, "the sweep waits", func() bool {
 			return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != ""
 		})
 
-		w.addGap("2", "the slot was lost")
+		w.addGap("2", source.GapMissed)
 		w.waitFor(t, 2*time.Minute, "all rows come again", func() bool { return len(w.messages) == 200 })
 		advance(10 * time.Minute)
 

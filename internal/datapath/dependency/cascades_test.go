@@ -23,7 +23,7 @@ func TestHandleDDL_StartsPassForMissedCascadeThatMatters(t *testing.T) {
 
 			r.HandleDDL([]source.Alteration{{Table: variants, Cascaded: true, Commit: source.Commit{Pos: "x"}}})
 			_, err := r.HandleMissedChanges(t.Context(), nil,
-				[]source.Gap{{Table: variants, Cause: source.CauseCascade}})
+				[]source.Gap{{Table: variants, Kind: source.GapCascade}})
 			if err != nil {
 				t.Fatal(err)
 			}

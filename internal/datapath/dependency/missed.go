@@ -96,7 +96,7 @@ func (t *Tracker) HandleMissedChanges(
 	// The rows that existed before a table was first captured are also reported as missed changes.
 	// A generation that has not begun loading will read those rows anyway.
 	concerns := func(gen *Generation, g source.Gap) bool {
-		return gen.Started || g.Cause != source.CauseInitialSnapshot && captured[g.Table]
+		return gen.Started || g.Kind != source.GapInitial && captured[g.Table]
 	}
 
 	for i := range generations {

@@ -334,13 +334,13 @@ func TestTracker_RequestsPassIfJoinedTableMissedChanges(t *testing.T) {
 		{"a dependency with a rule", source.Gap{Table: categories}, true, true, true},
 		{
 			"its migration, which the store notices",
-			source.Gap{Table: categories, Cause: source.CauseMigration + "x"},
+			source.Gap{Table: categories, Kind: source.GapMigration},
 			true, true, false,
 		},
 		{"the root table", source.Gap{Table: products}, false, true, false},
 		{
 			"its existing rows, which the fill orders itself",
-			source.Gap{Table: products, Cause: source.CauseInitialSnapshot},
+			source.Gap{Table: products, Kind: source.GapInitial, Cause: source.CauseInitialSnapshot},
 			false, false, false,
 		},
 	} {

@@ -255,7 +255,7 @@ func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source
 func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.CapturedTables()
 	gaps := slicesx.Map(covered, func(c source.Coverage) source.Gap {
-		return source.Gap{Table: c.Table, To: head, Cause: source.CauseInitialSnapshot}
+		return source.Gap{Table: c.Table, To: head, Kind: source.GapInitial, Cause: source.CauseInitialSnapshot}
 	})
 	if len(gaps) == 0 {
 		return nil

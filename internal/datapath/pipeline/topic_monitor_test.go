@@ -104,7 +104,7 @@ func (f *topicLossFixture) write(t *testing.T, n int) {
 // lossGaps returns the gaps caused by losses in Kafka.
 func (f *topicLossFixture) lossGaps() (gaps []source.Gap) {
 	for _, g := range f.cluster.gaps {
-		if g.Cause != source.CauseInitialSnapshot {
+		if g.Kind != source.GapInitial {
 			gaps = append(gaps, g)
 		}
 	}

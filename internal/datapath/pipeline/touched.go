@@ -158,7 +158,7 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 	for _, g := range gaps {
 		// The initial load is recorded as a gap too, but causes no touches: no change was missed,
 		// and the other tables get their own initial load.
-		if g.Cause == source.CauseInitialSnapshot {
+		if g.Kind == source.GapInitial {
 			continue
 		}
 		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {

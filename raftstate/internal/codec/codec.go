@@ -9,7 +9,9 @@ package codec
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
+	"slices"
 )
 
 // ErrMalformed is returned for input that is not a valid encoding.
@@ -41,6 +43,13 @@ func PutList[T any](b []byte, list []T, put func([]byte, T) []byte) []byte {
 		b = put(b, element)
 	}
 	return b
+}
+
+// PutMap appends the size of a map, and then each key with its value, sorted by key.
+func PutMap[T any](b []byte, values map[string]T, put func([]byte, T) []byte) []byte {
+	return PutList(b, slices.Sorted(maps.Keys(values)), func(b []byte, key string) []byte {
+		return put(PutString(b, key), values[key])
+	})
 }
 
 // Reader decodes values from the front of Rest. Once a value is missing, Failed is set and all
@@ -109,6 +118,22 @@ func List[T any](r *Reader, read func() T) (list []T) {
 		list = append(list, read())
 	}
 	return list
+}
+
+// Map reads what PutMap wrote. It calls read for each value. Unsorted keys are malformed.
+func Map[T any](r *Reader, read func() T) map[string]T {
+	values := map[string]T{}
+	last := ""
+
+	for n := r.Uint(); n > 0 && !r.Failed; n-- {
+		key := r.Text()
+		if len(values) > 0 && key <= last {
+			r.Failed = true
+		}
+		last = key
+		values[key] = read()
+	}
+	return values
 }
 
 // CheckFullyDecoded returns ErrMalformed unless all values were read and no bytes are left.

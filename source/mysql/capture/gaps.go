@@ -19,20 +19,26 @@ const gapFlushInterval = time.Second
 // changed rows that were not published. The checkpoint stays before the event until
 // Flush has stored the gaps.
 func (t *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) {
+	t.QueueGapOfKind(ctx, source.GapMissed, cause, tables...)
+}
+
+// QueueGapOfKind is like QueueGap, for changes that have a kind of their own.
+func (t *Tracker) QueueGapOfKind(ctx context.Context, kind source.GapKind, cause string, tables ...string) {
 	if len(tables) == 0 { // a large GTID set is costly to encode
 		return
 	}
 
 	noticed := t.at.Encode()
 	for _, table := range tables {
-		g := source.Gap{Table: table, To: noticed, Cause: cause}
-		pending := t.pendingGaps[table].Cause
-		if pending != cause {
+		g := source.Gap{Table: table, To: noticed, Kind: kind, Cause: cause}
+		pending, isPending := t.pendingGaps[table]
+		if pending.Cause != cause {
 			t.state.logGap(ctx, g)
 		}
 
-		if pending != "" && !g.StartsPass() {
-			g.Cause = pending // which may have to start a pass in stores
+		if isPending && !g.StartsPass() { // the pending gap may have to start a pass in stores
+			g.Kind = pending.Kind
+			g.Cause = pending.Cause
 		}
 		t.pendingGaps[table] = g
 	}

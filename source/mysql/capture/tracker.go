@@ -272,6 +272,7 @@ func (t *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 
 		gap := source.Gap{Table: table, To: since, Cause: cause}
 		if returns && cause != causeRenamed {
+			gap.Kind = source.GapRecreated
 			gap.Cause = source.CauseRecreated
 		}
 		gaps = append(gaps, gap)
@@ -298,7 +299,7 @@ func (t *Tracker) RequestBackfill(ctx context.Context, table string, v definitio
 		}
 	}
 
-	t.QueueGap(ctx, v.Gap, table)
+	t.QueueGapOfKind(ctx, source.GapMigration, v.Gap, table)
 	return nil
 }
 

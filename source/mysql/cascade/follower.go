@@ -56,7 +56,7 @@ type Coverage interface {
 	CapturedTables() []string
 	// Publishes reports whether a table is captured, and is not skipped.
 	Publishes(table string) bool
-	QueueGap(ctx context.Context, cause string, tables ...string)
+	QueueGapOfKind(ctx context.Context, kind source.GapKind, cause string, tables ...string)
 }
 
 // Notices stores notices.

@@ -70,7 +70,7 @@ func (f *Follower) reportMisses(ctx context.Context, b *source.Batch) error {
 
 		switch policy := f.Selector.NoticePolicy(table); {
 		case policy == source.ResendOnNotice || !f.isLarge(ctx, table):
-			f.Coverage.QueueGap(ctx, cause, table)
+			f.Coverage.QueueGapOfKind(ctx, source.GapCascade, cause, table)
 		case policy == source.ShowNotices:
 			notices = append(notices, source.Notice{Table: table, Cause: cause, Since: time.Now().UTC()})
 		}

@@ -258,11 +258,12 @@ func (tr *Tracker) addToCapturedTableList(
 		oid, isAdded := oidByName[c.Table]
 		if isAdded {
 			// Record missed changes even for an empty table: consumers may still hold deleted rows.
-			cause := causeInterrupted
+			gap := source.Gap{Table: c.Table, To: captureStart, Cause: causeInterrupted}
 			if oid != parseOIDFromCapturedTableID(c.ID) {
-				cause = source.CauseRecreated
+				gap.Kind = source.GapRecreated
+				gap.Cause = source.CauseRecreated
 			}
-			gaps[c.Table] = source.Gap{Table: c.Table, To: captureStart, Cause: cause}
+			gaps[c.Table] = gap
 		}
 		return isAdded
 	})

@@ -438,7 +438,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 	var rewritten []string
 	for _, g := range ct.memory.Gaps() {
 		rewritten = append(rewritten, g.Table)
-		if g.From != "" || g.To == "" || !strings.HasPrefix(g.Cause, source.CauseMigration) {
+		if g.From != "" || g.To == "" || g.Kind != source.GapMigration {
 			t.Errorf("got the gap %+v, want one of the whole table that ends", g)
 		}
 	}

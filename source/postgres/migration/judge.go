@@ -102,7 +102,7 @@ func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[s
 		switch v := verdicts[table]; {
 		case v.Gap != "":
 			w.log.WarnContext(ctx, "a migration may have changed a table's rows without logging them; recording a gap", "table", table, "why", v.Gap)
-			gaps = append(gaps, source.Gap{Table: table, To: w.start.WithLSN(end).Encode(), Cause: v.Gap})
+			gaps = append(gaps, source.Gap{Table: table, To: w.start.WithLSN(end).Encode(), Kind: source.GapMigration, Cause: v.Gap})
 		case v.Notice != "":
 			w.log.InfoContext(ctx, "a table has lost rows that its consumers may still hold", "table", table, "why", v.Notice)
 			notices = append(notices, source.Notice{Table: table, Cause: v.Notice, Since: time.Now()})

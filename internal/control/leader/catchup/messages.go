@@ -205,7 +205,7 @@ func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tabl
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch name, owner := tenants.Generalize(g.Table); {
-			case name != table || g.Cause == source.CauseInitialSnapshot:
+			case name != table || g.Kind == source.GapInitial:
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.

@@ -186,13 +186,13 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		{
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
-				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot, Closing: true},
+				{Pipeline: "shop", Table: "t", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot, Closing: true},
 			}}, "New changes are being published, but the existing rows are still being sent", 0, false,
 		},
 		{
 			"a gap that closes by itself, and rows from before the start", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
-				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot},
+				{Pipeline: "shop", Table: "t", Kind: source.GapInitial, Cause: source.CauseInitialSnapshot},
 			}}, "New changes are being published, but tables with missed changes are still being resent", 0, false,
 		},
 		{
@@ -200,6 +200,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				{
 					Pipeline: "shop",
 					Table:    "t",
+					Kind:     source.GapInitial,
 					Cause:    source.CauseInitialSnapshot,
 					Fix:      "kafkasync backfill start shop --table t",
 				},

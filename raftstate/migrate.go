@@ -1,0 +1,91 @@
+package raftstate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/lib/format"
+	"github.com/kafkasync/kafkasync/raftstate/state"
+)
+
+// maxConcurrentRewrites is how many commands of a migration wait for a quorum together. There can
+// be one for each table.
+const maxConcurrentRewrites = 256
+
+// Migration returns commands that bring the contents of a state closer to today's format, or none
+// once they have it. The commands are applied in any order, and then it is called again. It must
+// neither change nor keep the state.
+type Migration func(*state.State) ([]state.Command, error)
+
+// migrate runs Config.Migration, unless the state has today's format. It stores the format's number
+// last, so the next leader continues after a crash. The caller has applied all committed entries.
+func (n *Node) migrate(ctx context.Context) error {
+	if n.machine.isMigrated() {
+		return nil
+	}
+
+	select {
+	case n.migrating <- struct{}{}:
+		defer func() { <-n.migrating }()
+	case <-ctx.Done():
+		return fmt.Errorf("waiting for the migration of the cluster's state: %w", context.Cause(ctx))
+	}
+
+	for !n.machine.isMigrated() {
+		if err := n.runMigrationStep(ctx); err != nil {
+			return fmt.Errorf("migrating the cluster's state to format %d: %w", format.Number, err)
+		}
+	}
+	return nil
+}
+
+func (n *Node) runMigrationStep(ctx context.Context) error {
+	commands, err := n.machine.plan(n.cfg.Migration)
+	if err != nil {
+		return err
+	}
+	if len(commands) == 0 {
+		commands = append(commands, state.PutFormat(format.Number))
+	}
+
+	for batch := range slices.Chunk(commands, maxConcurrentRewrites) {
+		errs := make([]error, len(batch))
+		var writes sync.WaitGroup
+		for i, c := range batch {
+			writes.Go(func() { _, errs[i] = n.appendCommand(ctx, c) })
+		}
+		writes.Wait()
+
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *stateMachine) isMigrated() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.state.Format() >= format.Number
+}
+
+func (m *stateMachine) plan(migration Migration) ([]state.Command, error) {
+	if migration == nil {
+		return nil, nil
+	}
+
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return migration(&m.state)
+}
+
+// requireKnownFormat returns an error if a newer program has migrated the state.
+func requireKnownFormat(s *state.State) error {
+	if stored := s.Format(); stored > format.Number {
+		return fmt.Errorf("the state has format %d, but this program has format %d: %w", stored, format.Number, state.ErrNewer)
+	}
+	return nil
+}
