@@ -273,7 +273,7 @@ func TestTableInfoOf_RejectsCorruptMetadata(t *testing.T) {
 		{replication.TableMapEvent{
 			ColumnType: []byte{0xfe}, ColumnMeta: []uint16{0xf701}, ColumnName: [][]byte{[]byte("e")},
 			EnumSetColumnCharset: []uint64{35}, EnumStrValue: [][][]byte{{{1}}},
-		}, `column "e": converting text to UTF-8: the UTF-16 value has an odd length of 1 bytes`},
+		}, `column "e": converting text to UTF-8: the UTF-16 value has 1 bytes, which is not a multiple of 2`},
 	} {
 		c.m.Schema, c.m.Table = []byte("shop"), []byte("products")
 		_, _, err := TableInfoOf(&c.m, false)

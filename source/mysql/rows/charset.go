@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf16"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -24,11 +26,11 @@ func textDecoder(charset string) (decoder, error) {
 	case "utf8mb4", "utf8mb3", "utf8", "ascii":
 		return decodeUTF8, nil
 	case "ucs2", "utf16":
-		return utf16Decoder(bigEndian), nil
+		return wideDecoder("UTF-16", 2, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)), nil
 	case "utf16le":
-		return utf16Decoder(littleEndian), nil
+		return wideDecoder("UTF-16", 2, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)), nil
 	case "utf32":
-		return decodeUTF32, nil
+		return wideDecoder("UTF-32", 4, utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)), nil
 	case "":
 		return nil, errors.New("the column's charset is unknown")
 	}
@@ -139,39 +141,21 @@ func (a *arena) appendAsUTF8(t transform.Transformer, text []byte) error {
 	}
 }
 
-// utf16Decoder returns a decoder for UTF-16 text. readCodeUnit converts two bytes to a number, and
-// so determines the byte order.
-func utf16Decoder(readCodeUnit func([]byte) uint64) decoder {
+// wideDecoder returns the decoder for a charset whose code units have several bytes.
+func wideDecoder(name string, unitBytes int, charset encoding.Encoding) decoder {
+	convert := charset.NewDecoder()
+
 	return func(a *arena, wire []byte) (source.Value, error) {
-		if len(wire)%2 != 0 {
-			return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-16 value has an odd length of %d bytes", len(wire))
+		if len(wire)%unitBytes != 0 {
+			return source.Value{}, fmt.Errorf("converting text to UTF-8: the %s value has %d bytes, which is not a multiple of %d",
+				name, len(wire), unitBytes)
 		}
 
 		at := len(a.bytes)
-		for ; len(wire) > 0; wire = wire[2:] {
-			r := rune(readCodeUnit(wire[:2]))
-			if utf16.IsSurrogate(r) && len(wire) >= 4 {
-				if both := utf16.DecodeRune(r, rune(readCodeUnit(wire[2:4]))); both != utf8.RuneError {
-					r = both
-					wire = wire[2:]
-				}
-			}
-			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
+		if err := a.appendAsUTF8(convert, wire); err != nil {
+			return source.Value{}, err
 		}
 
 		return a.valueAppendedSince(source.Text, at)
 	}
-}
-
-func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
-	if len(wire)%4 != 0 {
-		return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-32 value has %d bytes, which is not a multiple of 4", len(wire))
-	}
-
-	at := len(a.bytes)
-	for ; len(wire) > 0; wire = wire[4:] {
-		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
-	}
-
-	return a.valueAppendedSince(source.Text, at)
 }

@@ -132,6 +132,9 @@ func TestTextDecoder_ReturnsValidUTF8ForCorruptText(t *testing.T) {
 		{"utf8mb4", "a\xff\xc3(", "a\ufffd\ufffd("},
 		{"utf8mb3", "\xed\xa0\x80b", "\ufffd\ufffd\ufffdb"},
 		{"utf16", "\xd8\x3c\x00a", "\ufffda"},
+		{"utf16", "\xfe\xff\x00a", "\ufeffa"}, // a mark is a character like any other
+		{"utf16le", "\xfe\xffa\x00", "\ufffea"},
+		{"utf32", "\x00\x00\xfe\xff", "\ufeff"},
 		{"utf16", "\xdc\x00", "\ufffd"},
 		{"ucs2", "\xd8\x3c", "\ufffd"},
 		{"utf32", "\x00\x11\x00\x00", "\ufffd"},
