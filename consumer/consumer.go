@@ -220,7 +220,7 @@ func (r *run) consumeAndRejoinOnError(ctx context.Context) error {
 		}
 		r.status.setError(r.cfg.explainKafkaError(err))
 		r.log.WarnContext(ctx, "rejoining the consumer group", "err", r.cfg.explainKafkaError(err))
-		if !wait.For(ctx, group.Backoff(n, rejoinMin, rejoinMax)) {
+		if !wait.For(ctx, wait.Jitter(wait.Backoff(n, rejoinMin, rejoinMax))) {
 			return context.Cause(ctx)
 		}
 	}

@@ -79,7 +79,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		}
 
 		p.recordFailure(n, err)
-		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
+		pause := wait.Jitter(wait.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax))
 
 		level := slog.LevelDebug
 		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
@@ -88,12 +88,12 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			level = slog.LevelWarn
 		}
 		w.log.Log(ctx, level, "handling messages failed", "topic", p.Topic, "partition", p.Number,
-			"offset", p.done.Load(), "attempt", n, "again_in", wait.String(), "err", err)
+			"offset", p.done.Load(), "attempt", n, "again_in", pause.String(), "err", err)
 
 		select {
 		case <-p.stop:
 			return false
-		case <-time.After(wait):
+		case <-time.After(pause):
 		}
 	}
 }

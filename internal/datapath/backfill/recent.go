@@ -103,7 +103,7 @@ func (s *schedule) planRecentStages() {
 // overloaded the database does not count, because it may be left alone for an hour.
 func (s *schedule) isSendingRecentRows() bool {
 	for _, b := range s.backfills {
-		if b.State == Running && b.Recent.IsUnfinished() && s.covered[b.Table] && s.backoffs[b.Table].duration == 0 {
+		if b.State == Running && b.Recent.IsUnfinished() && s.covered[b.Table] && s.backoffs[b.Table].failures == 0 {
 			return true
 		}
 	}

@@ -205,14 +205,14 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 
 // backoff is a pause after a page that overloaded the database.
 type backoff struct {
-	duration time.Duration
+	failures int
 	until    time.Time
 }
 
 // doubled returns the longer backoff that applies after another page has overloaded the database.
 func (b backoff) doubled() backoff {
-	duration := min(max(minBackoff, 2*b.duration), maxBackoff)
-	return backoff{duration: duration, until: time.Now().Add(duration)}
+	pause := wait.Backoff(b.failures+1, minBackoff, maxBackoff)
+	return backoff{failures: b.failures + 1, until: time.Now().Add(pause)}
 }
 
 // touchQueryRecentlyTimedOut reports whether bf is a touch backfill with a WHERE condition, on a

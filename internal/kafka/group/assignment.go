@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // AssignmentConfig holds the callbacks and settings that an Assignment's user (package consumer or
@@ -305,7 +305,7 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 // status.
 func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 	w.tries++
-	w.retryAt = time.Now().Add(Backoff(w.tries, 100*time.Millisecond, 5*time.Second))
+	w.retryAt = time.Now().Add(wait.Jitter(wait.Backoff(w.tries, 100*time.Millisecond, 5*time.Second)))
 	a.work.Show(a.work.Explain(why))
 }
 
@@ -403,15 +403,4 @@ func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64,
 	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+
 		"the Kafka client has fetched no record for %s, so the consumer will rejoin its group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
-}
-
-// Backoff returns the wait after the nth consecutive failure. The wait doubles from minWait up to
-// maxWait. It is then shortened by a random amount of up to half, so that processes that failed
-// together do not retry together.
-func Backoff(n int, minWait, maxWait time.Duration) time.Duration {
-	d := maxWait
-	if shift := n - 1; shift < 32 && minWait<<shift < maxWait && minWait<<shift > 0 {
-		d = minWait << shift
-	}
-	return d/2 + rand.N(d/2+1)
 }

@@ -174,6 +174,22 @@ func StableErrorText(err error) string {
 	return err.Error()
 }
 
+// Backoff returns the pause after so many consecutive failures: first after one failure, and twice
+// as long after each further one, up to limit.
+func Backoff(failures int, first, limit time.Duration) time.Duration {
+	switch {
+	case failures < 1:
+		return 0
+	case first > limit>>(failures-1):
+		return limit
+	}
+	return first << (failures - 1)
+}
+
+// Jitter shortens a pause at random by up to half, so that those who have failed together do not
+// retry together.
+func Jitter(pause time.Duration) time.Duration { return pause/2 + rand.N(pause/2+1) }
+
 // The limits of the backoff between attempts.
 const (
 	FirstPause = 250 * time.Millisecond
@@ -185,8 +201,8 @@ const (
 // Attempts computes the exponential backoff for a task that is restarted after each failure. The
 // zero value is ready to use.
 type Attempts struct {
-	pause   time.Duration
-	deduper ErrorDeduper
+	failures int
+	deduper  ErrorDeduper
 }
 
 // RecordFailure records the error and the start time of an attempt. It returns how long to wait
@@ -195,10 +211,9 @@ func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duratio
 	if time.Since(began) > BackoffResetAfter {
 		*a = Attempts{}
 	}
-	pause = max(a.pause, FirstPause)
-	a.pause = min(2*pause, MaxPause)
-	// Jitter keeps nodes and pipelines from reconnecting to a server all at once.
-	return pause/2 + rand.N(pause/2+1), a.deduper.IsNewError(err)
+
+	a.failures++
+	return Jitter(Backoff(a.failures, FirstPause, MaxPause)), a.deduper.IsNewError(err)
 }
 
 // DutyCycle spaces out the runs of a periodic task, such as listing a large number of tables, so

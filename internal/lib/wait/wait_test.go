@@ -155,3 +155,14 @@ func TestPoll_EndsWhenDoneOrContextEnds(t *testing.T) {
 		})
 	}
 }
+
+func TestBackoff_DoublesUpToLimit(t *testing.T) {
+	for failures, want := range map[int]time.Duration{
+		0: 0, 1: time.Second, 2: 2 * time.Second, 5: 16 * time.Second,
+		6: 30 * time.Second, 35: 30 * time.Second, 1000: 30 * time.Second,
+	} {
+		if got := wait.Backoff(failures, time.Second, 30*time.Second); got != want {
+			t.Errorf("after %d failures: got %v, want %v", failures, got, want)
+		}
+	}
+}

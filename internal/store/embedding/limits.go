@@ -39,8 +39,8 @@ type rateLimiter struct {
 	tokens      pace.Account
 	unreported  int64     // tokens that record.Embedding.Spent does not include yet
 	pausedUntil time.Time // no request starts earlier
-	backoff     time.Duration
-	outage      error // if set, only the probe is sent, until it succeeds
+	failures    int       // consecutive ones
+	outage      error     // if set, only the probe is sent, until it succeeds
 }
 
 // tokenRateForThisProcess returns this process's share of the `tokens_per_minute` limit, or 0 if
@@ -151,11 +151,11 @@ func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 
 	now := time.Now()
 	if !now.Before(l.pausedUntil) { // concurrent requests count as one failure
-		l.backoff = min(max(2*l.backoff, time.Second), maxBackoff)
+		l.failures++
 	}
 
 	if retryAfter <= 0 {
-		retryAfter = l.backoff
+		retryAfter = wait.Backoff(l.failures, time.Second, maxBackoff)
 	}
 	l.pausedUntil = timex.Later(l.pausedUntil, now.Add(retryAfter))
 	return l.pausedUntil
@@ -164,7 +164,7 @@ func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 func (l *rateLimiter) resetBackoff() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.backoff = 0
+	l.failures = 0
 }
 
 // setOutage marks the provider as unavailable because of err, which stops all requests except the

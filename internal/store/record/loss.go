@@ -1,6 +1,10 @@
 package record
 
-import "time"
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
 
 // Presence says which new connections to a target have found a generation intact; "" if unknown.
 type Presence string
@@ -54,8 +58,5 @@ func (gen *Generation) EarliestReindexTime() time.Time {
 
 // repairBackoff returns the pause before a repair that follows so many recent ones.
 func repairBackoff(repairs int) time.Duration {
-	if repairs == 0 {
-		return 0
-	}
-	return 15 * time.Second << min(repairs-1, 7) // up to half an hour
+	return wait.Backoff(repairs, 15*time.Second, 32*time.Minute)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // requestOverhead covers the bytes of a request that are not records: its header, the client ID, a
@@ -133,7 +134,7 @@ func (c *Config) translateTimeouts(p *properties) {
 		kgo.DialTimeout(p.duration("socket.connection.setup.timeout.ms", 10*time.Second)),
 		kgo.ConnIdleTimeout(min(cmp.Or(p.duration("connections.max.idle.ms", 0), maxIdle), maxIdle)),
 		kgo.MetadataMaxAge(min(p.duration("metadata.max.age.ms", 5*time.Minute), time.Hour)),
-		kgo.RetryBackoffFn(func(failures int) time.Duration { return min(backoff<<min(max(failures-1, 0), 10), maxBackoff) }))
+		kgo.RetryBackoffFn(func(failures int) time.Duration { return wait.Backoff(max(failures, 1), backoff, maxBackoff) }))
 }
 
 // properties holds the properties that are not translated yet. Reading a property removes it, so
