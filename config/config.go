@@ -167,7 +167,7 @@ func Parse(file string, data []byte, env func(string) (string, bool)) (*Config, 
 }
 
 func (r *reader) read(data []byte) (*Config, error) {
-	root, ok := r.parseDocument(string(data))
+	root, ok := r.parseDocument(data)
 	if !ok {
 		return nil, r.sortedProblems()
 	}

@@ -1,17 +1,18 @@
 package config
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // maxNesting limits the YAML nesting depth. It is far above what a valid config needs, and far
@@ -19,8 +20,8 @@ import (
 const maxNesting = 100
 
 // parseDocument parses the file and returns its root, or reports a problem.
-func (r *reader) parseDocument(source string) (field, bool) {
-	source = NormalizeTextEncoding(source) // the lexer miscounts lines unless they end in \n
+func (r *reader) parseDocument(content []byte) (field, bool) {
+	source := decodeLines(content) // the lexer miscounts lines unless they end in \n
 	if at := strings.IndexFunc(source, isControlChar); at >= 0 {
 		r.reportProblem(tokenAtEndOfText(source[:at]), "the config file contains a control character or other non-text character here",
 			"save the file as UTF-8 text")
@@ -85,93 +86,39 @@ func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// reportSyntaxError reports why the file is invalid YAML. The parser's own message is shown only if
-// it contains no text from the config file, which may contain credentials.
+// quotedByParser matches what the parser's messages quote from the file, which may be a part of a
+// secret: a text, or a character that is not punctuation of YAML.
+var quotedByParser = regexp.MustCompile(`"(\\.|[^"\\])*"|\B'(\\.[^']*|[^,:\[\]{}\t-])'`)
+
+// reportSyntaxError reports why the file is invalid YAML, in the parser's words.
 func (r *reader) reportSyntaxError(err error) {
-	what := "invalid YAML"
-	fix := "check the quotes, brackets and indentation on this line and the lines above it"
+	const fix = "check the indentation and the brackets on this line and above it, " +
+		"and put text with special characters in single quotes"
+
 	known, ok := errors.AsType[yaml.Error](err)
-	if !ok {
-		r.reportProblem(nil, what, fix)
+	if !ok || known.GetToken() == nil {
+		r.reportProblem(nil, "invalid YAML", fix)
 		return
 	}
 
+	// Nobody can see a non-breaking space, and the parser often fails only on the next line.
 	at := known.GetToken()
-	var line, lineAbove string
-	if at != nil {
-		line = r.redacted.line(at.Position.Line)
-		lineAbove = r.redacted.line(at.Position.Line - 1)
-	}
-
-	switch message := known.GetMessage(); {
-	case r.redacted.tryUnredactAsPropertiesFile(line):
-		what = "this line has the syntax of a .properties file, not of YAML"
-		fix = "write \"key: value\""
-	case strings.Contains(line+lineAbove, "\u00a0"):
-		if !strings.Contains(line, "\u00a0") {
-			at = &token.Token{Position: &token.Position{Line: at.Position.Line - 1, Column: 1}}
+	for _, line := range []int{at.Position.Line, at.Position.Line - 1} {
+		if strings.Contains(r.redacted.line(line), "\u00a0") {
+			r.reportProblem(&token.Token{Position: &token.Position{Line: line, Column: 1}},
+				"invalid YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page",
+				"retype the spaces in this line")
+			return
 		}
-		what = "invalid YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
-		fix = "retype the spaces in this line"
-	case strings.HasPrefix(line, "```"):
-		what = "invalid YAML: ``` is a Markdown code fence"
-		fix = "remove the lines that begin with ```"
-	case strings.Contains(line, "{{"):
-		what = "invalid YAML: the line contains an unrendered {{ }} template placeholder"
-		fix = "render the template first, or write ${NAME} for an environment variable"
-
-	// The other mistakes are known by the parser's message.
-	case strings.Contains(message, "'\t'"), strings.HasPrefix(message, "tab character"):
-		what = "invalid YAML: there is a tab where only spaces are allowed"
-		fix = "indent with spaces"
-	case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"),
-		message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
-		what = "invalid YAML: unquoted text cannot start with this character"
-		fix = "put the text in quotes"
-	case strings.HasPrefix(message, "value is not allowed in this context") && r.redacted.isPrecededByQuoteChar(at):
-		what = "invalid YAML: text continues after a closing quote"
-		fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
-	case strings.HasPrefix(message, "found unknown escape character"):
-		what = "invalid YAML: in double quotes, \\ starts an escape sequence"
-		fix = "use single quotes, or write \\\\"
-
-	case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(line+" ", ": ") < 2:
-		what = "invalid YAML: a key cannot have both a text value and nested keys"
-		fix = "indent the next line like this line, or remove the value from this line"
-	case strings.HasPrefix(message, "mapping value is not allowed"):
-		what = "invalid YAML: the line contains \": \" more than once"
-		fix = "put text that contains \": \" in quotes"
-	case !strings.ContainsAny(message, "\"`%") && len(message) < 100:
-		what = "invalid YAML: " + message
 	}
 
-	r.reportProblem(at, what, fix)
+	message := quotedByParser.ReplaceAllString(known.GetMessage(), "***")
+	r.reportProblem(at, "invalid YAML: "+strings.ReplaceAll(message, "\t", `\t`), fix)
 }
 
-// NormalizeTextEncoding returns the content of a text file as UTF-8, without a byte order mark, and
-// with \n as its line end.
-func NormalizeTextEncoding(source string) string {
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decodeUTF16(source), "\ufeff"))
-}
-
-// decodeUTF16 converts source to UTF-8 if it has a UTF-16 byte order mark, as files written by
-// PowerShell do.
-func decodeUTF16(source string) string {
-	var order binary.ByteOrder
-	switch {
-	case strings.HasPrefix(source, "\xff\xfe"):
-		order = binary.LittleEndian
-	case strings.HasPrefix(source, "\xfe\xff"):
-		order = binary.BigEndian
-	default:
-		return source
-	}
-
-	units := make([]uint16, len(source)/2)
-	for i := range units {
-		units[i] = order.Uint16([]byte(source[2*i : 2*i+2]))
-	}
-	return string(utf16.Decode(units))
+// decodeLines returns the content of a text file as UTF-8, with \n as its line end.
+func decodeLines(content []byte) string {
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(content)))
 }
 
 // tokenAtEndOfText creates a placeholder token that carries only a position: the line and column

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/goccy/go-yaml/token"
 )
 
 // redactedFile holds the text of the config file, and tracks which characters error messages may
@@ -60,14 +58,6 @@ func (f *redactedFile) line(number int) string {
 		return ""
 	}
 	return strings.TrimLeft(string(f.lines[number-1]), " \t")
-}
-
-func (f *redactedFile) isPrecededByQuoteChar(tk *token.Token) bool {
-	if tk == nil || tk.Position.Line > len(f.lines) {
-		return false
-	}
-	line, column := f.lines[tk.Position.Line-1], tk.Position.Column
-	return column > 1 && column <= len(line) && (line[column-2] == '"' || line[column-2] == '\'')
 }
 
 // omitCommentFromExcerpts marks the YAML comment that begins at this line and column, so that error

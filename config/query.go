@@ -68,7 +68,7 @@ func ReadQueryFile(path string) (string, Place, error) {
 		return "", Place{}, fmt.Errorf("it is larger than %d KiB", maxQueryBytes>>10)
 	}
 
-	text := NormalizeTextEncoding(string(data))
+	text := decodeLines(data)
 	lines := strings.Split(text, "\n")
 	for n, line := range lines {
 		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {

@@ -2,12 +2,10 @@ package setup
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"syscall"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // peerTimeout is how long 'kafkasync check' waits for another node. It outlasts a stalled machine.
@@ -81,11 +80,11 @@ func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 
 // verifyNodeCertificate returns an error if the other nodes would reject the certificate.
 func verifyNodeCertificate(files config.ClusterTLS) error {
-	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	pair, err := textfile.ReadKeyPair(files.Cert, files.Key)
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(files.CA)
+	text, err := textfile.Read(files.CA)
 	if err != nil {
 		return err
 	}

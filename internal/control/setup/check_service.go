@@ -131,7 +131,7 @@ func whyUnitCannotRead(unit systemd.Unit, path string) (why, fix string) {
 func checkUnitVariables(unit systemd.Unit, cfg *config.Config) (found []kafkasync.Finding) {
 	variables := map[string]string{}
 	for _, path := range unit.EnvironmentFiles() {
-		text, err := os.ReadFile(path)
+		text, err := os.ReadFile(path) // not textfile: systemd knows no byte order mark either
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return []kafkasync.Finding{finding.Warning(finding.ServiceVariables,
 				"the variables of the service cannot be checked: "+err.Error(),

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,7 +27,7 @@ func (i *Init) loadExistingConfig() (*config.Config, error) {
 		return cfg, err
 	}
 
-	text, err := os.ReadFile(i.File)
+	text, err := textfile.Read(i.File)
 	if err != nil {
 		return nil, fmt.Errorf("reading the config file: %w", err)
 	}
@@ -43,7 +44,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 		return nil, nil //nolint:nilerr // checkCanCreateFile reports a file that cannot be examined
 	}
 
-	text, err := os.ReadFile(i.File)
+	text, err := textfile.Read(i.File)
 	if err != nil || !strings.Contains(string(text), commentedOutSettingsKey) {
 		return nil, nil //nolint:nilerr // checkCanCreateFile reports that the file exists
 	}
@@ -151,9 +152,9 @@ func formatRerunInstruction(file string) string {
 }
 
 // setMappingPathInConfig replaces the store's commented-out "# settings:" line in the config
-// file with "settings: path", and changes nothing else.
+// file with "settings: path", and changes no other line. It writes UTF-8.
 func setMappingPathInConfig(file string, s *config.Store, path string) error {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // Config holds the settings of the config file's `registry` section.
@@ -63,7 +63,7 @@ func newClient(cfg Config) (*client, error) {
 
 	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	if cfg.CA != "" {
-		pem, err := os.ReadFile(cfg.CA)
+		pem, err := textfile.Read(cfg.CA)
 		trusted := x509.NewCertPool()
 		if err != nil || !trusted.AppendCertsFromPEM(pem) {
 			return nil, &kafkasync.Fault{

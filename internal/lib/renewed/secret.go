@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // fileMark begins a setting that names a file. No password or token can contain a NUL.
@@ -43,6 +45,6 @@ func ReadSecret(path string) (string, error) {
 		return "", errors.New("it is larger than 64 KiB")
 	}
 
-	data, err := os.ReadFile(path)
+	data, err := textfile.Read(path)
 	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), cmp.Or(errors.Unwrap(err), err)
 }

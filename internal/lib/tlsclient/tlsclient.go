@@ -9,12 +9,12 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 	"syscall"
 
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // Certificate names the PEM files of a client certificate. The zero value sends none.
@@ -38,7 +38,7 @@ func NewConfig(ca string, cert Certificate, secure bool) (*tls.Config, error) {
 		return nil, errors.New("the target sets cert, but its url does not use TLS")
 	}
 
-	read := func() (tls.Certificate, error) { return tls.LoadX509KeyPair(cert.Cert, cert.Key) }
+	read := func() (tls.Certificate, error) { return textfile.ReadKeyPair(cert.Cert, cert.Key) }
 	first, err := read()
 	if err != nil {
 		return nil, fmt.Errorf("reading the target's cert and key: %w", err)
@@ -57,7 +57,7 @@ func readRoots(ca string) (*x509.CertPool, error) {
 		return nil, nil
 	}
 
-	certificates, err := os.ReadFile(ca)
+	certificates, err := textfile.Read(ca)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // maxSettingsBytes limits the size of the settings file, because the engine keeps the settings in
@@ -44,7 +45,7 @@ func readSettings(cfg Config) ([]byte, error) {
 		}
 	}
 
-	settings, err := decodeObject(text)
+	settings, err := decodeObject(textfile.Decode(text))
 	if err != nil {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -56,10 +57,8 @@ func readSettings(cfg Config) ([]byte, error) {
 	return json.Marshal(settings)
 }
 
-// decodeObject decodes a JSON object, and preserves its numbers exactly. It skips the byte order
-// mark that Windows editors add.
+// decodeObject decodes a JSON object, and preserves its numbers exactly.
 func decodeObject(text []byte) (map[string]any, error) {
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	object := map[string]any{}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()

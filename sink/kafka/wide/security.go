@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 func (c *Config) translateSecurity(p *properties, token rdkafka.TokenFunc) {
@@ -72,7 +72,7 @@ func (p *properties) pem(prefix string) []byte {
 	case text != "":
 		return []byte(text)
 	case path != "":
-		data, err := os.ReadFile(path)
+		data, err := textfile.Read(path)
 		if err != nil {
 			p.fail(fmt.Errorf("reading %s.location: %w", prefix, err))
 		}

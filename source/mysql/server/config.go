@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // Values of Config.Flavour.
@@ -253,7 +253,7 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 			return s, fmt.Errorf("ssl-ca has no effect without tls=%s or tls=%s", tlsVerifyFull, tlsVerifyCA)
 		}
 
-		text, err := os.ReadFile(path)
+		text, err := textfile.Read(path)
 		if err != nil {
 			return s, fmt.Errorf("reading ssl-ca: %w", err)
 		}
@@ -275,7 +275,7 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 		return s, errors.New("ssl-cert has no effect with tls=disabled")
 	}
 
-	pair, err := tls.LoadX509KeyPair(cert, key)
+	pair, err := textfile.ReadKeyPair(cert, key)
 	if err != nil {
 		return s, fmt.Errorf("reading ssl-cert and ssl-key: %w", err)
 	}

@@ -9,7 +9,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
+
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // certTrust decides which server certificates are accepted: those signed by a system CA, and the
@@ -21,7 +22,7 @@ type certTrust struct {
 }
 
 func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return certTrust{}, fmt.Errorf("reading http.tls.cert: %w", err)
 	}
