@@ -45,9 +45,13 @@ func WriteHeartbeat(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // EmitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
-// LSN that it returns lies before the commit.
+// LSN that it returns lies after all earlier commits, asynchronous ones included, and before its own.
+//
+// That LSN is the insert position, because pg_logical_emit_message can return an unrelated LSN on
+// Aurora (powersync-ja/powersync-service#135).
 func EmitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
-	return QueryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
+	const sql = "SELECT pg_current_wal_insert_lsn()::text FROM pg_logical_emit_message(true, 'kafkasync', $1::text)"
+	return QueryValue[pglogrepl.LSN](ctx, conn, "writing the heartbeat", sql, content)
 }
 
 // ObserveClock compares the server's clock with the local clock.
