@@ -34,6 +34,27 @@ func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 	}
 }
 
+// adviseLoggingOldValues recommends logging the old values that the lookup l lacks. A table has one
+// replica identity, so the advice serves its earlier lookups too, and replaces the advice for those.
+func adviseLoggingOldValues(d *source.Dependency, table *Relation, l *lookup) {
+	advice := source.Advice{
+		Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
+		What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot determine which documents an " +
+			"update or delete affects",
+	}
+
+	if table.IdentityAlternative != nil {
+		columns := slicesx.SortedSet(l.Inputs)
+		for _, earlier := range d.Lookups {
+			columns = slicesx.SortedSet(columns, earlier.Inputs)
+		}
+		advice.Fix += table.IdentityAlternative(columns)
+	}
+
+	d.Advice = slices.DeleteFunc(d.Advice, func(known source.Advice) bool { return known.Kind == source.AdviceIdentity })
+	d.Advice = append(d.Advice, advice)
+}
+
 // adviseIndexesForDocumentQuery recommends the indexes that let the document query read the table
 // of a FROM item without a full scan.
 func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem, step Access) {

@@ -65,6 +65,9 @@ type Relation struct {
 	WholeRow    bool
 	IdentityFix string
 	IdentitySQL string // the statements in IdentityFix
+	// IdentityAlternative returns a remark to append to IdentityFix, which tells how to log the old
+	// values of only these further columns, or "" if that is impossible. It may be nil.
+	IdentityAlternative func(columns []string) string
 }
 
 // Column is a column of a relation.

@@ -206,11 +206,7 @@ func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalo
 	}
 
 	if l.LacksOld {
-		appendAdviceUnlessDuplicate(d, source.Advice{
-			Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
-			What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot determine which documents an " +
-				"update or delete affects",
-		})
+		adviseLoggingOldValues(d, table, l)
 	}
 
 	for i := range d.Lookups {

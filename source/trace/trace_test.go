@@ -255,6 +255,44 @@ func TestLookup_UsesOnlyKeyColumnsIfWALLacksOldRows(t *testing.T) {
 	}
 }
 
+func TestAdvice_OffersIdentityIndexThatServesAllLookups(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.script(t, "CREATE TABLE r (id int PRIMARY KEY);"+
+		"CREATE TABLE games (id int PRIMARY KEY, home int NOT NULL, away int NOT NULL, referee int)")
+
+	count := func(column string) string {
+		return ", (SELECT count(*) FROM games WHERE " + column + " = r.id) AS " + column
+	}
+	offered := func(sql string) (statements []string) {
+		advice := fixes(db.trace(t, sql), source.AdviceIdentity)
+		if len(advice) != 1 {
+			t.Fatalf("got the advice %q, want one for the table", advice)
+		}
+		if _, index, found := strings.Cut(advice[0], "an index avoids both: "); found {
+			return strings.SplitAfterN(index, ";", 2)
+		}
+		return nil
+	}
+
+	if got := offered("SELECT id" + count("home") + count("referee") + " FROM r"); got != nil {
+		t.Errorf("got %q, want no index over a nullable column", got)
+	}
+
+	sql := "SELECT id" + count("home") + count("away") + " FROM r"
+	statements := offered(sql)
+	db.run(t, statements...)
+	if left := fixes(db.trace(t, sql), source.AdviceIdentity); len(left) > 0 {
+		t.Errorf("after %q: got %q, want no more advice", statements, left)
+	}
+
+	db.run(t, "ALTER TABLE games REPLICA IDENTITY DEFAULT")
+	if got := offered(sql); len(got) == 0 || !strings.HasPrefix(got[0], "ALTER TABLE") {
+		t.Errorf("got %q, want the existing index to be used", got)
+	}
+}
+
 func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()

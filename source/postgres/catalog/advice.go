@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -74,4 +76,34 @@ func (r *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
 	return r.AdviseReplicaIdentityFull().Append("; or " + or)
+}
+
+// AdviseIndexInsteadOfFull returns a remark for the advice to set REPLICA IDENTITY FULL. It holds
+// the statements that add only the given columns to the replica identity. It returns "" if no index
+// can do that, and for a partitioned table, whose future partitions would each need the statements.
+func (t *Table) AdviseIndexInsteadOfFull(columns []string) string {
+	current := t.ReplicaIdentityIndex()
+	if current == nil || t.Kind == 'p' {
+		return ""
+	}
+
+	columns = slices.Concat(current.Columns, slicesx.Without(columns, current.Columns...))
+	eligible := slicesx.Filter(t.Columns, func(a Column) bool {
+		return a.NotNull && a.Generated == 0 && slices.Contains(columns, a.Name)
+	})
+	if len(eligible) < len(columns) {
+		return ""
+	}
+
+	statements := t.adviseReplicaIdentityIndex(columns).SQL
+	if statements == "" {
+		name := server.QuoteName(t.Rel + "_" + strings.Join(columns, "_") + "_key")
+		statements = fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY %s ON %s (%s); ALTER TABLE %[2]s REPLICA IDENTITY USING INDEX %[1]s;",
+			name, t.QuotedName(), server.QuoteNames(columns))
+	}
+
+	if strings.ContainsAny(statements, "\r\n") { // a line break in a name would end the SQL comment
+		return ""
+	}
+	return ", and prevents REPACK (CONCURRENTLY) on Postgres 19; an index avoids both: " + statements
 }

@@ -150,6 +150,7 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.AdviseReplicaIdentityFull().Text)
 			r.IdentitySQL += h.AdviseReplicaIdentityFull().SQL
 		}
+		r.IdentityAlternative = t.AdviseIndexInsteadOfFull
 	}
 	return err
 }
