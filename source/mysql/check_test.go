@@ -516,6 +516,21 @@ func TestCheck_ReportsUnusableAccount(t *testing.T) {
 	})
 }
 
+// An account from MySQL 8.0 keeps its mysql_native_password when an upgrade removes that plugin.
+func TestCheck_AdvisesSwitchFromPluginThatIsNotLoaded(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckTarget(t, devtest.MySQL(t))
+	p.execAsRoot(t, "SET sql_log_bin = 0; UPDATE mysql.user SET plugin = 'removed_password' WHERE user = '"+p.user+"'; FLUSH LOCAL PRIVILEGES")
+
+	const what = "an authentication plugin that the server has not loaded"
+	_, err := newSource(t, p.cfg, p.rules).PrepareFirstStart(t.Context(), sourcetest.NewState())
+	wantFault(t, err, kafkasync.Wait, what)
+
+	fix := p.wantProblem(t, fails, "M19", what).Fix
+	p.execAsRoot(t, strings.ReplaceAll(sqlOfFix(fix), "'...'", "'secret'"))
+	p.wantNoProblem(t)
+}
+
 func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {

@@ -119,7 +119,7 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") &&
 			strings.HasPrefix(f.Fix, "after you upgrade to Postgres 18")
 	})
-	if before := devtest.DefaultPostgresVersion() != "18"; named != before {
+	if before := devtest.DefaultPostgresVersion() < "18"; named != before {
 		t.Errorf("got the hint: %t, want %t: %+v", named, before, p.check(t))
 	}
 }

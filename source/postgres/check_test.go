@@ -212,7 +212,7 @@ func TestCheck_ListsPassedChecks(t *testing.T) {
 		"P01", "P06", "P04", "P05", "P02", "P28", "P03", "P24", "P20", "P29",
 		"T01", "T02", "T03", "P11", "P12", "P13", "P14", "P07", "P15", "P26", "P27", "P30", "P31", "P38",
 	}
-	if devtest.DefaultPostgresVersion() == "18" {
+	if devtest.DefaultPostgresVersion() >= "18" {
 		want = slices.Insert(want, slices.Index(want, "P29"), "P21")
 	}
 	if !slices.Equal(ids, want) {

@@ -13,10 +13,14 @@ func TestConnect_OverridesDefaultsThatChangeResults(t *testing.T) {
 	url := devtest.Database(t)
 	admin := pgtest.ConnectTo(t, url)
 
-	for _, setting := range []string{
-		"array_nulls = off", "standard_conforming_strings = off", "quote_all_identifiers = on",
+	settings := []string{
+		"array_nulls = off", "quote_all_identifiers = on",
 		"default_transaction_isolation = serializable", "gin_fuzzy_search_limit = 1",
-	} {
+	}
+	if devtest.DefaultPostgresVersion() < "19" { // which refuses this value
+		settings = append(settings, "standard_conforming_strings = off")
+	}
+	for _, setting := range settings {
 		pgtest.Exec(t, admin, "ALTER DATABASE "+admin.Config().Database+" SET "+setting)
 	}
 

@@ -351,7 +351,7 @@ func otherTypeCases() []typeCase {
 		{"point", false, false, []sample{{"'(1.5,-2)'", `"(1.5,-2)"`}}},
 		{"bit(3)", false, true, []sample{{"B'101'", `"101"`}}},
 		{"varbit", false, true, []sample{{"B''", `""`}, {"B'10'", `"10"`}}},
-		{"pg_lsn", false, true, []sample{{"'0/16B3748'", `"0/16B3748"`}}},
+		{"pg_lsn", false, true, []sample{{"'16/B374D848'", `"16/B374D848"`}}},
 		{"regclass", false, true, []sample{{"'pg_class'", `"pg_class"`}}},
 		{"aclitem", false, false, []sample{{"'=r/postgres'", ""}}}, // it has no binary form at all
 	}

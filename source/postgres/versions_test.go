@@ -3,6 +3,7 @@ package postgres_test
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -11,11 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	pgserver "github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // newest is the newest version of Postgres that this source is tested with.
-const newest = "18"
+var newest = strconv.Itoa(pgserver.NewestTestedVersion)
 
 // Here the server also streams every change at once, before its transaction ends.
 func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
@@ -48,6 +50,44 @@ func TestStream_StopsAtChangeWrittenBeforePublicationExisted(t *testing.T) {
 				t.Errorf("got %v, want a stop because of the publication, with its fix", err)
 			}
 		})
+	}
+}
+
+func TestStream_FollowsPostgres19WithItsDefaultWALLevel(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	s := startServerOfVersion(t, "19", map[string]string{"wal_level": "replica"})
+	newCheckFixture(t, devtest.DatabaseOnPostgres(t, s.Postgres)).requireNoProblems(t)
+
+	url := s.url("postgres")
+	db := connectTo(t, url, "CREATE TABLE t (id int PRIMARY KEY)")
+	wanted := columns{"public.t": nil}
+	p := db.startStream(t, wanted)
+	db.run(t, "INSERT INTO t VALUES (1)")
+	p.wantLines(t, "public.t c id=1")
+	db.closeRecorder(t, p)
+
+	// The slot keeps logical decoding on while nobody reads it, also across a restart.
+	s.restart(t)
+	db = connectTo(t, url, "DELETE FROM t")
+	db.resumeStream(t, wanted, p).wantLines(t, "public.t d <- id=1")
+}
+
+func TestOutputPluginLibraries_IsNamedIfItLacksPgoutput(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	s := startServerOfVersion(t, newest, map[string]string{"output_plugin_libraries": "test_decoding"})
+	const want = "output_plugin_libraries does not list pgoutput"
+
+	// The server hides the setting from an ordinary role.
+	p := newCheckFixture(t, s.url("postgres"))
+	p.runSQL(t, "GRANT pg_read_all_settings TO "+p.role+";")
+	p.requireProblem(t, fails, "P02", want)
+
+	db := connectTo(t, devtest.DatabaseOnPostgres(t, s.Postgres), "CREATE TABLE t (id int PRIMARY KEY)")
+	_, err := db.newSource(t, columns{"public.t": nil}).PrepareFirstStart(t.Context(), sourcetest.NewState())
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want to wait because %s", err, want)
 	}
 }
 

@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/source"
@@ -138,7 +139,19 @@ func (c settingsChecker) checkVersion(f checkedServer) bool {
 		return false
 	}
 
+	product, major, minor := newestTestedVersion(c.dialer.MariaDB)
+	if f.VersionAtLeast(major, minor+1) {
+		c.HintUntestedVersion(finding.MySQLVersion, product, f.Version, fmt.Sprintf("%d.%d", major, minor))
+	}
 	return true
+}
+
+// newestTestedVersion returns the newest release series that the tests run on.
+func newestTestedVersion(mariaDB bool) (product string, major, minor int) {
+	if mariaDB {
+		return "MariaDB", 11, 8
+	}
+	return "MySQL", 9, 7
 }
 
 // checkNetwork checks that the connection is encrypted, that no load balancer is in between, and

@@ -34,6 +34,27 @@ func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 	}
 }
 
+func TestCheckVersion_HintsAtUntestedVersion(t *testing.T) {
+	for _, tt := range []struct {
+		flavour, version string
+		hinted           bool
+	}{
+		{server.MySQL, "9.7.99", false},
+		{server.MySQL, "9.8.0", true},
+		{server.MySQL, "26.7.0", true},
+		{server.MariaDB, "11.8.99-MariaDB", false},
+		{server.MariaDB, "12.0.2-MariaDB", true},
+	} {
+		c := checkerOf(tt.flavour)
+		supported := c.checkVersion(checkedServer{Facts: server.Facts{Version: tt.version}})
+
+		got := c.All()
+		if !supported || (len(got) == 1 && strings.Contains(got[0].What, "tested only up to")) != tt.hinted {
+			t.Errorf("%s %s: got %t %+v, want it accepted, with a hint: %t", tt.flavour, tt.version, supported, got, tt.hinted)
+		}
+	}
+}
+
 // Only one of MySQL 8.0's two settings can be non-zero.
 func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 	const (

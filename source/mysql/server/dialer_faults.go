@@ -59,6 +59,9 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
 				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.Flavour))
+	case erPluginNotLoaded: // MySQL 8.4 disables mysql_native_password, and 9.0 removes it
+		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s has an authentication plugin that the server has not loaded", d.address.user),
+			d.adviceToSwitchAuthPlugin())
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
 			"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
@@ -90,6 +93,7 @@ func (d *Dialer) adviceToSwitchAuthPlugin() string {
 }
 
 const (
+	erPluginNotLoaded         = 1524
 	erAccessDeniedNoPassword  = 1698
 	erPasswordExpired         = 1862
 	erLocked                  = 3118

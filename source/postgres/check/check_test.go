@@ -131,3 +131,15 @@ func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) 
 		}
 	}
 }
+
+func TestCheck_HintsAtUntestedVersion(t *testing.T) {
+	for major, want := range map[int]bool{server.NewestTestedVersion: false, server.NewestTestedVersion + 1: true} {
+		checks := &checker{server: server.Facts{Version: major*10000 + 3, VersionText: "PostgreSQL"}}
+		supported := checkIsSupportedPrimary(checks)
+
+		got := checks.All()[0]
+		if !supported || got.Severity != kafkasync.SeverityOK || strings.Contains(got.What, "tested only up to") != want {
+			t.Errorf("Postgres %d: got %+v, want a passed check with a hint: %t", major, got, want)
+		}
+	}
+}

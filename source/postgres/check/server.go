@@ -34,6 +34,9 @@ func checkIsSupportedPrimary(c *checker) bool {
 			"logical decoding may fail permanently, which stops the pipeline", server.FixDDLDecodingBug,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
+	if major := s.Version / 10000; major > server.NewestTestedVersion {
+		c.HintUntestedVersion(finding.PostgresVersion, "Postgres", strconv.Itoa(major), strconv.Itoa(server.NewestTestedVersion))
+	}
 	c.Okf(finding.PostgresVersion, "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
 
 	if c.reportFaultIfAny(finding.Primary, server.RejectStandby(s.Recovery)) {
@@ -56,7 +59,8 @@ func checkIsSupportedPrimary(c *checker) bool {
 func checkSettings(c *checker) {
 	s := c.server
 	c.reportFaultIfAny(finding.WALLevel, s.RequireLogicalWAL())
-	c.Okf(finding.WALLevel, "wal_level is logical")
+	c.reportFaultIfAny(finding.WALLevel, s.RequireOutputPlugin())
+	c.Okf(finding.WALLevel, "wal_level is %s, which allows logical decoding on this server", s.WALLevel)
 
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf(finding.Encoding, "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",

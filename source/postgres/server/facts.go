@@ -20,14 +20,15 @@ type Facts struct {
 	VersionText string
 	Recovery    bool
 	ReadOnly    bool // transaction_read_only, which a primary can have too
-	walLevel    string
-	Encoding    string // of the database
+	WALLevel    string
+	plugins     *string // output_plugin_libraries; nil if the server lacks it, or hides it from the role
+	Encoding    string  // of the database
 	Database    string
 	Role        string
 	Superuser   bool
 	Creates     bool // the role may create a publication in the database
 
-	Slots, MaxSlots     int
+	Slots, MaxSlots     int // without those of REPACK, which has a limit of its own
 	Senders, MaxSenders int
 	SlotKeepMB          int // -1: no limit
 	SenderTimeout       time.Duration
@@ -43,9 +44,11 @@ type Facts struct {
 }
 
 const serverSQL = `SELECT current_setting('server_version_num')::int, version(), pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
-		current_setting('wal_level'), current_setting('server_encoding'), current_database(), current_user,
+		current_setting('wal_level'), (SELECT setting FROM pg_settings WHERE name = 'output_plugin_libraries'),
+		current_setting('server_encoding'), current_database(), current_user,
 		(SELECT rolsuper FROM pg_roles WHERE rolname = current_user), has_database_privilege(current_database(), 'CREATE'),
-		(SELECT count(*)::int FROM pg_replication_slots), current_setting('max_replication_slots')::int,
+		(SELECT count(*)::int FROM pg_replication_slots WHERE plugin IS DISTINCT FROM 'pgrepack'),
+		current_setting('max_replication_slots')::int,
 		(SELECT count(*)::int FROM pg_stat_replication), current_setting('max_wal_senders')::int,
 		(SELECT setting::int FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
 		(SELECT setting::int FROM pg_settings WHERE name = 'wal_sender_timeout'),
@@ -60,7 +63,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
 	var s Facts
 	var timeoutMS, idleSeconds, passwordSeconds int64
 	err := conn.QueryRow(ctx, serverSQL, hostingProviderRoleNames()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
-		&s.walLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
+		&s.WALLevel, &s.plugins, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
 		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
 		&passwordSeconds, &s.providerRoles, &s.aurora, &s.Patroni, &s.noAlterSystem, &s.commanded)
 
@@ -80,13 +83,34 @@ func (f *Facts) RequireVersion() *kafkasync.Fault {
 		"upgrade the server to Postgres 14 or later")
 }
 
+// NewestTestedVersion is the newest major version of Postgres that the tests run on.
+const NewestTestedVersion = 19
+
+// logicalOnDemandVersion is the first server version on which a logical slot switches logical
+// decoding on under wal_level = replica.
+const logicalOnDemandVersion = 190000
+
 // RequireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
 func (f *Facts) RequireLogicalWAL() *kafkasync.Fault {
-	if f.walLevel == "logical" {
+	if f.WALLevel == "logical" || f.WALLevel == "replica" && f.Version >= logicalOnDemandVersion {
 		return nil
 	}
 	return f.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
-		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", f.walLevel))
+		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", f.WALLevel))
+}
+
+// RequireOutputPlugin rejects a server that is known not to allow pgoutput.
+func (f *Facts) RequireOutputPlugin() *kafkasync.Fault {
+	if f.plugins == nil {
+		return nil
+	}
+
+	for name := range strings.SplitSeq(*f.plugins, ",") {
+		if strings.Trim(name, " \t\n\"") == "pgoutput" {
+			return nil
+		}
+	}
+	return pluginNotAllowedFault()
 }
 
 // RequireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the

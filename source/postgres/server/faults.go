@@ -23,7 +23,7 @@ const (
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
 		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + ManagedServerNote
-	FixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
+	FixLocks = "raise max_locks_per_transaction, and restart Postgres"
 )
 
 // CannotConnectNow is the SQLSTATE of a login to a server that is starting up or shutting down.
@@ -114,6 +114,10 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	switch pg.Code {
 	case "55000":
 		return faultForSQLState55000(pg)
+	case "42501":
+		if strings.Contains(pg.Hint, "output_plugin_libraries") {
+			return pluginNotAllowedFault()
+		}
 	case "53200":
 		if IsLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
@@ -126,6 +130,13 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 			"check the server's installation and the server log")
 	}
 	return faultForSQLState(pg.Code)
+}
+
+// pluginNotAllowedFault returns the Fault for an output_plugin_libraries without pgoutput. The fix
+// is no statement, because that would replace the plugins of other programs.
+func pluginNotAllowedFault() *kafkasync.Fault {
+	return faults.NewRetryableFault("output_plugin_libraries does not list pgoutput, the plugin through which kafkasync reads the WAL",
+		"add pgoutput to the list in the server's setting output_plugin_libraries, and reload Postgres; "+ManagedServerNote)
 }
 
 // LostWALFault returns a Fault if err means that the slot's WAL is gone or undecodable, else nil.

@@ -204,9 +204,9 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 	}
 
-	// With sslmode=prefer, pgx retries without TLS. A known error from that attempt is more
-	// informative, and was returned above.
-	if strings.Contains(err.Error(), refusedTLS) {
+	// With sslmode=prefer, pgx retries without TLS, and the error of that attempt is the cause.
+	// OneLine then leaves the refusal out.
+	if strings.Contains(OneLine(err).Error(), refusedTLS) {
 		return faults.NewRetryableFault("the server does not accept TLS",
 			"enable TLS on the server (ssl = on, ssl_cert_file, ssl_key_file); "+
 				"or, on a trusted network, set sslmode=disable in source.postgres.url")

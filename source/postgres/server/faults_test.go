@@ -261,6 +261,23 @@ func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 	}
 }
 
+func TestClassify_UnknownErrorAfterLoginDoesNotBlameTLS(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	for mode, want := range map[string]string{"prefer": "an unknown cause", "require": "does not accept TLS"} {
+		cfg, err := pgconn.ParseConfig("postgres://postgres@" + devtest.Postgres(t).Addr() + "/postgres?sslmode=" + mode)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.ValidateConnect = func(context.Context, *pgconn.PgConn) error { return errors.New("an unknown cause") }
+
+		_, err = pgconn.ConnectConfig(t.Context(), cfg)
+		got := fmt.Sprint(Classify(err, "connecting"))
+		if !strings.Contains(got, want) || strings.Contains(got, "TLS") != (mode == "require") {
+			t.Errorf("%s: got %q, want %q, and no other cause", mode, got, want)
+		}
+	}
+}
+
 func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 	for _, test := range []struct{ attempts, want []string }{
 		{[]string{"a: tls error: server refused TLS connection", "a: server error: no"}, []string{"a: server error: no"}},
