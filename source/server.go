@@ -110,3 +110,10 @@ type Cascades struct {
 // ErrMayBeDemoted marks a capture problem that is only a warning: the server has every change,
 // unless another one has become the primary.
 var ErrMayBeDemoted = errors.New("if another server has taken over, its changes are not published")
+
+// RulesOnlyError is a capture problem that affects the table's rule, but no store that reads it.
+type RulesOnlyError struct{ Err error }
+
+func (e RulesOnlyError) Error() string { return e.Err.Error() }
+
+func (e RulesOnlyError) Unwrap() error { return e.Err }

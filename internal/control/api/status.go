@@ -4,6 +4,7 @@
 package api
 
 import (
+	"errors"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -169,13 +170,15 @@ type UncapturedTable struct {
 	Why   string `json:"why"` // the reason, with its fix or with the event that is waited for
 	// Fault is the structured form of Why; null from a node of an earlier release.
 	Fault *kafkasync.Fault `json:"fault"`
+	// RulesOnly is set if the stores that read the table still get all its changes.
+	RulesOnly bool `json:"rules_only,omitempty"`
 }
 
 // NewUncapturedTable returns the status entry for a table that is not fully captured, with the
 // error that says why.
 func NewUncapturedTable(table string, why error) UncapturedTable {
 	t := LastErrorOf(why)
-	return UncapturedTable{table, t.Error, t.Fault}
+	return UncapturedTable{table, t.Error, t.Fault, errors.As(why, new(source.RulesOnlyError))}
 }
 
 // Delay is the status of delay messages for one topic and delay. The delayer sends each

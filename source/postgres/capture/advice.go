@@ -63,6 +63,23 @@ func addPrimaryKeySQL(t *catalog.Table, all []string) string {
 		"in the table's rule, list columns that identify a row under key, or set skip: true", t.QuotedName(), server.QuoteName(name))
 }
 
+// adviseEndingExclusion returns the statement that takes a table off the publication's EXCEPT list.
+// The statement replaces the list, so it repeats the other tables.
+func (p *Publication) adviseEndingExclusion(t *catalog.Table) faults.Fix {
+	var others []string
+	for _, m := range p.Excluded {
+		if m.Table != t.OID {
+			others = append(others, withOnlyKeyword(server.QuoteTable(m.Name)))
+		}
+	}
+
+	sql := "ALTER PUBLICATION " + server.QuoteName(p.Name) + " SET ALL TABLES"
+	if len(others) > 0 {
+		sql += " EXCEPT (TABLE " + strings.Join(others, ", ") + ")"
+	}
+	return faults.SQLFix(sql+";", " -- run this as a superuser; or set skip: true in a rule for the table")
+}
+
 // removePublicationFiltersSQL returns the statements that re-add a table to the publication without
 // a row filter or column list.
 func removePublicationFiltersSQL(publication string, t *catalog.Table) string {

@@ -30,7 +30,7 @@ type tableInventory struct {
 type inventoryEntry struct {
 	OID        uint32
 	Name       string
-	Published  bool
+	Published  bool   // the server sends its changes
 	Membership string // see publicationMembershipID; "" if it is not published
 	// Shape is a hash of the table's keys, replica identity, columns and partitions. It detects
 	// changes that affect whether the table can be published.
@@ -71,7 +71,8 @@ const (
 	SELECT concat_ws(' ', (SELECT hash FROM classes),
 		(` + hashRowsSQL + ` FROM pg_index WHERE indisunique AND indrelid NOT IN (SELECT unnest(temps) FROM classes)),
 		(` + hashRowsSQL + ` FROM pg_namespace), (` + hashRowsSQL + ` FROM pg_publication), (` + hashRowsSQL + ` FROM pg_publication_rel))`
-	catalogVersion15SQL = catalogVersionSQL + ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_publication_namespace), 0)`
+	andSchemasVersionSQL = ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_publication_namespace), 0)`
+	andCitusVersionSQL   = ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_catalog.pg_dist_partition), 0)`
 )
 
 // queryCatalogVersion returns a text that changes whenever a table or a publication does. With many
@@ -84,10 +85,19 @@ func queryCatalogVersion(ctx context.Context, conn *pgx.Conn) (string, error) {
 		return "", server.Classify(err, operation)
 	}
 
-	if release >= publicationSchemasVersion {
-		return server.QueryValue[string](ctx, conn, operation, catalogVersion15SQL)
+	hasCitus, err := catalog.HasCitus(ctx, conn)
+	if err != nil {
+		return "", err
 	}
-	return server.QueryValue[string](ctx, conn, operation, catalogVersionSQL)
+
+	sql := catalogVersionSQL
+	if release >= publicationSchemasVersion {
+		sql += andSchemasVersionSQL
+	}
+	if hasCitus {
+		sql += andCitusVersionSQL
+	}
+	return server.QueryValue[string](ctx, conn, operation, sql)
 }
 
 // readTableInventory lists all user tables, and whether each is in the publication.
@@ -164,6 +174,11 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) 
 		}
 	}
 
+	distributed, err := catalog.DistributedTables(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
 	rows, _ := conn.Query(ctx, sql, publication) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e inventoryEntry, err error) {
 		var member, schema uint32
@@ -174,7 +189,8 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) 
 
 		e.Name = source.FullName(in, name)
 		switch {
-		case p == nil:
+		case p == nil, distributed[e.OID]:
+		case p.AllTables && member != 0: // excluded
 		case member != 0:
 			e.Membership = publicationMembershipID('t', member, e.OID, p.Version)
 		case schema != 0:

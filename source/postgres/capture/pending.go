@@ -334,7 +334,10 @@ func (tr *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.
 // State.Problems returns them.
 func (tr *Tracker) saveCaptureProblems() {
-	why := maps.Clone(tr.problems)
+	why := map[string]error{}
+	maps.Copy(why, tr.children.problems)
+	maps.Copy(why, tr.problems)
+
 	for _, e := range tr.lastInventory.entries {
 		if c := tr.awaitingCapture[e.Membership]; c != nil {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())

@@ -26,7 +26,7 @@ type Publication struct {
 	OID    uint32
 	Server int // server_version_num
 	// Version is the xmin of the catalog row. It changes with each ALTER PUBLICATION, except those
-	// that add or drop tables.
+	// that add, drop or exclude tables.
 	Version                          string
 	Name                             string
 	Owned                            bool // the current role has the privileges of its owner
@@ -37,6 +37,7 @@ type Publication struct {
 	Generated                        bool // stored generated columns are sent (since Postgres 18)
 	Schemas                          []string
 	Members                          []Member
+	Excluded                         []Member // by FOR ALL TABLES EXCEPT (since Postgres 19)
 
 	byTable   map[uint32]*Member // points into Members
 	hasSchema map[string]bool    // the same as Schemas
@@ -56,7 +57,11 @@ func (p *Publication) member(oid uint32) *Member { return p.byTable[oid] }
 // IncludesTable reports whether the table is in the publication: by name, with its schema, or with
 // all tables.
 func (p *Publication) IncludesTable(t *catalog.Table) bool {
-	return p.AllTables || p.member(t.OID) != nil || p.hasSchema[t.Schema]
+	return p.AllTables && !p.excludes(t.OID) || p.member(t.OID) != nil || p.hasSchema[t.Schema]
+}
+
+func (p *Publication) excludes(oid uint32) bool {
+	return slices.ContainsFunc(p.Excluded, func(m Member) bool { return m.Table == oid })
 }
 
 // publicationSchemasVersion is the first server version whose publications can have schemas, row
@@ -120,6 +125,9 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 		return m, err
 	})
 
+	if p.AllTables { // such a publication lists only its exceptions
+		p.Excluded, p.Members = p.Members, nil
+	}
 	for i, m := range p.Members {
 		p.byTable[m.Table] = &p.Members[i]
 	}
@@ -167,7 +175,7 @@ func (p *Publication) CanAddTables(missing []catalog.Table) bool {
 func withAddTableAdvice(err error, p *Publication, t *catalog.Table) error {
 	missing := []catalog.Table{*t}
 	var fault *kafkasync.Fault
-	if p.CanAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
+	if p.AllTables || p.CanAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
 	}
 

@@ -103,6 +103,12 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		found = append(found, Problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
 
+	if t.Distributed {
+		add(finding.TableKind, t.Relation, "it is a Citus table, whose changes are logged for its shards",
+			faults.Fix{Text: "set skip: true in a rule for the table, or make it an ordinary table with Citus's undistribute_table"})
+		return found
+	}
+
 	keyFix := adviseMissingPrimaryKey(pb.selector, t)
 	heaps := t.LeafPartitionsOrSelf()
 	for _, h := range heaps {
@@ -159,9 +165,14 @@ func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasyn
 	return fault
 }
 
-// CheckPublicationFilters returns the problems of a publication that filters out rows or
-// columns that the table's config rule needs.
+// CheckPublicationFilters returns the problems of a publication that filters out the table, or rows
+// or columns that the table's config rule needs.
 func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (found []Problem) {
+	if p.excludes(t.OID) {
+		what := fmt.Sprintf("publication %s excludes %s", p.Name, t.Name)
+		return []Problem{{finding.PublishedTables, p.adviseEndingExclusion(t).ToRetryableFault(what)}}
+	}
+
 	m := p.member(t.OID)
 	unfilter := removePublicationFiltersSQL(p.Name, t)
 

@@ -63,8 +63,8 @@ func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	return &Tracker{
 		pipeline: s.pipeline, memory: shared, Skipped: skipped, ConfirmedLSN: func() pglogrepl.LSN { return 0 },
 		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
-		Writes: migration.NewWrites(),
-		keys:   &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
+		Writes: migration.NewWrites(), children: childWatch{publisher: s.publisher, log: s.log},
+		keys: &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
 	}
 }
 

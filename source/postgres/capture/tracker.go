@@ -6,7 +6,7 @@
 // (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go
 // finds the gaps of renames, and definitions.go hands all other DDL to package migration.
 // skipped.go tells the decoder which rows to leave out, names.go what tables are called, and
-// keys.go which keys they had.
+// keys.go which keys they had. children.go finds rules whose rows are all in child tables.
 package capture
 
 import (
@@ -70,6 +70,7 @@ type Tracker struct {
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	retryAt      time.Time       // when to try again to publish the remaining tables
 	gaps         gapFinder
+	children     childWatch
 
 	Migrations  *migration.Watch // nil before Start
 	Writes      *migration.Writes
@@ -168,6 +169,10 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 		return nil, tr.noPublishableTablesError()
 	}
 
+	if err := tr.children.look(ctx, conn, inv.version); err != nil {
+		return nil, err
+	}
+
 	tr.setInventory(inv)
 	tr.ServerVersion = inv.publication.Server
 	tr.saveCaptureProblems()
@@ -235,6 +240,9 @@ func (tr *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 
 	readingBegan := time.Now()
 	if err := tr.Migrations.Read(ctx, conn, migration.Catalog{Snapshot: snapshot, Version: inv.version, Storage: inv.storage}); err != nil {
+		return err
+	}
+	if err := tr.children.look(ctx, conn, inv.version); err != nil {
 		return err
 	}
 	tr.RefreshTook += time.Since(readingBegan) / readingDiscount

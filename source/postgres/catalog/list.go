@@ -113,15 +113,22 @@ func queryTables(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (
 	return found, server.Classify(err, "listing the tables")
 }
 
-// loadDefinitions adds the partitions, columns and indexes of tables.
+// loadDefinitions adds the partitions, columns and indexes of tables, and whether they are
+// distributed.
 func loadDefinitions(ctx context.Context, conn *pgx.Conn, found []Table) error {
 	leaves, err := queryPartitions(ctx, conn, OIDs(found)...)
 	if err != nil {
 		return err
 	}
 
+	distributed, err := DistributedTables(ctx, conn)
+	if err != nil {
+		return err
+	}
+
 	for i := range found {
 		found[i].Leaves = leaves[found[i].OID]
+		found[i].Distributed = distributed[found[i].OID]
 	}
 	return loadColumnsAndIndexes(ctx, conn, found)
 }

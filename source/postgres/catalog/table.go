@@ -2,7 +2,8 @@
 // replica identities. It reads the catalog as it is now, which may be newer than the WAL being
 // read.
 //
-// table.go holds the description, and list.go the queries that fill it in.
+// table.go holds the description, and list.go the queries that fill it in. elsewhere.go finds the
+// tables whose rows are in other tables.
 package catalog
 
 import (
@@ -55,6 +56,8 @@ type Table struct {
 	Relation
 	Columns []Column
 	Leaves  []Relation // of a partitioned table
+	// Distributed is set if Citus keeps the rows in shards. Only List and ListByOID set it.
+	Distributed bool
 }
 
 // Column is a column as described by pg_attribute.

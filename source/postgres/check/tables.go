@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -92,7 +92,7 @@ func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.
 	case c.isInPublication(t) && !t.HasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
 	case f.Risk != "":
-	case c.isInPublication(t) && c.slot != nil && !c.opts.Backfill:
+	case c.isInPublication(t) && !t.Distributed && c.slot != nil && !c.opts.Backfill:
 		f.Risk = "the pipeline stops at the next change to the table"
 	default:
 		f.Risk = "the table's changes are not published until this is fixed"
@@ -226,68 +226,18 @@ func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 	}
 }
 
-const childTablesSQL = `SELECT i.inhparent, c.oid, n.nspname, c.relname
-	FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE i.inhparent = ANY($1::oid[]) AND NOT c.relispartition ORDER BY i.inhparent, c.oid DESC`
-
-// childTable is an inheritance child that is not a partition.
-type childTable struct {
-	Parent, OID uint32
-	Schema, Rel string
-}
-
-// checkInheritanceChildren warns about a captured table that is empty because all its rows are in
-// inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
-// the children.
+// checkInheritanceChildren warns about each rule that gets no messages, because all rows of its
+// table are in inheritance children, as in a TimescaleDB hypertable.
 func checkInheritanceChildren(ctx context.Context, c *checker) {
-	found, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[childTable], childTablesSQL, catalog.OIDs(c.captured))
-	if c.failed(finding.TableKind, server.Classify(err, "listing child tables")) {
+	found, _, err := c.publisher.FindRowsInChildTables(ctx, c.conn)
+	if c.failed(finding.TableKind, err) {
 		return
 	}
 
-	children := map[uint32][]childTable{} // by parent OID
-	for _, h := range found {
-		children[h.Parent] = append(children[h.Parent], h)
+	for _, table := range slices.Sorted(maps.Keys(found)) {
+		fault := found[table]
+		c.Warnf(finding.TableKind, fault.Risk, fault.Fix, "%s", fault.What)
 	}
-
-	for i := range c.captured {
-		t := &c.captured[i]
-		filled, err := c.findUncapturedChildWithRows(ctx, t, children[t.OID])
-		if c.failed(finding.TableKind, err) {
-			return
-		}
-		if filled != "" {
-			c.Warnf(finding.TableKind,
-				"Postgres logs the changes under the names of the child tables, so no change is published",
-				fmt.Sprintf("add a rule that matches the child tables; or set skip: true for %s", t.Name),
-				"%s is empty: its rows are in tables that inherit from it, such as %s, and no rule captures these child tables", t.Name, filled)
-		}
-	}
-}
-
-// findUncapturedChildWithRows returns the name of the newest inheritance child of t that has rows.
-// It returns "" if all children are empty, if t itself has rows, or if a rule captures any child.
-func (c *checker) findUncapturedChildWithRows(ctx context.Context, t *catalog.Table, children []childTable) (string, error) {
-	for _, h := range children {
-		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
-			return "", nil
-		}
-	}
-
-	for _, h := range children {
-		empty, err := catalog.IsEmpty(ctx, c.conn, h.OID)
-		if err != nil {
-			return "", err
-		}
-		if !empty {
-			empty, err = catalog.IsEmpty(ctx, c.conn, t.OID)
-			if err != nil || !empty {
-				return "", err
-			}
-			return source.FullName(h.Schema, h.Rel), nil
-		}
-	}
-	return "", nil
 }
 
 // checkPublication checks that the publication includes all changes of the captured tables, or that
@@ -295,7 +245,9 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, t *catalog.Ta
 func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
-	publishable := slicesx.Filter(c.captured, func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() && !t.IsUnlogged() })
+	publishable := slicesx.Filter(c.captured, func(t catalog.Table) bool {
+		return t.HasUsableReplicaIdentity() && !t.IsUnlogged() && !t.Distributed
+	})
 
 	name := c.publisher.Name
 	p := c.pub
@@ -312,7 +264,8 @@ func checkPublication(c *checker) {
 		return
 	}
 
-	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.IncludesTable(&t) })
+	// checkTables reports a table that FOR ALL TABLES excludes.
+	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.AllTables || p.IncludesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf(finding.PublishedTables, "publication %s includes the captured tables", name)
 	} else if !c.reportFaultIfAny(finding.PublishedTables, p.RequirePermissionToAddTables(missing)) {

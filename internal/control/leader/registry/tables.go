@@ -78,7 +78,7 @@ func UncapturedTenants(gen *record.Generation, m *supervisor.Pipeline) map[strin
 	problems := m.Source.CaptureProblems()
 	found := map[string]error{}
 	for _, table := range slices.Sorted(maps.Keys(problems)) {
-		if errors.Is(problems[table], source.ErrMayBeDemoted) {
+		if errors.Is(problems[table], source.ErrMayBeDemoted) || errors.As(problems[table], new(source.RulesOnlyError)) {
 			continue
 		}
 		if name, owner := gen.Definition.Tenants.Generalize(table); owner != "" && found[owner] == nil && readsTable(gen, name) {

@@ -18,7 +18,7 @@ type troubledServer struct {
 
 func (s troubledServer) CaptureProblems() map[string]error { return s.problems }
 
-func TestUncapturedTenants_IgnoreReadOnlyPrimary(t *testing.T) {
+func TestUncapturedTenants_IgnoreProblemsThatLeaveStoresAlone(t *testing.T) {
 	gen := new(record.Generation)
 	gen.Definition.Table = "t_*.products"
 	gen.Definition.Tenants = &source.Tenants{Match: "t_*"}
@@ -26,6 +26,7 @@ func TestUncapturedTenants_IgnoreReadOnlyPrimary(t *testing.T) {
 	server := troubledServer{problems: map[string]error{
 		"t_a.products": &kafkasync.Fault{Err: source.ErrMayBeDemoted},
 		"t_b.products": errors.New("no key"),
+		"t_c.products": source.RulesOnlyError{Err: errors.New("a hypertable")},
 	}}
 
 	if got := UncapturedTenants(gen, &supervisor.Pipeline{Source: server}); len(got) != 1 || got["t_b"] == nil {

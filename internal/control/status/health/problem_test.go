@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const driverError = "127.0.0.1:25036/bootstrap: Connect to ipv4#127.0.0.1:25036 failed: " +
@@ -138,6 +139,19 @@ func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing
 	got := health.Evaluate(&s, time.Now()).Problems
 	if len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
+	}
+}
+
+func TestStoreProblems_OmitTableThatOnlyItsRuleMisses(t *testing.T) {
+	fault := &kafkasync.Fault{What: "no change is published"}
+	for why, want := range map[error]int{fault: 1, source.RulesOnlyError{Err: fault}: 0} {
+		got := health.StoreProblems(&api.Status{
+			Pipelines: []api.Pipeline{{Name: "shop", Uncaptured: []api.UncapturedTable{api.NewUncapturedTable("t", why)}}},
+			Stores:    []api.Store{{Name: "docs", Pipeline: "shop", Table: "t"}},
+		})
+		if len(got) != want {
+			t.Errorf("%T: got %+v, want %d problems", why, got, want)
+		}
 	}
 }
 

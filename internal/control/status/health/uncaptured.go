@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // maxUncapturedCauses is how many problems the uncaptured tables of one pipeline can make. The last
@@ -46,7 +45,7 @@ func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Probl
 			one.cause = "" // it names only one of the tables
 		}
 
-		for _, name := range storesThatRead(p.Name, tables, stores) {
+		for _, name := range affectedStores(p.Name, group, stores) {
 			one.Also = append(one.Also, "store "+name)
 		}
 		if len(one.Also) > 0 {
@@ -84,8 +83,12 @@ func mergeUncaptured(group []*api.UncapturedTable) (one Problem, tables []string
 }
 
 // storesThatRead returns the names of the pipeline's stores whose queries read any of the tables.
-func storesThatRead(pipeline string, tables []string, stores []api.Store) (names []string) {
-	listed := slicesx.Set(tables)
+// affectedStores returns the stores that miss changes of the tables.
+func affectedStores(pipeline string, tables []*api.UncapturedTable, stores []api.Store) (names []string) {
+	listed := map[string]bool{}
+	for _, u := range tables {
+		listed[u.Table] = !u.RulesOnly
+	}
 
 	for i := range stores {
 		s := &stores[i]
