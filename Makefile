@@ -195,25 +195,62 @@ SKIP_ON_POSTGRES_14 := TestFindPublication_ReadsFiltersAndColumnLists|TestCovera
 # Its walsender goes on naming a detached partition after its former root: see docs/reference/postgres.md.
 SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges/detached
 # conda-forge builds Postgres 14 and 16 without ICU.
-SKIP_WITHOUT_ICU := TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
+SKIP_ON_POSTGRES_16 := TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
+SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|$(SKIP_ON_POSTGRES_16)
 # From Postgres 17 on, a physical slot with our slot's name is also taken for a standby's slot.
 SKIP_ON_POSTGRES_17 := /a_physical_slot
+SKIP_ON_POSTGRES_18 := $(SKIP_ON_POSTGRES_17)
+# Postgres 19 needs no wal_level = logical.
+SKIP_ON_POSTGRES_19 := $(SKIP_ON_POSTGRES_17)|TestCheck_SuggestedFixesResolveServerProblems/wal_level
 # Elastic's test distribution lacks the token filters of the manual's settings file.
 SKIP_ON_ELASTICSEARCH := TestSettings_ExampleInManualWorks
 
-versions: export TEST_TIERS := $(EVERYDAY_TIERS),soak
-versions: ## Postgres 14 to 18, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17, 8.15 and 9.1
-	DEVTEST_POSTGRES=14 go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_14)|$(SKIP_WITHOUT_ICU)'
-	DEVTEST_POSTGRES=15 go test -count=1 -timeout 20m ./source/postgres/...
-	DEVTEST_POSTGRES=16 go test -count=1 -timeout 20m ./source/postgres/... -skip $(SKIP_WITHOUT_ICU)
-	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_17)'; done
-	DEVTEST_MYSQL=8.0 DEVTEST_MARIADB=11.8 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
-	DEVTEST_MYSQL=8.4 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
-	for v in 7.17 8.15 9.1; do \
-		export DEVTEST_ELASTICSEARCH=$$v; \
-		go test -count=1 ./internal/store/opensearch -skip $(SKIP_ON_ELASTICSEARCH); \
-		go test -count=1 -timeout 20m ./e2e -run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'; \
-	done
+# The parts of make versions. Each can run alone.
+SOURCE_VERSIONS := $(addprefix versions-postgres-,14 15 16 17 18 19) versions-mysql-8.0 versions-mysql-8.4 versions-mariadb-11.8
+RANDOM_VERSIONS := $(addprefix versions-random-,postgres-14 postgres-19 mysql-8.0 mysql-8.4 mariadb-11.8)
+TARGET_VERSIONS := $(addprefix versions-elasticsearch-,7.17 8.15 9.1)
+
+versions: ## Postgres 14 to 19, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17 to 9.1; versions-postgres-19 is one part
+	@$(MAKE) --keep-going $(SOURCE_VERSIONS) versions-start-postgres-19 $(RANDOM_VERSIONS) $(TARGET_VERSIONS)
+
+VERSIONS_TEST = TEST_TIERS=$(EVERYDAY_TIERS),soak go test -count=1 -timeout 20m
+
+versions-postgres-%:
+	DEVTEST_POSTGRES=$* $(VERSIONS_TEST) ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_$*)'
+
+# The first search, and three nodes, on a new server with its default settings.
+versions-start-postgres-%:
+	DEVTEST_POSTGRES=$* DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=smoke,delivery go test -count=1 -p 1 -timeout 20m \
+		./internal/dev/devstack/servers ./e2e -run '^Test(SearchTutorial_PrintsWhatItShows|Cluster_SurvivesLossOfAnyNode)$$'
+
+versions-mysql-%:
+	DEVTEST_MYSQL=$* TEST_TIERS=smoke go test -count=1 ./source/mysql/...
+
+versions-mariadb-%:
+	DEVTEST_MARIADB=$* TEST_TIERS=smoke go test -count=1 ./source/mysql/...
+
+versions-elasticsearch-%:
+	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./internal/store/opensearch -skip $(SKIP_ON_ELASTICSEARCH)
+	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./e2e \
+		-run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'
+
+# The random tests, on servers with their default settings. Two seeds in a row include an even one,
+# with which the migrations have cascades.
+RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 E2E_SEED=$(SEED) \
+	go test -count=1 -timeout 45m
+RANDOM_MIGRATIONS := ^Test(Migrations_ConsumerEqualsItsTablesThroughEveryOutage|Stores_MatchQueryUnderRandomDDL)$$
+RANDOM_CASCADES   := ^TestCascades_RandomWorkloadEndsEqualWithoutGap$$
+
+versions-random-postgres-%:
+	DEVTEST_POSTGRES=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^postgres$$'
+
+versions-random-mysql-%:
+	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MySQL$$'
+	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mysql$$'
+
+versions-random-mariadb-%:
+	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MariaDB$$'
+	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mariadb$$'
 
 embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also needs Python
 	TEST_TIERS=model go test -count=1 -timeout 30m ./e2e

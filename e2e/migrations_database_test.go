@@ -40,7 +40,7 @@ func newMigratedDB(t *testing.T, flavour string, namelessBinlog bool) *migratedD
 	switch {
 	case flavour == "postgres":
 		return newMigratedPostgres(t, devtest.Postgres(t))
-	case namelessBinlog:
+	case namelessBinlog || devstack.UsesDefaultSettings():
 		metadata := map[string]string{"mysql": "MINIMAL", "mariadb": "NO_LOG"}[flavour]
 		db := newMigratedMySQL(t, flavour,
 			startDedicatedMySQL(t, flavour, map[string]string{"binlog_row_metadata": metadata}))

@@ -169,6 +169,7 @@ func (m *MySQL) configure() error {
 
 	maps.Copy(settings, m.flavour.settings)
 	maps.Copy(settings, m.tlsSettings())
+	dropOptionalMySQLSettings(settings)
 
 	m.mu.Lock()
 	if m.cfg.Settings["wsrep_on"] != "" {

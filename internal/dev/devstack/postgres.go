@@ -119,6 +119,7 @@ func (p *Postgres) configure() error {
 		settings["ssl"] = "on"
 		settings["ssl_ca_file"] = caCertFile
 	}
+	dropOptionalPostgresSettings(settings, p.cfg.Version)
 	maps.Copy(settings, p.cfg.Settings)
 
 	var conf strings.Builder

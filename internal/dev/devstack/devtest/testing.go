@@ -74,13 +74,9 @@ var (
 	serial   atomic.Int64
 )
 
-// versionVariable is the environment variable that sets the default Postgres version of the tests:
-// "14" to "19". If it is unset, the tests use Debian's version.
-const versionVariable = "DEVTEST_POSTGRES"
-
 // DefaultPostgresVersion returns the tests' default Postgres version, in the form of
 // devstack.PostgresConfig.Version.
-func DefaultPostgresVersion() string { return os.Getenv(versionVariable) }
+func DefaultPostgresVersion() string { return devstack.SelectedPostgresVersion() }
 
 // Main runs the tests of a package, stops the servers that they started, and then calls the
 // functions in cleanups:

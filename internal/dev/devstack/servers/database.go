@@ -35,7 +35,7 @@ type kind struct {
 func databaseKindByName(source string) (kind, error) {
 	switch source {
 	case "postgres":
-		return kind{"Postgres", devstack.ComponentPostgres, startPostgres}, nil
+		return kind{"Postgres", devstack.PostgresComponent(devstack.SelectedPostgresVersion()), startPostgres}, nil
 	case "mysql":
 		return kind{"MySQL", devstack.ComponentMySQL, newMySQLStarter("MySQL", devstack.StartMySQL)}, nil
 	case "mariadb":
@@ -47,7 +47,7 @@ func databaseKindByName(source string) (kind, error) {
 // startPostgres starts a server with the tables that the programs in the examples directory read,
 // so that those programs run unchanged.
 func startPostgres(ctx context.Context) (*database, error) {
-	pg, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{})
+	pg, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devstack.SelectedPostgresVersion()})
 	if err != nil {
 		return nil, err
 	}
