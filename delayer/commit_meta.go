@@ -14,17 +14,14 @@ type commitMeta struct {
 	// next owner of the partition could not detect that itself, because by then the log may have
 	// grown past the committed offset again, with different records.
 	//
-	// In the commit metadata, this flag is stored by making the end offset negative. Older releases
-	// tolerate that: they use the end offset only to count lost messages, and then count none.
+	// In the commit metadata, this flag is stored by making the end offset negative.
 	truncated bool
 
 	// delayRemoved is true if the topic no longer had this delay at the time of the commit, and no
 	// message was left to resend. If the delay is configured again later, the records written in
 	// the meantime can be skipped.
 	//
-	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
-	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
-	// offset.
+	// In the commit metadata, this flag is stored as an optional fourth number.
 	delayRemoved bool
 }
 

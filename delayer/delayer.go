@@ -235,32 +235,3 @@ func countPartitions(topics map[string]*kafkasync.Pair) int {
 	}
 	return sum
 }
-
-// These aliases remain only for compatibility with the first release. No function of this package
-// uses them.
-type (
-	// Group is a member of a Kafka consumer group.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Group = group.Member
-	// Membership is an interface for subscribing to topics and receiving consumer group events.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Membership = group.Subscriber
-	// Holder assigns and unassigns partitions, and commits their offsets.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Holder = group.PartitionAssigner
-	// Feed is a reader of the records of one partition.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Feed = group.PartitionReader
-	// Offsets is an interface for fetching partition offsets from the brokers.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Offsets = group.Offsets
-	// Partition holds a partition's start, end and committed offsets.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Partition = group.Partition
-)

@@ -50,7 +50,7 @@ type Trace struct {
 	Fingerprint string `json:"fingerprint"`
 	// Identity is a hash of the system catalog rows that define the query's tables. A changed hash
 	// reveals DDL, which the Postgres WAL does not report. Identity is "" if the source reports DDL
-	// in Batch.Altered instead, or if an earlier release stored this Trace.
+	// in Batch.Altered instead. A stored Trace may also lack it.
 	Identity string `json:"identity,omitempty"`
 	// Earlier lists the values that Identity had before the newest empty partitions were added.
 	// Earlier[0] leaves out the newest empty partition, Earlier[1] the newest two, and so on. If a
@@ -58,12 +58,12 @@ type Trace struct {
 	// changes no document.
 	Earlier []string `json:"earlier,omitempty"`
 	// UsedIdentity is Identity without the columns that the query cannot use (see Dependency.Used).
-	// DDL that leaves it equal has changed no document. It is "" where Identity is, and if an
-	// earlier release stored this Trace.
+	// DDL that leaves it equal has changed no document. It is "" where Identity is. A stored Trace
+	// may also lack it.
 	UsedIdentity string `json:"used_identity,omitempty"`
 	// Revision changes whenever a view, function or enum label that the query uses is redefined,
-	// even if that was undone and Fingerprint is the same. It is "" if the query uses none, if the
-	// source reports DDL in Batch.Altered, and if an earlier release stored this Trace.
+	// even if that was undone and Fingerprint is the same. It is "" if the query uses none, or if
+	// the source reports DDL in Batch.Altered. A stored Trace may also lack it.
 	Revision string `json:"revision,omitempty"`
 	// Views and Functions are those that the query uses, sorted, if the source reports their DDL in
 	// Batch.Altered. A function's name has no schema.
@@ -94,8 +94,9 @@ type Trace struct {
 
 	// KeyForm is set for the query of all tenants.
 	KeyForm KeyForm `json:"key_form,omitempty"`
-	// Groups is set for the query of all tenants, unless an earlier release stored this Trace.
-	// Tables then has only the lookups that all groups share, which is what such a release uses.
+	// Groups is set for the query of all tenants. Tables then has only the lookups that all groups
+	// share. They serve the tenants without a group, and all tenants if a stored Trace lacks
+	// Groups.
 	Groups []TenantGroup `json:"groups,omitempty"`
 	// VolatileIn lists the tenants to which Volatile applies, sorted; nil if it applies to all.
 	VolatileIn []string `json:"volatile_in,omitempty"`
@@ -159,8 +160,7 @@ type Dependency struct {
 	// each use has the alias of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
 	// Used lists the only columns whose definitions can affect a document. It is empty if any
-	// column can, even a future one, as with SELECT *, and if an earlier release stored this
-	// Dependency.
+	// column can, even a future one, as with SELECT *, and if they are unknown.
 	Used []string `json:"used,omitempty"`
 	// Lookups are the queries that find the documents affected by a changed row of this table, one
 	// for each analyzable occurrence of the table in the query. An occurrence whose rows are
@@ -254,9 +254,8 @@ type Lookup struct {
 	// at the changed rows.
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
-	// ShortSQL is SQL without its second read of each row of the main table; "" if it has none, or
-	// if an earlier release stored this Lookup. SQL stays as it is, because it identifies deferred
-	// rows.
+	// ShortSQL is SQL without its second read of each row of the main table; "" if it has none. A
+	// stored Lookup may also lack it. SQL stays as it is, because it identifies deferred rows.
 	ShortSQL string `json:"short_sql,omitempty"`
 }
 

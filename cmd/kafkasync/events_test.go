@@ -51,18 +51,11 @@ func TestEvents_PrintsTextAsText(t *testing.T) {
 	}
 }
 
-func TestEvents_AdvisesUpgradeOfEarlierRelease(t *testing.T) {
-	got := runCommand(t.Context(), "events", "--address", serveNode(t, http.NotFound))
-	if !strings.Contains(got.stderr, "runs a release that records no events") {
-		t.Errorf("got %+v, want the release named as the cause", got)
-	}
-}
-
 func TestStatus_SaysSinceWhenOneCauseHasLasted(t *testing.T) {
 	at := time.Date(2020, 3, 4, 5, 6, 7, 0, time.UTC)
 	down := api.LastError{Error: "the target is down"}
 
-	address := serveNode(t, respondWith(t, api.Status{
+	address := serveNode(t, statusHandler(t, api.Status{
 		Cluster: api.Cluster{Leader: "a"},
 		Stores:  []api.Store{{Name: "cache", LastError: down}, {Name: "search", LastError: down}},
 		Problems: []api.Problem{

@@ -205,7 +205,7 @@ func TestAdminCommand_PrintsSuggestedRemedyOnFailure(t *testing.T) {
 			"rejected the token (http.token)\n  to fix: set http.token in the config file to the node's token",
 		},
 		{
-			"an older node", "s3cret", failure(404, "404 page not found"),
+			"an unknown route", "s3cret", failure(404, "404 page not found"),
 			"responded to /api/pipelines/shop/recover with HTTP 404 Not Found: 404 page not found",
 		},
 		{"no node of ours", "s3cret", failure(200, "<html>"), "is not a kafkasync node"},

@@ -7,8 +7,7 @@ import (
 	"os/exec"
 )
 
-// parentPipeVariable tells a child process that its file descriptor 3 is a pipe from its parent. A
-// flag would not do: after the binary is replaced, the child may be of an earlier release.
+// parentPipeVariable tells a child process that its file descriptor 3 is a pipe from its parent.
 const parentPipeVariable = "KAFKASYNC_PARENT_PIPE"
 
 // attachParentPipe gives cmd a pipe that the kernel closes when this process dies, even by SIGKILL.

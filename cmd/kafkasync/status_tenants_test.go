@@ -2,20 +2,26 @@ package main_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// The node ignores the request for a summary, like one of an earlier release.
 func TestStatus_SummarizesTenantsUnlessAsked(t *testing.T) {
 	p := api.Pipeline{Name: "shop", State: "streaming"}
 	for i := range 200 {
 		p.Tables = append(p.Tables, fmt.Sprintf("tenant_%d.products", i))
 	}
-	address := serveNode(t,
-		statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{p}}))
+	full := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{p}}
+	address := serveNode(t, func(w http.ResponseWriter, r *http.Request) {
+		status := full
+		if r.FormValue("tables") == "summary" {
+			status = full.Summarized()
+		}
+		statusHandler(t, status)(w, r)
+	})
 
 	for flags, want := range map[string]string{
 		"":             "tables: tenant_*.products (200 tables)\n",

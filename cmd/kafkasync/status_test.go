@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -125,7 +126,7 @@ func statusHandler(t *testing.T, s api.Status) http.HandlerFunc {
 		if r.URL.Path != "/api/status" {
 			t.Errorf("got a request for %s, want /api/status", r.URL.Path)
 		}
-		if err := json.NewEncoder(w).Encode(s); err != nil {
+		if err := json.NewEncoder(w).Encode(diagnosistest.Status(s)); err != nil {
 			t.Errorf("answering: %v", err)
 		}
 	}
@@ -229,7 +230,7 @@ func TestStatus_TextMatchesGoldenFiles(t *testing.T) {
 		"status_first.txt": firstStartStatus(), "status_away.txt": kafkaDownStatus(),
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, s, false, fixedNow()); err != nil {
+		if err := main.WriteStatus(&out, *diagnosistest.Status(s), false, fixedNow()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		checkGolden(t, name, out.String())

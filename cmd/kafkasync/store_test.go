@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -24,7 +25,7 @@ func TestStoreVerify_PrintsSuggestedRemedyForTransientError(t *testing.T) {
 			} else {
 				store.Verification.Ended = fixedNow()
 			}
-			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{store}}
+			answer = diagnosistest.Status(api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{store}})
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Errorf("answering: %v", err)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
-	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -91,7 +90,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 // describeObstacles returns the conditions that stop a store, as the status prints them.
 func describeObstacles(s *api.Store) string {
 	var text strings.Builder
-	for _, c := range diagnosis.Of(s) {
+	for _, c := range s.Conditions {
 		if c.Stops() {
 			appendProblem(&text, new(health.ProblemOf(s, &c)))
 		}
@@ -101,10 +100,6 @@ func describeObstacles(s *api.Store) string {
 
 func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	v := s.Verification
-	if s.Conditions == nil && s.Tenants != nil && len(v.Omitted) == 0 { // an earlier release does not record them
-		v.Omitted = s.Tenants.Failing
-	}
-
 	if asJSON {
 		err = writeJSON(w, v)
 	} else {

@@ -52,10 +52,10 @@ func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
 			var r record.Report
 			e.generation.store.populateStatusReport(&r)
 			held := c.want != ""
-			if (err != nil) != (held && displaced) || (len(r.Warnings) > 0) != (held && !displaced) {
+			if (err != nil) != (held && displaced) || (len(r.Conditions.Warnings()) > 0) != (held && !displaced) {
 				t.Errorf("step %d, displaced %t: got the error %v and the warnings %v, "+
 					"want a report only of a held alias",
-					i, displaced, err, r.Warnings)
+					i, displaced, err, r.Conditions.Warnings())
 			}
 		}
 	}

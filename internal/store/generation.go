@@ -78,7 +78,7 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 
 	d := gen.def
 	leader := s.leader
-	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
+	if d.Hash == s.cfg.Definition.Hash { // a stored record may lack the field
 		d.Document = s.cfg.Definition.Document
 	}
 

@@ -72,8 +72,8 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 
 			var r record.Report
 			e.generation.store.populateStatusReport(&r)
-			if err != nil || len(r.Warnings) != len(found) {
-				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
+			if err != nil || len(r.Conditions.Warnings()) != len(found) {
+				t.Errorf("got the warnings %v and %v, want %v", r.Conditions.Warnings(), err, found)
 			}
 
 			wait.For(t.Context(), checkQueryInterval+time.Second)

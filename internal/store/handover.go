@@ -42,7 +42,7 @@ func (h *handover) check(ctx context.Context) error {
 	s := h.store
 	before := h.store.leader.CachedState()
 	failedBefore := h.state.Stalled && !h.state.Reaches
-	h.state.Stalled = h.isStalled() && before.Processes > 1 || h.state.HandedOver != nil
+	h.state.Stalled = h.isStalled() && before.Processes > 1 || h.state.HandedOver
 
 	if !h.state.Stalled && !before.PeerStalled {
 		h.state.Reaches = false
@@ -67,7 +67,7 @@ func (h *handover) check(ctx context.Context) error {
 	}
 
 	switch {
-	case h.state.HandedOver != nil:
+	case h.state.HandedOver:
 		h.takeBackIfDue(ctx, now)
 	// The peer must have succeeded between two failures here. An outage that all processes share
 	// does not begin or end for all of them in the same instant.
@@ -130,7 +130,7 @@ func (h *handover) handOver(ctx context.Context, now time.Time, why error) {
 	text.Fix = "check that process's network and credentials; it takes work again by itself"
 
 	h.handedOverAt = now
-	h.state.HandedOver = text.Fault()
+	h.state.HandedOver = true
 	h.store.handedOver.Store(&condition.Condition{Kind: condition.HandedOver, Effect: condition.Warns, Text: text})
 
 	h.store.cfg.Logger.WarnContext(ctx,
@@ -146,7 +146,7 @@ func (h *handover) takeBackIfDue(ctx context.Context, now time.Time) {
 		return
 	}
 
-	h.state.HandedOver = nil
+	h.state.HandedOver = false
 	h.store.handedOver.Store(nil)
 	h.store.cfg.Logger.InfoContext(ctx, "this process takes part in the store's work again")
 }
@@ -158,4 +158,4 @@ func (h *handover) publish() {
 	}
 }
 
-func (s *Store) hasHandedOver() bool { return s.reach.Load().HandedOver != nil }
+func (s *Store) hasHandedOver() bool { return s.reach.Load().HandedOver }

@@ -21,7 +21,7 @@ import (
 func (s *Store) isEphemeral() bool { return s.leader.CachedState().Ephemeral }
 
 // ownerIdentity returns the label with which this store marks its generations as its own. The label
-// is zero if the leader runs an earlier release, which sends no installation ID.
+// is zero without an answer from the leader.
 func (s *Store) ownerIdentity(answer *record.Answer) target.Owner {
 	if answer.Installation == "" {
 		return target.Owner{}
@@ -137,16 +137,10 @@ func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []targe
 	}
 }
 
-// claimIfUnowned records this store as the owner of a generation that has none, such as
-// one from an earlier release. It runs again whenever this process is put in charge of the store,
-// because a process of an earlier release may have erased the owner meanwhile.
+// claimIfUnowned records this store as the owner of a generation that has none.
 func (m *monitor) claimIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := m.gen.store.ownerIdentity(answer)
-	if !answer.InCharge || m.gen.target.Owners == nil || owner == (target.Owner{}) || known.Stage == record.Planned {
-		m.ownerRecorded = false
-		return nil
-	}
-	if m.ownerRecorded {
+	if m.ownerRecorded || !answer.InCharge || m.gen.target.Owners == nil || known.Stage == record.Planned {
 		return nil
 	}
 

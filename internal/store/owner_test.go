@@ -82,9 +82,9 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 		"left behind by a takeover": {
 			loading(other), func(a *record.Answer) { a.Record.Live = &record.Generation{} }, created,
 		},
-		"under an old leader":    {live(other), func(a *record.Answer) { a.Installation = "" }, created},
-		"an ephemeral run":       {claim: live(ephemeral), want: created},
-		"a killed ephemeral run": {claim: loading(ephemeral), want: []string{"remove 1", "create 5"}},
+		"without an installation": {live(other), func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":        {claim: live(ephemeral), want: created},
+		"a killed ephemeral run":  {claim: loading(ephemeral), want: []string{"remove 1", "create 5"}},
 	} {
 		gen, dest, answer := plannedGeneration(c.claim)
 		if c.answer != nil {

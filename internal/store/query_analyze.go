@@ -88,8 +88,7 @@ const (
 	// It bounds how late a replaced view is noticed.
 	analysisInterval = 30 * time.Second
 	// analysisRetryInterval replaces analysisInterval while the Raft state does not list the
-	// query's tables. During a rolling upgrade, a leader of an earlier release drops that list.
-	// It also applies while the target does not fit the query.
+	// query's tables, and while the target does not fit the query.
 	analysisRetryInterval = 5 * time.Second
 )
 
@@ -127,7 +126,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 
-	if err := a.sendTrace(ctx, answer, known, trace); err != nil {
+	if err := a.sendTrace(ctx, known, trace); err != nil {
 		a.analyzedAt = time.Time{}
 		return err
 	}
@@ -153,13 +152,8 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	return nil
 }
 
-// sendTrace reports a trace that is news to the leader. A leader of an earlier release would take
-// each repetition for a migration, which costs a 'store wait' a whole pass.
-func (a *analyzer) sendTrace(ctx context.Context, answer *record.Answer, known *record.Generation, trace *source.Trace) error {
-	if answer.Release() < record.WholeTracesSince {
-		trace = record.ReleasedTrace(trace)
-	}
-
+// sendTrace reports a trace that is news to the leader.
+func (a *analyzer) sendTrace(ctx context.Context, known *record.Generation, trace *source.Trace) error {
 	if record.SameQueryDependencies(known.Trace, trace) {
 		return nil
 	}

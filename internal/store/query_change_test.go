@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -63,7 +64,8 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 				err := s.blockDestructiveQueryChange(t.Context())
 				got := r.nextReport()
 				suggestsAdopt := strings.Contains(fmt.Sprint(err), "store adopt")
-				if got.Ready == test.held || got.Shrinks != test.held || suggestsAdopt != test.held {
+				shrinks := got.Conditions.OfKind(condition.HeldQuery) != nil
+				if got.Ready == test.held || shrinks != test.held || suggestsAdopt != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
 

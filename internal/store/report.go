@@ -98,13 +98,11 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Started = s.loaded.Load().at
 	r.PassShare = s.cfg.PassShare
 	r.Verifiable = s.cfg.Target.Reader != nil
-	r.Derives = true
-	r.KnowsTenants = true
 
 	r.Reach = *s.reach.Load()
-	r.Ready = s.isReadyLocked() && r.Reach.HandedOver == nil
-	r.Paused = new(s.hasPausedLocked())
-	r.Analyzed = new(s.analyzed.Load())
+	r.Ready = s.isReadyLocked() && !r.Reach.HandedOver
+	r.Paused = s.hasPausedLocked()
+	r.Analyzed = s.analyzed.Load()
 	r.CaughtUp = s.caughtUp.Load()
 	r.Drained = s.drained.Load()
 
@@ -123,7 +121,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		r.Generations[name], consumerErrs[name] = gen.progress()
 	}
 
-	r.SetConditions(s.conditionsLocked(consumerErrs))
+	r.Conditions = s.conditionsLocked(consumerErrs)
 	r.Updates = s.updatesLocked(consumerErrs)
 	s.addSpotCheckLocked(r)
 }
@@ -132,9 +130,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 // definition.
 func (s *Store) isReadyLocked() bool {
 	may, _ := s.mayReindexWithNewQuery()
-	supported := s.cfg.Definition.Tenants == nil || s.leader.CachedState().KnowsTenants
-
-	return s.targetOK && s.queryErr == nil && may && supported
+	return s.targetOK && s.queryErr == nil && may
 }
 
 // loadedConfig describes the process's latest config file.
@@ -166,29 +162,13 @@ func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastH
 		due = analysis
 	}
 
-	for s.awaitLeaderStateChange(ctx, last.News, pause) {
+	for s.cfg.Listen(ctx, last.News, pause) {
 		lastHeartbeat = time.Now()
 		if !lastHeartbeat.Before(due) || !s.isIdle(last) {
 			break
 		}
 	}
 	return lastHeartbeat
-}
-
-// awaitLeaderStateChange waits until the store's state on the leader differs from the given
-// revision, or the pause ends. It returns true if nothing has changed and the leader has counted
-// the long poll as a heartbeat, so that the store need not send its status to stay alive.
-func (s *Store) awaitLeaderStateChange(ctx context.Context, revision int64, pause time.Duration) bool {
-	began := time.Now()
-	if revision != 0 {
-		// A failed poll falls back to sleeping. If the cause persists, sending the store's status
-		// fails too, and that error is logged.
-		if renewed, err := s.cfg.Listen(ctx, revision, pause); err == nil {
-			return renewed
-		}
-	}
-	wait.For(ctx, pause-time.Since(began))
-	return false
 }
 
 // isIdle reports whether the store can skip sending its status to the leader: the status is healthy

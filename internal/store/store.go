@@ -57,7 +57,7 @@ type Config struct {
 	// caller passes the revision number of the state that it already has. Listen returns true if
 	// nothing has changed and the leader has counted the poll as a heartbeat. The store can then
 	// skip its next status report.
-	Listen func(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error)
+	Listen func(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool)
 	// Conditions returns those of the whole process and its config file. It may be nil.
 	Conditions func() condition.Set
 	// DroppedLogLines counts the lines that the log of the process has lost. It may be nil.
@@ -146,9 +146,6 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.runChecksUnlessPaused(ctx) })
 	tasks.Go(func() { s.serveExplainRequests(ctx) })
-	if s.cfg.Definition.Tenants != nil {
-		tasks.Go(func() { s.repeatTask(ctx, taskKey{name: "check releases"}, afterReport, s.requireTenantSupport) })
-	}
 
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, taskKey{name: reportTask}, time.Millisecond, func(ctx context.Context) error {

@@ -59,18 +59,6 @@ func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known 
 	return a.gen.leader.Send(ctx, record.Event{Generation: a.gen.name, Tenants: &e})
 }
 
-// requireTenantSupport returns an error while the leader would drop the store's tenants.
-func (s *Store) requireTenantSupport(context.Context) error {
-	if answer := s.leader.CachedState(); answer.KnowsTenants || answer.Now.IsZero() {
-		return nil
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What:  "a node runs a release that does not support tenants",
-		Fix:   "upgrade all nodes",
-	}
-}
-
 // failingTenantsHold returns the error that keeps a reindex from going live without the documents
 // of failing tenants, or nil.
 func failingTenantsHold(store string, next *record.Generation) error {

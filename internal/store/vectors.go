@@ -31,7 +31,7 @@ func (v *vectorizer) embeddingSettings() []record.Embed {
 	switch own := &v.gen.store.cfg.Definition; {
 	case v.gen.target.Embedder == nil:
 		return nil
-	case v.gen.def.Hash == own.Hash: // a leader of an earlier release drops Embeds from the record
+	case v.gen.def.Hash == own.Hash: // a stored record may lack Embeds
 		return own.Embeds
 	}
 	return v.gen.def.Embeds

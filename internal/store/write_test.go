@@ -347,6 +347,10 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 		cut := atomic.Bool{}
 		store := s.generation.store
 		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
+		store.cfg.Listen = func(ctx context.Context, _ int64, timeout time.Duration) bool {
+			wait.For(ctx, timeout)
+			return false
+		}
 		store.leader.exchange = func(context.Context, *record.Report) (record.Answer, error) {
 			if cut.Load() {
 				return record.Answer{}, errors.New("the token is refused")

@@ -71,8 +71,8 @@ func (p *gatePoller) askStandbys(ctx context.Context, conn *pgx.Conn, state serv
 	return p.gate.observeStandbys(err == nil, time.Now())
 }
 
-// cancelAbandonedHeartbeats ends the wait of a heartbeat that v0.9.0 has left behind in a crash. It
-// may be the very transaction that holds the slot back.
+// cancelAbandonedHeartbeats ends the wait of a heartbeat without a timeout, which a crash has left
+// on the server. It may be the very transaction that holds the slot back.
 func (p *gatePoller) cancelAbandonedHeartbeats(ctx context.Context, conn *pgx.Conn) {
 	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()

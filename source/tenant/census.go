@@ -91,8 +91,8 @@ type identities struct{ tables, used, labels string }
 // compare adds a tenant to the census if the store knows other identities. It reports whether the
 // tenant is new, or has had DDL on its tables.
 //
-// The labels' revision is stored after the identity. Adding it there, or removing it in a rollback,
-// starts no pass as long as the store has a used identity that stays the same.
+// The labels' revision is stored after the identity. Adding it there starts no pass as long as the
+// store has a used identity that stays the same.
 func (c *Census) compare(name string, now identities, known *Known) (changed bool) {
 	tables, labels, _ := strings.Cut(known.Identities[name], " ")
 	_, wasDropped := known.Dropped[name]

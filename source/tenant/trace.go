@@ -40,7 +40,7 @@ func (d *Directory) traceAll(ctx context.Context, maxFixes int) (*source.Trace, 
 	all.Tables = slices.Clone(all.Tables)
 	all.Fingerprint = digest(all.Fingerprint, all.Key, all.KeyForm) // another key changes all IDs
 	if slices.ContainsFunc(d.template.places, place.isCall) {
-		all.Fingerprint += " current_schema" // v0.9.0 has put public into these documents
+		all.Fingerprint += " current_schema" // documents stored without this mark have public instead
 	}
 
 	groups := d.acceptedGroups()

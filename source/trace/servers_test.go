@@ -207,8 +207,8 @@ func untraced(trace *source.Trace) string {
 	return strings.Join(names, " ")
 }
 
-// find runs a lookup for the table r, and returns each key as a comma-separated list of values.
-// It checks that the methods for large lookups find the same, and so does a v0.9.0 trace.
+// find runs a lookup for the table r, and returns each key as a comma-separated list of values. It
+// checks that the methods for large lookups find the same, and so does a lookup without ShortSQL.
 func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) (keys []string) {
 	t.Helper()
 	add := func(found [][]source.Value) error {

@@ -23,7 +23,7 @@ func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowled
 	}
 	if unreachable := cluster.SilentNodes(replies); len(unreachable) > 0 {
 		result.Text += " Losses on " + human.FormatNodeIDs(unreachable) + " will still be reported: " +
-			"a node that is unreachable or runs an older release cannot acknowledge its losses."
+			"an unreachable node cannot acknowledge its losses."
 	}
 	return result, nil
 }

@@ -12,8 +12,7 @@ import (
 
 // commandKind defines how a node decodes, forwards and executes one kind of command.
 type commandKind struct {
-	// name identifies the kind between nodes, including those of other releases, so it must never
-	// change. It is empty for commands that are not forwarded.
+	// name identifies the kind between nodes. It is empty for commands that are not forwarded.
 	name    string
 	matches func(cmd api.Command) bool
 	forward func(cmd api.Command) (Forwarded, error)
@@ -41,7 +40,6 @@ func commandKinds() []commandKind {
 		newStoreCommandKind("store/pause", Stores.Pause),
 		newStoreCommandKind("store/explain", Stores.Explain),
 		newStoreCommandKind("store/report", Stores.HandleHeartbeat),
-		newStoreCommandKind("store/listen", Stores.LongPollStore),
 		newStoreCommandKind("stores/listen", Stores.LongPollAllStores),
 
 		newCommandKind("", (*Operator).reload, nil),
@@ -75,9 +73,8 @@ func newCommandKind[O api.Command](
 			return f, err
 		},
 
-		// Reject unknown fields, as the HTTP API does. A node with a newer release may forward a
-		// command with a field that this release does not know. Ignoring that field could make the
-		// command do the opposite of what was intended.
+		// Reject unknown fields, as the HTTP API does. Ignoring a field could make the command do
+		// the opposite of what was intended.
 		decode: func(f Forwarded) (api.Command, error) {
 			var command O
 			dec := json.NewDecoder(strings.NewReader(string(f.Command)))

@@ -41,7 +41,7 @@ func (f Forwarded) decodeCommand() (api.Command, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
-		return nil, fmt.Errorf("this release does not support commands of kind %q", f.Kind)
+		return nil, fmt.Errorf("unknown kind of command %q", f.Kind)
 	}
 	return kinds[at].decode(f)
 }
@@ -81,10 +81,6 @@ func (o Outcome) toError() error {
 		return nil
 	case o.Fault == nil:
 		return errors.New(o.Error)
-	// A leader of an earlier release sends a Fault that omits the failed operation and its cause.
-	// Use the full error text instead.
-	case o.Fault.Error() != o.Error:
-		o.Fault = &kafkasync.Fault{What: o.Error}
 	}
 
 	if o.Code != 0 {

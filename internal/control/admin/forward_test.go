@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// Nodes of other releases send and decode the same JSON.
+// A change to this JSON needs a higher format.Number.
 func TestForwardedCommand_FormatIsStable(t *testing.T) {
 	for _, tt := range []struct {
 		command api.Command
@@ -86,15 +86,5 @@ func TestForwardedCommand_ErrorsSurviveRoundTrip(t *testing.T) {
 
 	if err := outcomeOf(api.Result{}, nil).toError(); err != nil {
 		t.Errorf("got %v, want no error", err)
-	}
-
-	older := Outcome{
-		Error: "seeking: gone: 42704; to fix: make one",
-		Code:  409,
-		Fault: &kafkasync.Fault{What: "gone", Fix: "make one"},
-	}
-	refusal := (*api.Refusal)(nil)
-	if !errors.As(older.toError(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
-		t.Errorf("got %#v of an earlier release, want its whole text", older.toError())
 	}
 }

@@ -42,7 +42,6 @@ type Stores interface {
 	Pause(ctx context.Context, cmd api.PauseStore) (api.Result, error)
 	Explain(ctx context.Context, cmd api.ExplainDocument) (api.Result, error)
 	HandleHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
-	LongPollStore(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
 	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
 	AllowTargetTakeover(ctx context.Context, pipeline string) error
 	TableStores(pipeline string) []string

@@ -35,7 +35,7 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	report := n.NewStatusCollector()
 	shop := report.Status(t.Context()).Pipelines[0]
 	if shop.State != "waiting" || shop.PausedSince == nil || shop.Shown() != "paused" || shop.Position != "memory:1" {
-		t.Errorf("got %+v, want it paused at its position, in a state that every release knows", shop)
+		t.Errorf("got %+v, want it paused at its position, in the state waiting", shop)
 	}
 	if !report.PipelineMetrics()["shop"].Paused {
 		t.Error("got the metric Paused false, want true")

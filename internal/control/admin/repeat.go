@@ -46,7 +46,7 @@ func unknownOutcomeError(cause error) error {
 // isFromStoreProcess reports whether cmd is a store process's periodic request.
 func isFromStoreProcess(cmd api.Command) bool {
 	switch cmd.(type) {
-	case api.StoreHeartbeat, api.StoreLongPoll, api.AllStoresLongPoll:
+	case api.StoreHeartbeat, api.AllStoresLongPoll:
 		return true
 	}
 	return false

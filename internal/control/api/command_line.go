@@ -121,9 +121,6 @@ func (Reload) CommandLine() string { return CommandLine{"reload"}.String() }
 func (StoreHeartbeat) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
-func (StoreLongPoll) CommandLine() string { return CommandLine{"stores"}.String() }
-
-// CommandLine implements Command.
 func (AllStoresLongPoll) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.

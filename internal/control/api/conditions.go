@@ -11,7 +11,7 @@ import (
 // SetConditions sets a store's conditions, and the fields that follow from them.
 func (s *Store) SetConditions(all condition.Set) {
 	s.Conditions = all
-	s.Warnings = all.ReleasedWarnings()
+	s.Warnings = all.Warnings()
 
 	s.LastError = LastError{}
 	if c := all.Stopper(); c != nil {

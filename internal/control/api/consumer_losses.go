@@ -9,8 +9,7 @@ type ExpiredConsumer struct {
 	Since    time.Time `json:"since"`    // when the leader noticed it
 	Returned bool      `json:"returned"` // it has new offsets, which may have skipped messages
 
-	// Cause and Topics are absent if the leader runs an earlier release, which knows only
-	// OffsetsGone. Topics is also absent for a group that only such a leader has seen.
+	// Topics is absent if the group's stored entry names none.
 	Cause  LossCause `json:"cause,omitempty"`
 	Topics []string  `json:"topics,omitempty"`
 }

@@ -30,8 +30,7 @@ func (e LastError) WithPrefix(prefix string) LastError {
 	return LastError{Error: prefix + e.Error, Fault: &fault}
 }
 
-// AsFault returns the error as a Fault. A node of an earlier release sends only the text, which is
-// then used as the Fault's What field.
+// AsFault returns the error as a Fault, which is zero if there is no error.
 func (e LastError) AsFault() kafkasync.Fault {
 	if e.Fault == nil {
 		return kafkasync.Fault{What: e.Error}

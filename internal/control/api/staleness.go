@@ -1,10 +1,6 @@
 package api
 
-import (
-	"encoding/json"
-
-	"github.com/kafkasync/kafkasync/internal/lib/human"
-)
+import "github.com/kafkasync/kafkasync/internal/lib/human"
 
 // StaleStage says where the oldest commit that a store's documents may lack is waiting.
 type StaleStage string
@@ -56,7 +52,7 @@ func (s StaleStage) Text() string {
 	case StageProcess:
 		return "a store process"
 	}
-	return string(s) // a stage of a later release
+	return string(s)
 }
 
 // Freshness is the verdict on a store's staleness.
@@ -80,7 +76,7 @@ const (
 // Freshness compares the store's staleness with its bound.
 func (s *Store) Freshness() Freshness {
 	switch {
-	case s.StaleSeconds < 0 || s.StaleBoundSeconds <= 0: // a leader of an earlier release sends neither
+	case s.StaleSeconds < 0:
 		return FreshnessUnknown
 	case s.StaleSeconds > s.StaleBoundSeconds:
 		return BeyondBound
@@ -123,11 +119,4 @@ func (s *Store) StalenessClause() string {
 		text += ", and waits for " + s.StaleStage.Text()
 	}
 	return text + " (bound: " + human.Seconds(s.StaleBoundSeconds) + ")"
-}
-
-// UnmarshalJSON leaves the staleness unknown if the JSON has none, as from an earlier release.
-func (s *Store) UnmarshalJSON(text []byte) error {
-	type fields Store // has no methods
-	s.StaleSeconds = -1
-	return json.Unmarshal(text, (*fields)(s))
 }

@@ -27,13 +27,12 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
-	// Problems says since when each problem has lasted. It is absent if there is none, or if the
-	// leader runs an earlier release.
+	// Problems says since when each problem has lasted. It is absent if there is none.
 	Problems []Problem `json:"problems,omitempty"`
 	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
 	// empty, even if consumer groups exist.
 	ConsumersKnown bool `json:"consumers_known"`
-	// ExpiredConsumers is absent if there is none, or if the leader runs an earlier release.
+	// ExpiredConsumers is absent if there is none.
 	ExpiredConsumers []ExpiredConsumer `json:"expired_consumers,omitempty"`
 	// UncheckedConsumers is absent if the leader has checked all consumer groups.
 	UncheckedConsumers *UncheckedConsumers `json:"unchecked_consumers,omitempty"`
@@ -168,7 +167,7 @@ func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
 type UncapturedTable struct {
 	Table string `json:"table"`
 	Why   string `json:"why"` // the reason, with its fix or with the event that is waited for
-	// Fault is the structured form of Why; null from a node of an earlier release.
+	// Fault is the structured form of Why.
 	Fault *kafkasync.Fault `json:"fault"`
 	// RulesOnly is set if the stores that read the table still get all its changes.
 	RulesOnly bool `json:"rules_only,omitempty"`

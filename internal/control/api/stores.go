@@ -43,8 +43,8 @@ type Store struct {
 	StaleStage        StaleStage `json:"stale_stage"`
 	// CatchUp is absent unless the store IsFarBehind.
 	CatchUp *CatchUp `json:"catch_up,omitempty"`
-	// Conditions lists all of the store's trouble; absent from an earlier release. State, LastError
-	// and Warnings follow from it: see SetConditions.
+	// Conditions lists all of the store's trouble. State, LastError and Warnings follow from it:
+	// see SetConditions.
 	Conditions condition.Set `json:"conditions,omitzero"`
 	LastError
 	// Updates says whether changes reach the live documents; absent if that is not known.
@@ -153,7 +153,7 @@ func (t *StoreTable) NameWithMaxLag() string {
 
 // ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
 // Uncaptured. The cause follows, after a colon. The reason of a pass stores it, so its wording is a
-// released format.
+// stored format.
 const ReasonNotCaptured = "the table is not captured"
 
 // The values of StoreTable.Mode: how a change to the table reaches the documents.
@@ -232,24 +232,15 @@ func (s WaitForStore) TimeSinceFirstAttempt() time.Duration {
 // not part of the public contract.
 type StoreHeartbeat struct {
 	Store string `json:"store"`
-	// Report is a record.Report. It stays raw JSON, because a node of another release may not know
-	// all of its fields.
+	// Report is a record.Report, which only the leader decodes.
 	Report json.RawMessage `json:"report"`
 }
 
-// StoreLongPoll is a store process's long poll for new instructions from the leader, sent between
-// heartbeats. News is the last revision of the instructions that the process has seen. The leader
-// responds once the revision differs, or after Timeout. It is not part of the public API.
-type StoreLongPoll struct {
-	Store   string        `json:"store"`
-	News    int64         `json:"news"`
-	Timeout time.Duration `json:"timeout"`
-}
-
-// AllStoresLongPoll is a StoreLongPoll that covers all stores of a process. It also serves as the
-// process's heartbeat. News holds the last revision that the process has seen for each store. The
-// leader responds when any revision changes, or after a second. The response is a
-// record.LongPollResponse with the current revisions. This type is not part of the public API.
+// AllStoresLongPoll is a store process's long poll for new instructions from the leader, for all of
+// its stores. It also serves as the process's heartbeat. News holds the last revision that the
+// process has seen for each store. The leader responds when any revision changes, or after a
+// second. The response is a record.LongPollResponse with the current revisions. This type is not
+// part of the public API.
 type AllStoresLongPoll struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

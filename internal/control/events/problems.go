@@ -46,7 +46,7 @@ func newProblem(id string, p *health.Problem) fact {
 
 // withoutRowData returns a status whose problems an event may keep.
 func withoutRowData(status api.Status) *api.Status {
-	status.Stores = edited(status.Stores, func(s *api.Store) { s.Conditions = diagnosis.Of(s).WithoutRowData() })
+	status.Stores = edited(status.Stores, func(s *api.Store) { s.Conditions = s.Conditions.WithoutRowData() })
 	status.Cluster.Nodes = edited(status.Cluster.Nodes, func(n *api.Node) { n.LastError = n.WithoutRowData() })
 	status.Delays = edited(status.Delays, func(d *api.Delay) { d.LastError = d.WithoutRowData() })
 	status.Backfills = edited(status.Backfills, func(b *api.Backfill) { b.LastError = b.WithoutRowData() })

@@ -44,14 +44,8 @@ func TestRecorder_StoresNoRowData(t *testing.T) {
 		&condition.DocumentError{ID: secret, Err: io.EOF},
 	} {
 		simulate(t, func(w *fixture) {
-			ofEarlierRelease := api.Store{
-				Name:      "old",
-				LastError: api.LastErrorOf(&kafkasync.Fault{What: "reading document " + secret, Fix: "wait"}),
-			}
-
 			w.failStores(err, "search")
 			w.edit(func() {
-				w.status.Stores = append(w.status.Stores, ofEarlierRelease)
 				w.status.Pipelines = []api.Pipeline{{
 					Name: "shop", State: "waiting", LastError: api.LastErrorOf(servers),
 				}}

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/events"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -99,7 +100,7 @@ func (f *fixture) edit(change func()) {
 func (f *fixture) currentStatus() (status api.Status) {
 	f.edit(func() {
 		status = f.status
-		status.Stores = slices.Clone(status.Stores)
+		status = *diagnosistest.Status(status)
 		for i := range status.Stores {
 			status.Stores[i].Conditions = slices.Clone(status.Stores[i].Conditions)
 		}
@@ -159,7 +160,8 @@ func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
 			warning := kafkasync.Fault{What: fmt.Sprintf("the replica is %.1f min behind", float64(i)/3)}
 			w.edit(func() {
 				w.status.Stores = []api.Store{{
-					Name: "search", LagSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning},
+					Name: "search", StaleSeconds: float64(90 + 100*i), StaleBoundSeconds: 60,
+					Warnings: []kafkasync.Fault{warning},
 				}}
 			})
 			w.advance(10 * time.Second)
@@ -266,7 +268,7 @@ func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
 
 func TestRecorder_KeepsLagOpenWhileOutageHidesIt(t *testing.T) {
 	simulate(t, func(w *fixture) {
-		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", LagSeconds: 90}} })
+		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", StaleSeconds: 90, StaleBoundSeconds: 60}} })
 		w.advance(time.Minute)
 		w.failStores(targetDown(), "search")
 		w.advance(10 * time.Minute)
@@ -331,7 +333,7 @@ func TestRecorder_StoresEachEventOnceAfterFailedWrites(t *testing.T) {
 	}
 }
 
-func TestRecorder_HoldsEventsWhileLeaderRunsEarlierRelease(t *testing.T) {
+func TestRecorder_HoldsEventsWhileLeaderIsUnreachable(t *testing.T) {
 	simulate(t, func(w *fixture) {
 		w.edit(func() { w.state.Leader, w.state.Term = "b", 2 })
 		w.RecordReload(true, "")

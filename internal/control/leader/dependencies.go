@@ -65,13 +65,12 @@ func (l *Leader) RequestPass(
 	})
 }
 
-// mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline
-// to track the tables that the query reads. A change to an untracked table would never reach the
-// documents that are already loaded. The report r comes from the process that is in charge of the
-// store (see record.Reports.InCharge).
-func (l *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
+// mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline to
+// track the tables that the query reads. A change to an untracked table would never reach the
+// documents that are already loaded.
+func (l *Leader) mustWaitForTableCapture(name string, gen *record.Generation, m *supervisor.Pipeline) bool {
 	if gen.Trace == nil {
-		return r.Release() >= record.TracesSince && gen.Passes.Regular == ""
+		return gen.Passes.Regular == ""
 	}
 
 	followed, since := m.Dependencies.TablesTrackedForGeneration(l.stores.Group(name, gen.Name))

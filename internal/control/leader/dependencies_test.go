@@ -17,16 +17,15 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 		Router: new(route.Router), Logger: slog.New(slog.DiscardHandler),
 	})
 
-	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true}
+	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true}
 	gen := w.sendReport(r).Record.Next
-	if !w.mustWaitForTableCapture("search", gen, &r, shop) ||
-		w.mustWaitForTableCapture("search", gen, &record.Report{}, shop) {
-		t.Error("got the wrong decision, want a load to wait for dependencies only if its process derives them")
+	if !w.mustWaitForTableCapture("search", gen, shop) {
+		t.Error("got a load that starts, want it to wait for the dependencies")
 	}
 
 	r.Event = &record.Event{Generation: gen.Name, Trace: &source.Trace{Fingerprint: "a"}}
 	gen = w.sendReport(r).Record.Next
-	if gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
+	if gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)
 	}
 
@@ -46,7 +45,7 @@ func TestStatus_WarnsIfChangesToJoinedTablesDoNotReachStore(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) { r.Live, r.Next = r.Next, nil })
-	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true})
+	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true})
 
 	w.expectFault("does not track the joined tables of the store's query yet")
 }

@@ -58,9 +58,6 @@ func (l *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	if len(live) == 0 && l.stores.HeardFromAll() {
 		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
 	}
-	if fault := live.Outdated("store explain"); fault != nil {
-		return api.Result{}, &api.Refusal{Code: api.Unavailable, Fault: *fault}
-	}
 
 	response := l.askToExplain(ctx, o)
 	switch {

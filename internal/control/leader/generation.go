@@ -69,7 +69,7 @@ func (c *storeCoordinator) updateGenerationState(
 func (c *storeCoordinator) advanceGenerationLoad(ctx context.Context, gen *record.Generation) error {
 	switch {
 	case gen != c.known.Next && !gen.Resending:
-	case gen.Stage == record.Created && !c.mustWaitForTableCapture(c.name, gen, c.report, c.pipeline):
+	case gen.Stage == record.Created && !c.mustWaitForTableCapture(c.name, gen, c.pipeline):
 		return c.resetOffsetsAndStartBackfill(ctx, gen)
 	case gen.Stage == record.Backfilling:
 		return c.checkBackfillCompletion(ctx, gen)

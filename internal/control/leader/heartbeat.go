@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -56,13 +55,9 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	defer l.stores.Lock(name)()
 
 	answer := record.Answer{
-		Now:          time.Now().UTC().Truncate(time.Millisecond),
-		Unpublished:  -1,
-		Background:   true,
-		SpotChecks:   true,
-		Processes:    len(live),
-		KnowsTenants: true,
-		KeepsTrace:   true,
+		Now:         time.Now().UTC().Truncate(time.Millisecond),
+		Unpublished: -1,
+		Processes:   len(live),
 	}
 	addPeerReach(&answer, r, live)
 	formerTrace := l.liveTrace(name)
@@ -119,7 +114,7 @@ func (l *Leader) applyReport(
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no generation yet.
 	heard := l.stores.HeardFromAll() || l.cfg.Ephemeral || l.records.EncodedStoreState(name) == ""
-	agreed := heard && !live.DefinitionsDiffer() && answer.KnowsTenants
+	agreed := heard && !live.DefinitionsDiffer()
 
 	return l.stores.UpdateLocked(ctx, name, func(known *record.Record) {
 		l.resetStateIfBrokerChanged(known)
@@ -145,9 +140,6 @@ func (l *Leader) applyReport(
 		l.stores.MarkTracked(name, known)
 
 		known.RepairDamage(answer.Now, l.cfg.Ephemeral)
-		if slices.ContainsFunc(live, func(r record.Report) bool { return r.Release() < record.TenantsSince }) {
-			known.RequireWholePasses()
-		}
 		if gen := known.Live; gen != nil {
 			gen.Passes.SuspendBackgroundPassIfNeeded(answer.Now, l.waiter.Hurry(name, gen))
 		}

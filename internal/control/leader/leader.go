@@ -113,11 +113,6 @@ func (l *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	return l.waiter.Wait(ctx, o)
 }
 
-// LongPollStore serves a process's long poll for one store.
-func (l *Leader) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
-	return l.stores.LongPollStore(ctx, o)
-}
-
 // LongPollAllStores serves a process's long poll for all of its stores.
 func (l *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll) (api.Result, error) {
 	return l.stores.LongPollAllStores(ctx, o)

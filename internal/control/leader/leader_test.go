@@ -319,6 +319,7 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 	w.editRecord(func(r *record.Record) {
 		live = r.Next.Name
 		r.ApplyStoreEvent(&record.Event{Generation: live, Live: true}, time.Now())
+		r.Live.Followed = "none"
 	})
 
 	w.expectFault("following[]")

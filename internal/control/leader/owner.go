@@ -11,9 +11,8 @@ import (
 )
 
 // Ownership is a key-value map in Raft that holds this installation's id, and the permissions to
-// overwrite another owner's target. These values are kept outside record.Record, because a leader
-// of an earlier release drops the Record fields that it does not know, and 'store drop' deletes the
-// whole Record. Ownership is implemented by *raftstate.Node.
+// overwrite another owner's target. These values are kept outside record.Record, because 'store
+// drop' deletes the whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
 	OwnershipValue(key string) string
 	UpdateOwnershipValue(ctx context.Context, key string, change func(value string) string) error

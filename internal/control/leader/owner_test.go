@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -38,8 +38,7 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 	} {
 		w := newLeaderFixture(t)
 		report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true}
-		report.Foreign = true
-		report.LastError = &kafkasync.Fault{What: "the index belongs to another store"}
+		report.Conditions = condition.Set{{Kind: condition.ForeignTarget, Effect: condition.NeedsApproval}}
 		report.Definition.Place = "index products"
 
 		if err := allow(w, report); err != nil {

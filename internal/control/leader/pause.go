@@ -73,7 +73,7 @@ func (l *Leader) awaitPause(ctx context.Context, names []string) bool {
 	working := func(name string) bool {
 		live := l.stores.Live(name)
 		return len(live) == 0 && !l.stores.HeardFromAll() ||
-			slices.ContainsFunc(live, func(r record.Report) bool { return r.Paused != nil && !*r.Paused })
+			slices.ContainsFunc(live, func(r record.Report) bool { return r.IsSetUp() && !r.Paused })
 	}
 	return wait.Until(ctx, func() (bool, error) {
 		return !slices.ContainsFunc(names, working), cluster.RequireLeader(l.records)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -90,7 +91,7 @@ func TestOperatorApproval_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 	}
 
 	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less")}
-	shrinks.Shrinks = true
+	shrinks.Conditions = condition.Set{{Kind: condition.HeldQuery, Effect: condition.NeedsApproval}}
 	w.sendReport(shrinks)
 	_, err := w.ExecuteStoreCommand(t.Context(), adopt)
 	if err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {

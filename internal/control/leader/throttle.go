@@ -105,7 +105,7 @@ func (l *Leader) isTooFarAhead(store string, exclusive bool) bool {
 	h := l.states.Of(store)
 	live := l.stores.Live(store)
 	failing := len(live) == 0 || slices.ContainsFunc(live, func(r record.Report) bool { return r.Conditions.Stopper() != nil })
-	if failing && !exclusive || live.Outdated("") != nil { // an older process counts no rows
+	if failing && !exclusive {
 		return false
 	}
 

@@ -75,6 +75,6 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		})
 
 	default:
-		return nil, fmt.Errorf("this release does not support requests of kind %q", q.Kind)
+		return nil, fmt.Errorf("unknown kind of request %q", q.Kind)
 	}
 }

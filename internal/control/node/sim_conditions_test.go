@@ -52,7 +52,7 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 					conditiontest.New(p.name, kinds[i], known.Live.Name),
 					conditiontest.New(p.name, onNext, known.Next.Name),
 				}
-				p.editReport(func(r *record.Report) { r.SetConditions(injected[p.name]) })
+				p.editReport(func(r *record.Report) { r.Conditions = injected[p.name] })
 			}
 
 			sleep(time.Second)

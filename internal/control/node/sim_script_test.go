@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -81,10 +82,7 @@ func (s *simCluster) startScripted(name, process string) *scriptedStore {
 		Definition: record.Definition{
 			Hash: "1", Pipeline: "shop", Table: "public.items", Topic: "items", Place: "index " + name,
 		},
-		Verifiable:   true,
-		Derives:      true,
-		KnowsTenants: true,
-		Paused:       new(false),
+		Verifiable: true,
 	}
 
 	ctx, cancel := context.WithCancel(s.t.Context())
@@ -111,8 +109,8 @@ func (s *scriptedStore) send(e *record.Event) {
 	r := s.report
 	r.Event = e
 	r.CaughtUp = s.answer.CatchUp
-	r.Analyzed = new(s.answer.Analyze)
-	r.Paused = new(s.answer.Record.IsPaused())
+	r.Analyzed = s.answer.Analyze
+	r.Paused = s.answer.Record.IsPaused()
 	r.Generations = map[string]record.Progress{}
 	for _, gen := range s.answer.Record.ActiveGenerations() {
 		r.Generations[gen.Name] = record.Progress{
@@ -151,7 +149,10 @@ func (s *scriptedStore) editReport(edit func(r *record.Report)) {
 
 // reportAliasConflict makes the process report a conflict for each of its generations.
 func (s *scriptedStore) reportAliasConflict(conflict *record.AliasConflict) {
-	s.editReport(func(r *record.Report) { r.Generations = map[string]record.Progress{"": {Alias: conflict}} })
+	s.editReport(func(r *record.Report) {
+		r.Generations = map[string]record.Progress{"": {Alias: conflict}}
+		r.Conditions = condition.Set{conflict.Condition("")}
+	})
 }
 
 func (s *scriptedStore) storeRecord() *record.Record {
@@ -177,8 +178,8 @@ func (s *scriptedStore) finishLoad() {
 	s.finishUntrackedLoad()
 }
 
-// finishUntrackedLoad loads the store as a release does that reports no trace. The load counts as
-// slow, or 'store wait' would wait for passes, which this process does not run by itself.
+// finishUntrackedLoad loads the store without reporting a trace. The load counts as slow, or 'store
+// wait' would wait for passes, which this process does not run by itself.
 func (s *scriptedStore) finishUntrackedLoad() {
 	s.editReport(func(r *record.Report) { r.Ready = true })
 	s.sendEvents(record.Event{Live: true, LoadWork: time.Hour})

@@ -370,25 +370,6 @@ func TestStaleness_SurvivesRestartOfAllNodesAndProcesses(t *testing.T) {
 	})
 }
 
-func TestStaleness_UsesCommittedOffsetsForProcessOfEarlierRelease(t *testing.T) {
-	tier.Set(t, tier.Simulation)
-	simulateStaleness(t, 1, func(c *staleCluster) {
-		c.requests.withoutOffsets.Store(true)
-
-		for range 10 {
-			c.watch(10*time.Second, c.changeItem)
-			if !healthy(c.check()) {
-				c.t.Fatalf("got %+v, want healthy stores", c.status().Stores)
-			}
-		}
-
-		thaw := c.processes[0].freeze()
-		defer c.awaitInSync()
-		defer thaw()
-		c.watch(time.Minute, c.changeItem)
-	})
-}
-
 func TestStaleness_BlockedLookupHoldsUpNoOtherStore(t *testing.T) {
 	simulateStaleness(t, 1, func(c *staleCluster) {
 		defer blockLink(&c.db.lookups, silent)()

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -21,11 +20,9 @@ import (
 
 // requestLog counts the commands that store processes send.
 type requestLog struct {
-	// released makes the nodes look like those of a release without the shared long poll.
-	released atomic.Bool
-	// withoutOffsets makes the processes look like those of a release without record.Progress.Done.
-	withoutOffsets atomic.Bool
-	// editReport makes the reports those of an earlier release.
+	// noLongPolls makes each long poll fail.
+	noLongPolls atomic.Bool
+	// editReport changes each report on its way to the leader.
 	editReport atomic.Pointer[func(*record.Report)]
 
 	mu     sync.Mutex
@@ -47,21 +44,9 @@ type loggedTransport struct {
 
 func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	kind := r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]
-	if r.URL.Path == "/api/stores/listen" {
-		kind = "shared"
-		if t.log.released.Load() {
-			r = r.Clone(r.Context())
-			r.URL.Path, r.URL.RawPath = "/api/no-such-route", ""
-		}
-	}
-
-	if kind == "report" && t.log.withoutOffsets.Load() {
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			return nil, err
-		}
+	if kind == "listen" && t.log.noLongPolls.Load() {
 		r = r.Clone(r.Context())
-		r.Body = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(body), `"done":`, `"gone":`)))
+		r.URL.Path, r.URL.RawPath = "/api/no-such-route", ""
 	}
 
 	if edit := t.log.editReport.Load(); kind == "report" && edit != nil {
@@ -189,14 +174,16 @@ func TestIdleStores_ShareOneLongPoll(t *testing.T) {
 			expectRunning()
 		}
 		got := s.requests.take()
-		if got["listen"] > 0 || got["shared"] > seconds+stores || got["report"] > stores*seconds/6 {
+		if got["listen"] > seconds+stores || got["report"] > stores*seconds/6 {
 			s.t.Errorf("got the requests %v in %d s, want one long poll a second and few reports", got, seconds)
 		}
 		s.checkWaitReturnsPromptly(6)
 
-		s.requests.released.Store(true)
+		s.requests.noLongPolls.Store(true)
 		sleep(2 * record.ProcessTimeout)
 		expectRunning()
-		s.checkWaitReturnsPromptly(7)
+		s.changeRows(7)
+		s.runStoreWait(api.WaitForStore{})
+		s.awaitDocuments(0, allItems)
 	})
 }

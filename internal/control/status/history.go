@@ -74,8 +74,7 @@ func (h *chartHistory) run(ctx context.Context) {
 		case h.leads():
 			h.recordSample(now)
 		case now.Sub(copied) >= copyEvery:
-			// The fetch fails if there is no leader, or if the leader runs a release without
-			// charts. The data copied earlier is then kept.
+			// The fetch fails if there is no leader. The data copied earlier is then kept.
 			minutes, err := h.fetch(ctx)
 			if err == nil {
 				copied = now

@@ -12,8 +12,8 @@ import (
 
 // rosterEntry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
 //
-// v0.10.0 knows only the three times, and discards Topics when it writes. So the times sum up the
-// topics, and an entry without topics stands for whichever topics its group is found to have.
+// The three times sum up the topics. A stored entry without topics stands for whichever topics its
+// group is found to have.
 type rosterEntry struct {
 	Expired  time.Time `json:"expired,omitzero"`  // when the report began
 	Returned time.Time `json:"returned,omitzero"` // since when it can read all lost topics again

@@ -2,7 +2,6 @@ package status
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -323,7 +322,7 @@ func TestRoster_BoundsItsTopics(t *testing.T) {
 	})
 }
 
-func TestRoster_ContinuesEntriesOfV0_10(t *testing.T) {
+func TestRoster_ContinuesEntriesWithoutTopics(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		f.stored = `{"away":{"expired":"1999-12-01T00:00:00Z"},"back":{"expired":"1999-12-01T00:00:00Z","returned":"1999-12-02T00:00:00Z"},` +
 			`"gone":{},"moved":{},"retired":{"retired":"1999-12-01T00:00:00Z"},"well":{}}`
@@ -337,20 +336,6 @@ func TestRoster_ContinuesEntriesOfV0_10(t *testing.T) {
 		f.expectReport("away, gone")
 		if got, want := f.roster.names(), []string{"away", "back", "gone", "well"}; !slices.Equal(got, want) {
 			t.Errorf("got the groups %q, want %q", got, want)
-		}
-	})
-}
-
-func TestRoster_StoresTopicsLossWhereV0_10FindsIt(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
-		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
-		f.poll(time.Minute, indexerGroup(true))
-
-		var released map[string]struct {
-			Expired time.Time `json:"expired"`
-		}
-		if err := json.Unmarshal([]byte(f.stored), &released); err != nil || released["indexer"].Expired.IsZero() {
-			t.Errorf("got %s and %v, want the time of the loss", f.stored, err)
 		}
 	})
 }

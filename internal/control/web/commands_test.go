@@ -69,7 +69,6 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 			"/api/stores/listen", `{"process":"p","news":{"search":7}}`,
 			api.AllStoresLongPoll{Process: "p", News: map[string]int64{"search": 7}},
 		},
-		{"/api/stores/search/listen", `{"news":7}`, api.StoreLongPoll{Store: "search", News: 7}},
 		{
 			"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}",
 			api.StoreHeartbeat{Store: "search", Report: []byte("{}")},

@@ -205,7 +205,7 @@ func TestOverview_ListsStoresWithTheWorstFirst(t *testing.T) {
 
 func TestOverview_DoesNotCallAStoreOfUnknownStalenessInSync(t *testing.T) {
 	r := healthyStores(1)
-	r.status.Stores[0].StaleSeconds, r.status.Stores[0].StaleBoundSeconds = 0, 0 // as from an earlier release
+	r.status.Stores[0].StaleSeconds = -1
 
 	if got, want := storeRows(t, r)[0], "products opensearch following not known 1,200 0.5"; got != want {
 		t.Errorf("got %q, want %q", got, want)

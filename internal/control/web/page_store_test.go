@@ -92,7 +92,7 @@ func TestStorePage_IsGreenOnlyIfHealthyAndOffersOnlyPossibleActions(t *testing.T
 	}{
 		"healthy":    {func(*api.Store) {}, true, "verify rebuild pause"},
 		"write-only": {func(s *api.Store) { s.WriteOnly = true }, true, "rebuild pause"},
-		"lagging":    {func(s *api.Store) { s.LagSeconds = 90 }, false, "verify rebuild pause"},
+		"lagging":    {func(s *api.Store) { s.StaleSeconds = 90 }, false, "verify rebuild pause"},
 		"throttled":  {func(s *api.Store) { s.Throttle = &api.Throttle{Why: "lag"} }, false, "verify rebuild pause"},
 		"rejecting":  {func(s *api.Store) { s.Rejected = rejected }, false, "verify rebuild pause retry"},
 		"paused": {func(s *api.Store) {

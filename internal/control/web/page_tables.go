@@ -208,7 +208,7 @@ func describeDestination(p *api.Pipeline, table string) string {
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic
 	}
-	return "published" // a leader of an earlier release reports no topic
+	return "published"
 }
 
 func (r *tableRow) addProblem(p health.Problem) {

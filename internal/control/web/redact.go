@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 )
 
 // hiddenReason replaces the reason for a rejection, which often quotes a field's value.
@@ -43,7 +42,7 @@ func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 	status.Stores = slices.Clone(status.Stores)
 	for i := range status.Stores {
 		s := &status.Stores[i]
-		s.SetConditions(diagnosis.Of(s).WithoutRowData())
+		s.SetConditions(s.Conditions.WithoutRowData())
 		s.Query = "" // its literals can be keys or personal data
 		s.Throttle = redactThrottle(s.Throttle)
 		s.Rejected = slices.Clone(s.Rejected)

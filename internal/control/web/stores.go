@@ -12,7 +12,6 @@ import (
 
 func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "stores/{name}/report", func(o *api.StoreHeartbeat, r *http.Request) { o.Store = r.PathValue("name") })
-	addCommandRoute(h, mux, "stores/{name}/listen", func(o *api.StoreLongPoll, r *http.Request) { o.Store = r.PathValue("name") })
 	addCommandRoute(h, mux, "stores/listen", func(*api.AllStoresLongPoll, *http.Request) {})
 	addCommandRoute(h, mux, "stores/{name}/wait", func(o *api.WaitForStore, r *http.Request) { o.Store = r.PathValue("name") })
 	addCommandRoute(h, mux, "stores/{name}/explain", func(o *api.ExplainDocument, r *http.Request) { o.Store = r.PathValue("name") })

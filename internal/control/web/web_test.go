@@ -26,6 +26,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
@@ -56,7 +57,7 @@ func (r *reporter) Status(context.Context) api.Status {
 		r.asked <- struct{}{}
 		<-r.answer
 	}
-	return r.status
+	return *diagnosistest.Status(r.status)
 }
 
 func (r *reporter) Summary(ctx context.Context) api.Status { return r.Status(ctx).Summarized() }

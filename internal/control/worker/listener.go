@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/url"
 	"sync"
 	"time"
 
@@ -18,12 +17,10 @@ import (
 const pollTimeout = 2*record.ReportEvery + record.ReportEvery/2
 
 // leaderPoller long-polls the leader for changes to the stores' state, with one request for all
-// stores of a process. That request can fail, for example because the node or the leader runs an
-// earlier release. As long as it fails, each store polls separately, and reports its status every
-// second.
+// stores of a process. As long as that request fails, each store reports its status every second.
 type leaderPoller struct {
 	process string
-	node    *client.Client // a template for copies
+	node    *client.Client // a template for a copy
 
 	mu     sync.Mutex
 	stores map[string]*subscription
@@ -35,8 +32,7 @@ type leaderPoller struct {
 type subscription struct {
 	poller  *leaderPoller
 	store   *Store
-	node    client.Client // for the store's own polls
-	changed wait.Signal   // signaled when revision changes, or the shared poll fails
+	changed wait.Signal // signaled when revision changes, or the shared poll fails
 
 	revision  int64 // see record.LongPollResponse.News; guarded by listener.mu
 	delivered int64 // the last revision that ended awaitStoreStateChange
@@ -51,7 +47,7 @@ func newLeaderPoller(process string, node *client.Client) *leaderPoller {
 func (l *leaderPoller) subscribe(store *Store) *subscription {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stores[store.Name] = &subscription{poller: l, store: store, node: *l.node}
+	l.stores[store.Name] = &subscription{poller: l, store: store}
 	return l.stores[store.Name]
 }
 
@@ -111,7 +107,7 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse,
 // awaitStoreStateChange implements store.Config.Listen. It waits until the shared long poll sees a
 // revision newer than knownRevision, or until the timeout. It returns true if nothing has changed
 // and the leader has counted the poll as this store's heartbeat.
-func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
+func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
 
@@ -123,15 +119,13 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 
 		switch {
 		case timedOut:
-			return polled == knownRevision && !failed, nil
+			return polled == knownRevision && !failed
 		// Return when the poll has seen a newer revision, but only once for each revision. Each
 		// leader numbers its revisions independently, so the previous leader's last revision can
 		// stay above knownRevision. Without the limit, the caller would then spin.
 		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
-			return false, nil
-		case failed:
-			return false, s.longPollSingleStore(ctx, knownRevision, timeout)
+			return false
 		}
 
 		select {
@@ -139,16 +133,7 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		case <-timer.C:
 			timedOut = true
 		case <-ctx.Done():
-			return false, context.Cause(ctx)
+			return false
 		}
 	}
-}
-
-func (s *subscription) longPollSingleStore(ctx context.Context, knownRevision int64, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
-	defer cancel()
-
-	path := "/api/stores/" + url.PathEscape(s.store.Name) + "/listen"
-	_, err := s.node.Execute(ctx, path, api.StoreLongPoll{News: knownRevision, Timeout: timeout})
-	return err
 }

@@ -179,9 +179,7 @@ func (s *Store) reportSetupError(ctx context.Context, node *client.Client, proce
 	const reload = "run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process"
 	failed[0].Fix = strings.TrimPrefix(failed[0].Fix+"; then "+reload, "; then ")
 
-	report := record.Report{Process: process, Definition: record.Definition{Pipeline: s.Pipeline}}
-	report.SetConditions(failed)
-
+	report := record.Report{Process: process, Definition: record.Definition{Pipeline: s.Pipeline}, Conditions: failed}
 	for wait.For(ctx, record.ReportEvery) {
 		// The error is already logged, so a failed report can be ignored.
 		_, _ = s.sendReportToLeader(ctx, node, &report)

@@ -214,10 +214,10 @@ func TestRecent_ResumesAfterLeaderChangeAndObeysPause(t *testing.T) {
 
 func TestRecent_FallsBackToWholeTable(t *testing.T) {
 	for name, change := range map[string]func(*recentSimulation){
-		"the checkpoint is of an older release": func(w *recentSimulation) { w.horizons = nil },
-		"all horizons are too new":              func(w *recentSimulation) { w.horizons = []source.Horizon{"8"} },
-		"the gap has no start":                  func(w *recentSimulation) { w.view.Gaps[0].From = "" },
-		"the scan fails":                        func(w *recentSimulation) { w.scanErr = errors.New("permission denied") },
+		"the checkpoint has no horizons": func(w *recentSimulation) { w.horizons = nil },
+		"all horizons are too new":       func(w *recentSimulation) { w.horizons = []source.Horizon{"8"} },
+		"the gap has no start":           func(w *recentSimulation) { w.view.Gaps[0].From = "" },
+		"the scan fails":                 func(w *recentSimulation) { w.scanErr = errors.New("permission denied") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

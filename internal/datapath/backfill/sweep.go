@@ -105,10 +105,10 @@ func markAsSweep(bf *Backfill, messages []kafkasync.Message) {
 	bf.Topic = messages[0].Topic
 }
 
-// publishSweep ends a backfill of a whole table with the message that tells consumers to
-// delete the rows that were not sent. Consumers of earlier releases do not recognize that message,
-// and process it as an ordinary row. To make that harmless, the message carries the id of an
-// existing row, unless the table is empty.
+// publishSweep ends a backfill of a whole table with the message that tells consumers to delete the
+// rows that were not sent. A consumer that does not look for that message processes it as an
+// ordinary row. To make that harmless, the message carries the id of an existing row, unless the
+// table is empty.
 func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
 	p := &c.pages[0]
 	first := source.Page{Table: bf.Table, Limit: 1}

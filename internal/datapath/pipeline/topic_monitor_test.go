@@ -220,7 +220,7 @@ func TestTopicMonitor_RecordsNoMissedChangesIfTopicIsIntact(t *testing.T) {
 				w.kafka.DropTopic(sourcetest.Items)
 			}
 		},
-		"a text of another release": func(w *topicLossFixture, run int) {
+		"an unreadable text": func(w *topicLossFixture, run int) {
 			if run == 50 {
 				w.cluster.topics = []string{"items new form of 2030", "lines id x,y", ""}
 			}

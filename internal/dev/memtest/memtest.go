@@ -78,12 +78,11 @@ func (w *World) Report(_ context.Context, report *record.Report) (answer record.
 	w.Seq++
 
 	data, err := json.Marshal(record.Answer{
-		Record:     w.Record,
-		Now:        time.Now(),
-		InCharge:   true,
-		Background: true,
-		Seq:        w.Seq,
-		Hurry:      int(w.Hurry.Load()),
+		Record:   w.Record,
+		Now:      time.Now(),
+		InCharge: true,
+		Seq:      w.Seq,
+		Hurry:    int(w.Hurry.Load()),
 	})
 	if err == nil {
 		err = json.Unmarshal(data, &answer)

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// metadataVersion is the first word of the commit metadata. Other releases read the metadata, so a
+// metadataVersion is the first word of the commit metadata. The metadata is stored in Kafka, so a
 // new format needs a new version.
 const metadataVersion = "1"
 

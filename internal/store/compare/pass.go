@@ -91,8 +91,7 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 // that has recently repaired stale documents is exempt from that share, and does not sleep.
 func (r *Reconciler) mayStartBackgroundPass(ctx context.Context, answer *record.Answer) bool {
 	pace := r.cfg.Pacers.routine
-	supported := answer.Release() >= record.BackgroundSince
-	if pace == nil || !supported || !answer.Record.IsBackgroundPassDue(answer.Now) {
+	if pace == nil || !answer.Record.IsBackgroundPassDue(answer.Now) {
 		return false
 	}
 	return answer.Record.Live.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
@@ -174,7 +173,7 @@ func (r *Reconciler) start(ctx context.Context, e *record.PassEvent) (*record.Pa
 	}
 
 	passes := &r.cfg.state().Passes
-	if passes.Current == nil { // another pass has become due, or the leader runs an earlier release
+	if passes.Current == nil { // another pass has become due
 		return nil, errScanSuperseded
 	}
 	return passes, nil

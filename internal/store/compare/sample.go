@@ -140,7 +140,6 @@ func (s *Sample) MarkDrawn() {
 }
 
 // Save sends this process's changes to the leader, and takes over those of the other processes.
-// Under a leader of an earlier release, the sample lives only in memory.
 func (s *Sample) Save(ctx context.Context) error { return s.save(ctx, 0) }
 
 // Merge is like Save, but postpones a small change. The sample of a small table changes with most
@@ -150,10 +149,6 @@ func (s *Sample) Merge(ctx context.Context) error { return s.save(ctx, smallChan
 func (s *Sample) save(ctx context.Context, pause time.Duration) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
-
-	if s.leader.CachedState().Release() < record.SpotChecksSince {
-		return nil
-	}
 
 	sent := s.snapshot()
 	change := sent.ChangesSince(&s.saved)

@@ -20,8 +20,6 @@ const (
 	minMissing = 3
 	// droppedRetryInterval is how often documents that the target has dropped are written again.
 	droppedRetryInterval = 10 * time.Minute
-	// fallbackRepairPause separates two repairs under a leader that cannot back them off.
-	fallbackRepairPause = 5 * time.Minute
 )
 
 // SpotChecker notices that a target has lost many documents, whatever the cause. Check counts the
@@ -35,8 +33,7 @@ type SpotChecker struct {
 	suspicious   atomic.Bool // RunDue has work
 
 	// These belong to RunDue.
-	unreported  *record.Finding
-	requestedAt time.Time // see fallbackRepairPause
+	unreported *record.Finding
 
 	mu        sync.Mutex
 	status    record.SpotCheck
@@ -332,26 +329,17 @@ func (c *SpotChecker) recordDropped(dropped []string, sampled int) {
 	}
 }
 
-// reportDamage sends the last finding to the leader. A leader of an earlier release knows no
-// damage, and is asked for the pass instead.
+// reportDamage sends the last finding to the leader.
 func (c *SpotChecker) reportDamage(ctx context.Context) error {
 	if c.unreported == nil {
 		return nil
 	}
 
 	event := record.Event{Generation: c.cfg.Generation, Damage: c.unreported}
-	if c.cfg.Leader.CachedState().Release() < record.SpotChecksSince {
-		if time.Since(c.requestedAt) < fallbackRepairPause {
-			return nil
-		}
-		event.RequestPass = record.WhyDamage
-	}
-
 	if err := c.cfg.Leader.Send(ctx, event); err != nil {
 		return err
 	}
 
 	c.unreported = nil
-	c.requestedAt = time.Now()
 	return nil
 }

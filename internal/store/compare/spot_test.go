@@ -5,15 +5,12 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// drawSample returns a checker that has drawn its sample from the query. The fixture's leader is
-// one of an earlier release, which stores neither samples nor damage.
+// drawSample returns a checker that has drawn its sample from the query.
 func (f *fixture) drawSample() *SpotChecker {
 	f.t.Helper()
 	f.Record.Live.Trace = nil
@@ -26,9 +23,11 @@ func (f *fixture) drawSample() *SpotChecker {
 	return c
 }
 
-// spotCheck runs a periodic check to its end, and reports whether a pass is requested.
+// spotCheck runs a periodic check to its end, and reports whether the leader was told of damage.
 func (f *fixture) spotCheck(c *SpotChecker) bool {
 	f.t.Helper()
+	f.Record.Live.Damage = record.Damage{}
+
 	answer, err := f.Poll(f.t.Context())
 	if err == nil {
 		_, err = c.Check(f.t.Context(), answer, answer.Record.Live)
@@ -40,9 +39,7 @@ func (f *fixture) spotCheck(c *SpotChecker) bool {
 		f.t.Fatal(err)
 	}
 
-	requested := f.Record.Live.Passes.Requested
-	f.Record.Live.Passes.Requested = nil
-	return requested != nil && requested.Why == record.WhyDamage
+	return f.Record.Live.Damage.IsOpen()
 }
 
 func (f *fixture) deleteDocuments(n int) {
@@ -120,26 +117,6 @@ func TestSpotCheck_FindsLossOfTinyStore(t *testing.T) {
 
 		if !r.spotCheck(c) {
 			t.Error("got no damage, want it for the only document")
-		}
-	})
-}
-
-func TestSpotCheck_RequestsPassFromEarlierLeader(t *testing.T) {
-	withFixture(t, 1000, func(t *testing.T, r *fixture) {
-		c := r.drawSample()
-		r.deleteDocuments(200)
-		if !r.spotCheck(c) {
-			t.Fatal("got no request for a pass, want one")
-		}
-
-		r.deleteDocuments(200)
-		if r.spotCheck(c) {
-			t.Fatal("got a second request at once, want a pause")
-		}
-
-		wait.For(t.Context(), fallbackRepairPause+time.Second)
-		if !r.spotCheck(c) {
-			t.Error("got no request after the pause, want one")
 		}
 	})
 }

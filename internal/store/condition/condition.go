@@ -3,7 +3,7 @@
 // only the leader sees, and the status, the events and all commands read the result.
 //
 // kinds.go lists the kinds, text.go keeps row data apart from kafkasync's own words, errors.go
-// turns an error into conditions, and released.go derives the fields of earlier releases.
+// turns an error into conditions, and summary.go derives a store's error and warnings.
 package condition
 
 import (
@@ -54,8 +54,7 @@ func (c *Condition) ID() string {
 	return string(c.Kind) + "-" + url.PathEscape(c.Subject)
 }
 
-// Set holds the conditions of a store. Only a release without conditions sends none: a healthy
-// store has an empty Set that is not nil.
+// Set holds the conditions of a store.
 type Set []Condition
 
 // With returns the set with further conditions, except those whose cause it already has. An outage

@@ -85,7 +85,7 @@ func TestDescribe_KeepsRowDataApart(t *testing.T) {
 	}
 }
 
-func TestText_GivesEarlierReleasesTheirFault(t *testing.T) {
+func TestText_ConvertsBackToItsFault(t *testing.T) {
 	for _, err := range []error{
 		errors.New("out of memory"),
 		fmt.Errorf("writing to Redis: %w", io.EOF),

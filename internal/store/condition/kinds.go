@@ -1,7 +1,6 @@
 package condition
 
 // Kind names a kind of condition. Kinds are stored, and programs read them, so none may be renamed.
-// A node passes on the kinds that it does not know.
 type Kind string
 
 // The kinds that a store process reports.
@@ -26,7 +25,6 @@ const (
 	HandedOver        Kind = "handed-over"
 	Overlap           Kind = "overlap"
 	PendingConfig     Kind = "pending-config"
-	Warning           Kind = "warning" // any warning of a release without conditions
 )
 
 // The kinds that the leader finds.

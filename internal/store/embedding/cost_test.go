@@ -138,7 +138,7 @@ func TestWrite_ReadsLiveIndexOnlyIfItMayHaveTheModel(t *testing.T) {
 			f.cfg.Model = c.model
 			live := f.reindex()
 			f.read = nil
-			if c.dropped { // by a leader of an earlier release
+			if c.dropped { // a stored record may lack them
 				live.Definition.Embeds = nil
 			}
 

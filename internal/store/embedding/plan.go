@@ -41,8 +41,8 @@ func (emb *Embedder) newPlan(known *record.Record, generation string, embeds []r
 	return p
 }
 
-// mayShareModel reports whether a generation with the fields old may have vectors to reuse. If old
-// is empty, a leader of an earlier release may have dropped the fields from the record.
+// mayShareModel reports whether a generation with the fields old may have vectors to reuse. An
+// empty old means unknown, because a stored record may lack the fields.
 func mayShareModel(old, embeds []record.Embed) bool {
 	return len(old) == 0 || slices.ContainsFunc(old, func(o record.Embed) bool {
 		return slices.ContainsFunc(embeds, func(e record.Embed) bool { return e.Model == o.Model })

@@ -75,7 +75,7 @@ func (p *provider) checkModelUnchanged(ctx context.Context, leader target.Leader
 		}
 
 		recorded := leader.CachedState().Record.Embedding.Probes[p.model]
-		if recorded == nil { // the leader runs an earlier release
+		if recorded == nil { // the cached state was cleared meanwhile
 			recorded = seen
 		}
 		first = &recorded

@@ -18,8 +18,6 @@ import (
 type aliases map[string]map[string]any
 
 // aliasesKey is the key in an index's _meta that lists the aliases to add when the index goes live.
-// The list is not nested under the key "kafkasync", because earlier releases overwrite that key's
-// whole value.
 const aliasesKey = "kafkasync_aliases"
 
 // aliasPlan holds the aliases that an index gets when it goes live. If they were added while the
@@ -33,7 +31,7 @@ type aliasPlan struct {
 
 func (i *indexInfo) plannedAliases() aliasPlan {
 	var plan aliasPlan
-	// Ignore the error: an index that an earlier release created lacks this key.
+	// Ignore the error: an index without this key has no plan.
 	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan)
 	if plan.Aliases == nil {
 		plan.Aliases = aliases{}

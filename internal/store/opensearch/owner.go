@@ -10,9 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-// ownerKey is the key in an index's _meta that says which installation and store own the index. The
-// owner is not nested under the key "kafkasync", because earlier releases overwrite that key's
-// whole value.
+// ownerKey is the key in an index's _meta that says which installation and store own the index.
 const ownerKey = "kafkasync_owner"
 
 // indexTimestampPattern matches the timestamp that follows the alias in an index name, as in
@@ -21,7 +19,7 @@ const ownerKey = "kafkasync_owner"
 var indexTimestampPattern = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
 func (i *indexInfo) owner() (owner target.Owner) {
-	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // an index of an earlier release has none
+	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // absent means unknown
 	return owner
 }
 

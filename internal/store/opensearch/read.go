@@ -112,7 +112,7 @@ func (ix *Index) ListHashes(ctx context.Context, generation string, ids []string
 }
 
 // hasDocValues reports whether an index has doc values for kafkasync.h, the field with each
-// document's content hash. Indexes that earlier releases created have none.
+// document's content hash. An existing index may have none.
 func (ix *Index) hasDocValues(ctx context.Context, generation string) (bool, error) {
 	if present, known := ix.docValues.Load(generation); known {
 		return present.(bool), nil

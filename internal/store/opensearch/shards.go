@@ -11,8 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-// shardsKey is the key in an index's _meta that holds its shardHistories. Earlier releases
-// overwrite the whole value of the key "kafkasync".
+// shardsKey is the key in an index's _meta that holds its shardHistories.
 const shardsKey = "kafkasync_shards"
 
 // shardHistories detects the loss of a shard. The data loss counter cannot: it is in the cluster

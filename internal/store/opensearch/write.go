@@ -227,8 +227,6 @@ func (ix *Index) itemError(generation string, item *bulkItem) error {
 	case item.Error.concernsIndex():
 		return target.OutageError{Err: fault}
 	case fault.Fix == "":
-		// A node of an earlier release hides what follows "status NNN:" from requests without a
-		// token.
 		fault.What = "the search engine cannot write a document to " + ix.indexName(generation)
 		fault.Err = fmt.Errorf("document %q, status %d: %w", item.ID, item.Status, f)
 		fault.Fix = "see the engine's log; if the error is from an ingest pipeline or its model, " +

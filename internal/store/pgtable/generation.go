@@ -189,7 +189,7 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 
 	var identity string
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
-		if !t.shared.Load() { // an earlier release may have created the state tables
+		if !t.shared.Load() { // existing state tables may lack the grants
 			if err := t.shareState(ctx, conn); err != nil {
 				return err
 			}
@@ -204,7 +204,7 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 	// If the address has moved away and back, the server lacks writes but has its own identity.
 	last := t.watched.Load()
 	moved := last != nil && last.Name == generation && last.Identity != identity
-	if moved || !strings.HasPrefix(identity+" ", l.generation.Identity+" ") { // earlier releases stored one hash
+	if moved || !strings.HasPrefix(identity+" ", l.generation.Identity+" ") { // a stored identity may have only the first hash
 		if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
 			return err
 		}

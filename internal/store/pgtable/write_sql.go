@@ -75,7 +75,7 @@ var roundingType = regexp.MustCompile(`^(numeric|time|timestamp|interval)[( ]`)
 
 // buildWriteFunction returns the name and the CREATE FUNCTION statement of the PL/pgSQL function
 // that writes a batch to the columns in l. The name contains a hash of the body, so processes with
-// different columns or releases never replace each other's function.
+// different columns never replace each other's function.
 func (t *tableTarget) buildWriteFunction(l *columnLayout) (name, definition string) {
 	keyAt := func(index string) string {
 		return "(" + joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("$%d[%s]", 6+i, index) }) + ")"

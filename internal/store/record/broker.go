@@ -10,8 +10,7 @@ import (
 // messages: the node first stopped the pipeline, and the store then applied every message.
 type CleanStop struct {
 	// Epoch is the pipeline's lease epoch at the shutdown. The CleanStop is valid only until the
-	// pipeline runs again, which raises the epoch. The epoch is needed because an older release
-	// would run the pipeline without clearing the CleanStop.
+	// pipeline runs again, which raises the epoch.
 	Epoch uint64 `json:"epoch"`
 	// Delayed is set if the broker still held unsent delay messages that the store needs. They are
 	// lost with the broker, so the store must be reconciled with its query after the restart.

@@ -64,13 +64,12 @@ func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
 		steps     []func(*Record)
 		wantWhole bool
 	}{
-		"only damage":        {[]func(*Record){missing, missing}, false},
-		"an aborted repair":  {[]func(*Record){missing, start, abort}, false},
-		"a later change":     {[]func(*Record){missing, whole}, true},
-		"an earlier change":  {[]func(*Record){whole, missing}, true},
-		"an aborted pass":    {[]func(*Record){whole, start, missing, abort}, true},
-		"a volatile query":   {[]func(*Record){missing, func(r *Record) { r.Live.Passes.Regular = "now()" }}, true},
-		"an earlier release": {[]func(*Record){missing, (*Record).RequireWholePasses}, true},
+		"only damage":       {[]func(*Record){missing, missing}, false},
+		"an aborted repair": {[]func(*Record){missing, start, abort}, false},
+		"a later change":    {[]func(*Record){missing, whole}, true},
+		"an earlier change": {[]func(*Record){whole, missing}, true},
+		"an aborted pass":   {[]func(*Record){whole, start, missing, abort}, true},
+		"a volatile query":  {[]func(*Record){missing, func(r *Record) { r.Live.Passes.Regular = "now()" }}, true},
 	} {
 		r := &Record{Live: &Generation{Stage: Sent}}
 		for _, step := range append(test.steps, start) {

@@ -21,7 +21,7 @@ func (gen *Generation) HasStartedLoading() bool {
 // is back, because documents may have been loaded in between. Any other new definition has a new
 // fingerprint, and gets its pass in MarkDependenciesTracked.
 //
-// An earlier release reports and keeps no revision, so an upgrade or a rollback requests nothing.
+// An absent revision is unknown, and requests nothing.
 func (gen *Generation) setTrace(now *source.Trace) {
 	before := gen.Trace
 	gen.Trace = now
@@ -55,7 +55,7 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...str
 	gen.Followed = fingerprint
 	gen.Passes.Regular = whyContinuous
 	gen.Passes.RegularOnly = only
-	gen.Identity = cmp.Or(gen.Trace.Identity, gen.Identity) // an older process reports none
+	gen.Identity = cmp.Or(gen.Trace.Identity, gen.Identity) // a stored trace may have none
 	gen.UsedIdentity = gen.Trace.UsedIdentity
 }
 
@@ -76,9 +76,8 @@ func (p *Passes) isNarrowedBy(regular string, only []string) bool {
 // tables. It compares the current fingerprint of the table definitions with the one saved in
 // gen.Identity.
 //
-// If none was saved, as after an upgrade from a release without fingerprints, it returns false.
-// Otherwise the upgrade would reconcile every store, which for an HTTP target means resending all
-// rows.
+// If none was saved, it returns false. Otherwise the store would be reconciled without a cause,
+// which for an HTTP target means resending all rows.
 func (gen *Generation) hasAlteredTables() bool {
 	if gen.UsedIdentity != "" && gen.UsedIdentity == gen.Trace.UsedIdentity {
 		return false

@@ -26,22 +26,22 @@ func TestSchemaChange_TriggersOnePass(t *testing.T) {
 		{"the next report", "", func() {}, false},
 		{"a table leaves the publication", "not captured", func() {}, false},
 		{"it returns", "", func() {}, true},
-		{"an older leader has rewritten the record", "", func() { gen.Followed = "" }, true},
+		{"a record that has followed nothing", "", func() { gen.Followed = "" }, true},
 		{"the first identity", "", func() { gen.Trace.Identity = "1" }, false},
 		{"DDL", "", func() { gen.Trace.Identity = "2" }, true},
 		{"an empty partition", "", func() { gen.Trace.Identity, gen.Trace.Earlier = "3", []string{"2"} }, false},
-		{"an older process", "", func() { gen.Trace = &source.Trace{Fingerprint: "b"} }, false},
-		{"a newer process again", "", func() { gen.Trace.Identity = "3" }, false},
-		{"the older process returns", "", func() { gen.Trace.Identity = "" }, false},
-		{"DDL in its time", "", func() { gen.Trace.Identity = "4" }, true},
-		{"an older leader has dropped the identity", "", func() { gen.Identity, gen.Trace.Identity = "", "" }, false},
-		{"a newer leader again", "", func() { gen.Trace.Identity = "4" }, false},
+		{"a trace without an identity", "", func() { gen.Trace = &source.Trace{Fingerprint: "b"} }, false},
+		{"the same identity again", "", func() { gen.Trace.Identity = "3" }, false},
+		{"another trace without one", "", func() { gen.Trace.Identity = "" }, false},
+		{"DDL meanwhile", "", func() { gen.Trace.Identity = "4" }, true},
+		{"a record without an identity", "", func() { gen.Identity, gen.Trace.Identity = "", "" }, false},
+		{"its first identity", "", func() { gen.Trace.Identity = "4" }, false},
 		{"the first identity of the used columns", "", identities("4", "x"), false},
 		{"DDL on an unused column", "", identities("5", "x"), false},
 		{"DDL on a used column", "", identities("6", "y"), true},
-		{"DDL that a process without that identity reports", "", identities("7", ""), true},
-		{"DDL during its upgrade", "", identities("8", "y"), true},
-		{"its rollback", "", identities("8", ""), false},
+		{"DDL in a trace without that identity", "", identities("7", ""), true},
+		{"DDL before the next such identity", "", identities("8", "y"), true},
+		{"a trace without it, and no DDL", "", identities("8", ""), false},
 	} {
 		gen.Passes.Requested = nil
 		step.edit()
@@ -103,13 +103,13 @@ func TestRestoredDefinition_TriggersOnePass(t *testing.T) {
 		name, fingerprint, revision string
 		pass                        bool
 	}{
-		{"an upgrade", "a", "1", false},
+		{"the first revision", "a", "1", false},
 		{"the next analysis", "a", "1", false},
 		{"a view that was replaced and restored", "a", "2", true},
 		{"a replaced view, which the pipeline does not track yet", "b", "3", false},
 		{"its return before that", "a", "4", true},
-		{"a rollback", "a", "", false},
-		{"a second upgrade", "a", "5", false},
+		{"no revision", "a", "", false},
+		{"a revision after none", "a", "5", false},
 	} {
 		gen.Passes.Requested = nil
 

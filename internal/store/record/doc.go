@@ -8,9 +8,7 @@
 //
 // Take a process that has finished a pass:
 //
-//  1. It sends a Report, with its progress, its conditions and an Event (report.go). The leader
-//     upgrades the report if it comes from an earlier release. released.go also says which
-//     release has which feature.
+//  1. It sends a Report, with its progress, its conditions and an Event (report.go).
 //  2. The leader applies the event to the Record (ApplyStoreEvent in record.go). Each part of the
 //     event goes to the file of its subject, here pass.go.
 //  3. The leader starts what is due now, such as a reindex or a repair, and saves the record.

@@ -15,7 +15,7 @@ type Passes struct {
 	// Regular is the reason why the generation must be reconciled continuously. It is "" if the
 	// generation does not need that.
 	Regular string `json:"regular,omitempty"`
-	// RegularOnly limits those passes to some tenants, sorted. Earlier releases compare all.
+	// RegularOnly limits those passes to some tenants, sorted.
 	RegularOnly []string `json:"regular_only,omitempty"`
 	// Requested is the pending request for a pass; nil if there is none. A pass that is already
 	// running does not satisfy the request.
@@ -46,8 +46,7 @@ type Request struct {
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
 
-	// OnlyMissing is set if the pass need only write the documents that the target lacks. Earlier
-	// releases ignore it, and compare all documents.
+	// OnlyMissing is set if the pass need only write the documents that the target lacks.
 	OnlyMissing bool `json:"only_missing,omitempty"`
 
 	source.TenantScope
@@ -119,10 +118,10 @@ type PassEvent struct {
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
 	// Began is the pass's start time. The ID of an aborted pass is reused for the next one, so the
-	// start time is needed to tell their events apart. Earlier releases leave the field zero.
+	// start time is needed to tell their events apart. Zero stands for the current pass.
 	Began time.Time `json:"began,omitzero"`
 	// Background is set at the start of a background pass, which may use the pause before a pass
-	// over some tenants. A leader of an earlier release starts that pass instead.
+	// over some tenants.
 	Background bool `json:"background,omitempty"`
 	// Aborted is set together with Ended if the pass stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
@@ -405,13 +404,4 @@ func (p *Passes) startPass(e *PassEvent, now time.Time) {
 
 	p.Current = pass
 	p.Requested = nil
-}
-
-// RequireWholePasses widens a request for the missing documents, for a store with a process from
-// before v0.9.0. That process does not know Partial, so it would propose a used ID for its next
-// pass.
-func (r *Record) RequireWholePasses() {
-	if r.Live != nil && r.Live.Passes.Requested != nil {
-		r.Live.Passes.Requested.OnlyMissing = false
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -148,7 +147,11 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		Name:   "1",
 		Passes: record.Passes{Last: &record.Pass{PassProgress: record.PassProgress{Held: 1}}},
 	}
+	asking := func(kind condition.Kind) condition.Set {
+		return condition.Set{{Kind: kind, Effect: condition.NeedsApproval}}
+	}
 	alias := record.Report{
+		Conditions:  condition.Set{{Kind: condition.FurtherAliasTaken, Effect: condition.Warns}},
 		Generations: map[string]record.Progress{"1": {Alias: &record.AliasConflict{Effect: "takes it"}}},
 	}
 	one := func(kind record.HoldKind, subject string) []record.Hold {
@@ -167,12 +170,12 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		{next: inPlace, blocked: true, want: one(record.HoldSweep, "2")},
 		{
 			next:   next,
-			report: record.Report{Released: record.Released{Foreign: true, LastError: &kafkasync.Fault{}}},
+			report: record.Report{Conditions: asking(condition.ForeignTarget)},
 			want:   slices.Concat(one(record.HoldOwner, "2"), switchTo),
 		},
 		{
 			live:   live,
-			report: record.Report{Released: record.Released{Shrinks: true}, Definition: record.Definition{Hash: "h"}},
+			report: record.Report{Conditions: asking(condition.HeldQuery), Definition: record.Definition{Hash: "h"}},
 			want:   one(record.HoldQuery, "h"),
 		},
 		{live: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
@@ -183,7 +186,6 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		{live: live, report: alias, want: one(record.HoldAlias, "takes it")},
 		{live: live, next: next, report: alias, want: switchTo},
 	} {
-		c.report.Upgrade()
 		found := c.report.Conditions
 		if c.blocked {
 			found = append(found, condition.Condition{Kind: condition.HeldSweep, Effect: condition.NeedsApproval})

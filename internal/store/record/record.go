@@ -168,14 +168,14 @@ type Generation struct {
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
-	// the query. A leader of an earlier release drops this field when it saves the store's state.
+	// the query.
 	Trace *source.Trace `json:"trace,omitempty"`
 	// Followed is the Trace.Fingerprint for which the pipeline last set up its tracking of the
 	// query's dependencies; "" before the first time. If the current Trace.Fingerprint differs, a
 	// view or another dependency has been redefined.
 	Followed string `json:"followed,omitempty"`
 	// Identity is the last saved hash of the schema of the query's tables, or "". If Trace.Identity
-	// differs, DDL has run since. A leader of an earlier release drops this field.
+	// differs, DDL has run since.
 	Identity string `json:"identity,omitempty"`
 	// UsedIdentity is the Trace.UsedIdentity that was saved with Identity, or "".
 	UsedIdentity string `json:"used_identity,omitempty"`

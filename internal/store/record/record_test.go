@@ -190,7 +190,7 @@ func TestAutomaticVerification_StartsOnceAWeek(t *testing.T) {
 }
 
 // The JSON is what the first release with stores wrote to the Raft log.
-func TestStoreState_RoundTripsJSONWrittenByEarlierRelease(t *testing.T) {
+func TestStoreState_RoundTripsStoredJSON(t *testing.T) {
 	const text = `{"served":{"name":"20261121-120000",` +
 		`"definition":{"hash":"h","pipeline":"shop","table":"public.products","topic":"products","query":"SELECT 1",` +
 		`"booleans":["on"],"place":"redis products:","in_place":true},` +

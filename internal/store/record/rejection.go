@@ -70,7 +70,7 @@ func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
 	}
 
 	switch {
-	case e.MoreRejected && e.Unlisted == 0: // from a process that does not count
+	case e.MoreRejected && e.Unlisted == 0: // these were not counted
 		gen.Unlisted = 0
 	case gen.CountsRejections():
 		gen.Unlisted += unlisted

@@ -20,8 +20,8 @@ func TestHasManyRejections_ToleratesOnlyCountedProportion(t *testing.T) {
 		"one more":                  {[]Event{counted(400), counted(501)}, 1_000_000, true},
 		"a small store":             {[]Event{counted(1)}, 5000, true},
 		"the count has ended":       {[]Event{counted(maxCountedRejections + 1)}, 1e9, true},
-		"an earlier release first":  {[]Event{uncounted, counted(1)}, 1_000_000, true},
-		"an earlier release later":  {[]Event{counted(1), uncounted, counted(1)}, 1_000_000, true},
+		"uncounted ones first":      {[]Event{uncounted, counted(1)}, 1_000_000, true},
+		"uncounted ones later":      {[]Event{counted(1), uncounted, counted(1)}, 1_000_000, true},
 		"two writers fill the list": {[]Event{{Rejected: []Rejection{{ID: "late"}}}}, 1_000_000, false},
 	} {
 		gen := &Generation{}

@@ -21,20 +21,19 @@ const ReportEvery = time.Second
 // api.AllStoresLongPoll). These reports are most of an idle node's work.
 const IdleReportEvery = 15 * time.Second
 
-// MaxIdleReportAge is the age of a report at which the leader asks for the next. Leaders of earlier
-// releases have the same limit, so IdleReportEvery must stay below it.
+// MaxIdleReportAge is the age of a report at which the leader asks for the next. IdleReportEvery
+// must stay below it.
 const MaxIdleReportAge = 20 * time.Second
 
 // ProcessTimeout is how long a process may go without reporting before the leader considers it
 // dead.
 const ProcessTimeout = 10 * time.Second
 
-// FixReindexing is the remedy suggested for an error that the running reindex will resolve.
-// The leader recognizes it at the end of a reported fix, so its wording is a released format.
+// FixReindexing is the remedy suggested for an error that the running reindex will resolve. The
+// leader recognizes it at the end of a reported fix.
 const FixReindexing = "wait for the reindex; 'kafkasync store list' shows the progress"
 
-// Report is a process's status for one store, as sent to the leader. The leader ignores unknown
-// fields.
+// Report is a process's status for one store, as sent to the leader.
 type Report struct {
 	// Has is the Answer.Digest of the record that the process has, or "".
 	Has string `json:"has,omitempty"`
@@ -44,9 +43,6 @@ type Report struct {
 	// Ready is set if the target is reachable, and the query may run.
 	Ready      bool `json:"ready"`
 	Verifiable bool `json:"verifiable"` // the target can be read back
-	// Derives and KnowsTenants each mark a release: see Release.
-	Derives      bool `json:"derives,omitempty"`
-	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
 	// PassShare throttles the comparison of the store's documents with the query. At 0.05, the
@@ -54,9 +50,7 @@ type Report struct {
 	// DefaultReconcileShare.
 	PassShare float64 `json:"pass_share,omitempty"`
 
-	// Conditions is nil from a process of an earlier release: see Upgrade and SetConditions.
-	Conditions condition.Set `json:"conditions,omitzero"`
-	Released
+	Conditions condition.Set `json:"conditions,omitempty"`
 	// Updates says whether the process applies changes to the live generation.
 	Updates Updates `json:"updates,omitempty"`
 
@@ -68,12 +62,11 @@ type Report struct {
 	Embedded EmbedCounts `json:"embedded,omitzero"`
 	// Cost is the time that the process has spent since it started the store.
 	Cost Cost `json:"cost,omitzero"`
-	// Paused is true once the process has stopped its work for a pause. It is nil before
-	// PausesSince.
-	Paused *bool `json:"paused,omitempty"`
+	// Paused is true once the process has stopped its work for a pause.
+	Paused bool  `json:"paused,omitempty"`
 	Reach  Reach `json:"reach,omitzero"`
-	// SpotCheck is nil if the target cannot be read back, and from a process of an earlier release.
-	// SpotChecked is the time of the last check, by the leader's clock. It alone causes no report.
+	// SpotCheck is nil if the target cannot be read back. SpotChecked is the time of the last
+	// check, by the leader's clock. It alone causes no report.
 	SpotCheck   *SpotCheck `json:"spot_check,omitempty"`
 	SpotChecked time.Time  `json:"spot_checked,omitzero"`
 	// Explained answers Answer.Explain. It is sent once.
@@ -93,22 +86,25 @@ type Report struct {
 	// Kafka broker shuts down. The process copies the request's ID (Answer.Drain) here once they
 	// are applied.
 	Drained int64 `json:"drained,omitempty"`
-	// Analyzed echoes Answer.Analyze once this process has analyzed the query again. It is nil
-	// before BackgroundSince.
-	Analyzed *int64 `json:"analyzed,omitempty"`
+	// Analyzed echoes Answer.Analyze once this process has analyzed the query again.
+	Analyzed int64 `json:"analyzed,omitempty"`
 	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
 	// return it in Answer.Seq. A document's version normally comes from its message. The process
 	// uses the reserved number for writes that have no message, such as repairs.
 	Number bool `json:"number,omitempty"`
 }
 
+// IsSetUp is false for a process that could not set the store up. It reports only its conditions,
+// and does no work.
+func (r *Report) IsSetUp() bool { return r.Definition.Hash != "" }
+
 // Reach says whether a process can use the database and the target. The processes of a store probe
 // them only while one of the processes is stalled.
 type Reach struct {
 	Stalled bool `json:"stalled,omitempty"` // it makes no progress, or has handed over
 	Reaches bool `json:"reaches,omitempty"` // it is probing, and its last probe has passed
-	// HandedOver says why the process leaves all work to the others, or is nil.
-	HandedOver *kafkasync.Fault `json:"handed_over,omitempty"`
+	// HandedOver is set while the process leaves all work to the others.
+	HandedOver bool `json:"handed_over,omitempty"`
 }
 
 // Progress is a store process's progress with one generation: the live generation or the one being
@@ -128,7 +124,7 @@ type Progress struct {
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
 
 	// Done holds, for each partition that the process reads, the offset below which all messages
-	// are applied. It is nil before OffsetsSince.
+	// are applied.
 	Done map[int32]int64 `json:"done"`
 
 	Alias *AliasConflict `json:"alias,omitempty"`
@@ -188,21 +184,19 @@ type Event struct {
 type Answer struct {
 	Record Record    `json:"record"`
 	Now    time.Time `json:"now"` // by the leader's clock, like all times in the record
-	// Digest identifies Record, which is left empty if the report Has it. A leader of an earlier
-	// release sends no digest.
+	// Digest identifies Record, which is left empty if the report Has it.
 	Digest string `json:"digest,omitempty"`
 	// InCharge is set for the one process that runs the store's singleton tasks, such as
 	// reconciliation. If two processes briefly run them, that only wastes work.
 	InCharge bool `json:"in_charge"`
-	// Processes is how many processes are running this store; 0 from a leader of an earlier
-	// release.
+	// Processes is how many processes are running this store.
 	Processes int `json:"processes,omitempty"`
 	// PeerStalled and PeerReaches are set if another process reports that: see Reach.
 	PeerStalled bool `json:"peer_stalled,omitempty"`
 	PeerReaches bool `json:"peer_reaches,omitempty"`
 
 	// Installation is the random id of this kafkasync installation. Stores write it into their
-	// targets' metadata to show who owns the data. It is "" from a leader of an earlier release.
+	// targets' metadata to show who owns the data.
 	Installation string `json:"installation,omitempty"`
 	// Ephemeral is set under 'run --ephemeral'.
 	Ephemeral bool `json:"ephemeral,omitempty"`
@@ -246,23 +240,14 @@ type Answer struct {
 	Throttled bool `json:"throttled,omitempty"`
 	// SpotCheck is the ID of the latest request for a spot check, from a 'store wait' command.
 	SpotCheck int64 `json:"spot_check,omitempty"`
-	// KnowsTenants is set if the definition's tenants are kept, whichever node leads. Unlike
-	// Release, it thus also depends on the other nodes.
-	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
-	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
-	// an earlier release leaves it 0.
+	// of the fields Record, CatchUp, Drain and Analyze changes: see api.AllStoresLongPoll.
 	News int64 `json:"news,omitempty"`
 	// Seq is a message sequence number that the leader has reserved for the store process, if the
 	// process asked for one by setting Report.Number. It is 0 while the pipeline is not streaming.
 	// All messages published so far have lower numbers, and all changes committed later get higher
 	// ones.
 	Seq int64 `json:"seq,omitempty"`
-
-	// Each of these marks a release, and is always set since then: see Release.
-	Background bool `json:"background,omitempty"`
-	SpotChecks bool `json:"spot_checks,omitempty"`
-	KeepsTrace bool `json:"keeps_trace,omitempty"`
 }
 
 // LongPollResponse is the leader's response to the long poll with which a 'kafkasync stores'

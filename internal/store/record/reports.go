@@ -3,8 +3,6 @@ package record
 import (
 	"cmp"
 	"slices"
-
-	"github.com/kafkasync/kafkasync"
 )
 
 // Reports are the latest reports of a store's live processes, sorted by process.
@@ -52,18 +50,4 @@ func (rs Reports) Progress(known *Record, generation string) Progress {
 		all.PendingVectors = p.PendingVectors
 	}
 	return all
-}
-
-// Outdated names a process of a release without pause and explain; nil if there is none. A process
-// that could not set the store up reports no definition, and does no work.
-func (rs Reports) Outdated(command string) *kafkasync.Fault {
-	at := slices.IndexFunc(rs, func(r Report) bool { return r.Release() < PausesSince && r.Definition.Hash != "" })
-	if at < 0 {
-		return nil
-	}
-
-	return &kafkasync.Fault{
-		What: "the store process " + rs[at].Process + " runs a release that does not support " + command,
-		Fix:  "upgrade or stop that process",
-	}
 }

@@ -17,9 +17,8 @@ const MaxTenantFaults = 5
 // maxDroppedTenants is how many drops a generation remembers after their census, for late messages.
 const maxDroppedTenants = 1000
 
-// Tenants is what a generation knows about its tenants. They can be most of a record, but must stay
-// in it: a leader of v0.9.0 or v0.10.0 looks nowhere else, and one write stores a tenant together
-// with its pass.
+// Tenants is what a generation knows about its tenants. They can be most of a record, but stay in
+// it, so that one write stores a tenant together with its pass.
 type Tenants struct {
 	// Known holds each tenant that may have documents. Its value changes with DDL on the tenant's
 	// tables, and is "" if only a message has revealed the tenant.
@@ -287,11 +286,6 @@ func (r *Record) UpdateTenants(d *Definition) {
 			gen.Definition.Tenants = d.Tenants
 		}
 	}
-}
-
-// HasTenants reports whether any generation has tenants.
-func (r *Record) HasTenants() bool {
-	return slices.ContainsFunc(r.ActiveGenerations(), func(gen *Generation) bool { return gen.Definition.Tenants != nil })
 }
 
 // SourceQuery returns the query that defines the documents.

@@ -209,12 +209,12 @@ func TestTenants_GetNoPassForDDLOnUnusedColumns(t *testing.T) {
 		name, listed, used string
 		dropped, pass      bool
 	}{
-		{name: "an older process lists the tenant", listed: "1", pass: true},
-		{name: "its upgrade", used: "x"},
+		{name: "a tenant without its used columns", listed: "1", pass: true},
+		{name: "their first identity", used: "x"},
 		{name: "DDL on an unused column", listed: "2", used: "x"},
 		{name: "DDL on a used column", listed: "3", used: "y", pass: true},
 		{name: "a column has come and gone", used: "z", pass: true},
-		{name: "an older process reports DDL", listed: "4", pass: true},
+		{name: "DDL without the used columns", listed: "4", pass: true},
 		{name: "that DDL is undone", listed: "3", used: "z", pass: true},
 		{name: "the tenant is recreated", listed: "3", used: "z", dropped: true, pass: true},
 	} {

@@ -26,7 +26,7 @@ func MergeUpdates(known *Record, live []Report) Updates {
 
 	var all []Updates
 	for i := range live {
-		if live[i].Reach.HandedOver == nil {
+		if !live[i].Reach.HandedOver {
 			all = append(all, live[i].Updates)
 		}
 	}

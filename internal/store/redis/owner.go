@@ -9,9 +9,8 @@ import (
 )
 
 // The field "owner" of the store's metadata hash says which installation and store started the
-// latest generation. It holds the generation's name, a space, and the target.Owner as JSON. An
-// earlier release starts a generation without updating the field, so the owner is ignored if the
-// name is not the current generation's.
+// latest generation. It holds the generation's name, a space, and the target.Owner as JSON. The
+// owner is unknown if the field is absent, or if its name is not the current generation's.
 
 // FormatOwnerField returns the value that records in Redis which installation and store started a
 // load: the load's name (generation), a space, and owner as JSON. It returns "" if owner is zero.

@@ -28,7 +28,7 @@ func (gen generation) pointAliasAt(t *testing.T, name string) {
 }
 
 // testFirstStoreToClaimGenerationKeepsIt checks that the first store to claim a generation keeps
-// it. The generation begins without an owner, as an earlier release creates it.
+// it. The generation begins without an owner.
 func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
@@ -68,7 +68,7 @@ func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	gen.pointAliasAt(t, newer)
 	gen.requireOwner(t, newer, owner)
 
-	createGeneration(t, gen.Target, newest) // as an earlier release does
+	createGeneration(t, gen.Target, newest) // without an owner
 	gen.pointAliasAt(t, newest)
 	gen.requireOwner(t, newest, target.Owner{})
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), newest, owner))

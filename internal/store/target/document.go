@@ -193,7 +193,7 @@ func (d *Document) AppendVectors(dst []byte) []byte {
 // VectorHashes is what a target stores about the vectors of a document. Its keys are:
 //
 //	FIELD         Vector.Source
-//	FIELD sum     see checksum; earlier releases do not write it
+//	FIELD sum     see checksum; absent means unknown
 //	FIELD chunks  the number of chunks
 //	FIELD digest  see digestChunks
 type VectorHashes map[string]string

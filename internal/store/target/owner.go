@@ -9,7 +9,7 @@ import (
 )
 
 // Owner identifies the store that has created a generation. A target keeps it as JSON beside the
-// documents. It is zero for a generation that an earlier release has created.
+// documents. It is zero if the target has stored none.
 type Owner struct {
 	Installation string `json:"installation"` // random, and kept in the Raft state
 	Store        string `json:"store"`

@@ -64,9 +64,9 @@ type Kind struct {
 	// OverlapFix is the advice if the footprints of two stores overlap; "" for the general advice.
 	OverlapFix string
 
-	// Locate returns where a generation's documents are, given the Opened.Place that was stored with
-	// the generation, perhaps by an earlier release. It returns "" for the place of another kind.
-	// It is nil if all generations share their place.
+	// Locate returns where a generation's documents are, given the Opened.Place that was stored
+	// with the generation, in any of its forms. It returns "" for the place of another kind. It is
+	// nil if all generations share their place.
 	Locate func(place, generation string) string
 
 	// Open builds the target. It may read files, and connects to nothing.

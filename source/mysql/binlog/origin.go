@@ -24,8 +24,7 @@ const UnreadFile = "unread.000001"
 // UnreadOn returns the place of a reader that has read nothing from a server yet.
 func UnreadOn(server gtid.UUID) FilePosition { return FilePosition{server, UnreadFile, FirstOffset} }
 
-// Save stores the mark as the file's directory, CLUSTER/SEQNO/, so that older releases can still
-// parse the value.
+// Save stores the mark as the file's directory, CLUSTER/SEQNO/.
 func (o Origin) Save(memory source.CaptureState) {
 	if o.Mark != (GaleraMark{}) {
 		o.File = fmt.Sprintf("%s/%d/%s", o.Mark.Cluster, o.Mark.Seqno, o.File)

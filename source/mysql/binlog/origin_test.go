@@ -16,7 +16,7 @@ func TestOrigin_IsStoredAsFilePosition(t *testing.T) {
 			t.Errorf("got %+v, want %+v", *got, want)
 		}
 		if at, err := ParsePosition(memory.SourceSpecificState()); err != nil || at.File.Server != read.Server {
-			t.Errorf("as older releases read it: got %+v, %v, want the server %s", at.File, err, read.Server)
+			t.Errorf("as a position: got %+v, %v, want the server %s", at.File, err, read.Server)
 		}
 	}
 }

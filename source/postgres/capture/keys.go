@@ -46,7 +46,7 @@ func primaryKeyOf(id string) []string {
 
 	var key []string
 	if err := json.Unmarshal([]byte(id[at:]), &key); err != nil {
-		return nil // written by another release, or by hand: treat the key as not known
+		return nil // malformed: treat the key as not known
 	}
 	return key
 }

@@ -88,7 +88,7 @@ func (tr *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []sou
 
 // renamedTables compares two versions of the list of captured tables, and maps the new name of each
 // renamed table to its stored ID. It also includes a table that shares its name with another entry
-// of the list. Earlier releases left such duplicates when a table was renamed to the name of a
+// of the list. A stored list can have such duplicates if a table was renamed to the name of a
 // dropped one.
 func renamedTables(before, after []source.Coverage) map[string]string {
 	was := make(map[string]string, len(before))

@@ -148,7 +148,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	if tr.Migrations, err = migration.NewWatch(tr.selector, tr.memory, tr.Writes, at, tr.log); err != nil {
 		return nil, err
 	}
-	// This comes before storePrimaryKeys, which replaces the keys that an earlier release has seen.
+	// This comes before storePrimaryKeys, which replaces the stored keys.
 	if err := tr.Migrations.Track(ctx, conn, tablesToDefine(tr.selector, tr.memory.CapturedTables())); err != nil {
 		return nil, err
 	}

@@ -207,7 +207,7 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 
 	if strings.Contains(standbys, "*") {
 		c.Warnf(finding.SyncReplication,
-			"another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
+			"another replication client can acknowledge commits that no standby has",
 			"replace * with the application_name of each standby: "+c.server.AdviseSetting("synchronous_standby_names", "FIRST 1 (...)", ""),
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return

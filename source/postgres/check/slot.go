@@ -44,7 +44,7 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 	case at == "":
 		c.slotConflict = slot.ForeignFault(c.slot, "")
 		c.slot = nil
-	case claimed != "": // earlier releases made no claim
+	case claimed != "": // an absent claim means unknown
 		c.slotConflict = slot.ForeignFault(c.slot, claimed)
 		c.slot = nil
 	}

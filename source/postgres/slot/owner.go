@@ -26,8 +26,8 @@ func (s *Slot) Claim(ctx context.Context, memory source.PipelineState, system st
 	return memory.SaveSlotClaim(ctx, claim)
 }
 
-// isOwn reports whether the configured slot has the name that the pipeline claimed, or last
-// read. There is neither after recover --adopt-slot. Earlier releases made no claim.
+// isOwn reports whether the configured slot has the name that the pipeline claimed, or last read.
+// There is neither after recover --adopt-slot. A stored state may have no claim.
 func (s *Slot) isOwn(memory source.PipelineState) bool {
 	claimed := memory.SlotClaim().Name
 	read := StoredName(memory)

@@ -244,8 +244,8 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
 }
 
-// StoredName returns the name of the slot that the pipeline last read, or "" if unknown. The
-// name is stored in CaptureState.SourceSpecificState, where earlier releases stored a position.
+// StoredName returns the name of the slot that the pipeline last read, or "" if unknown. The name
+// is stored in CaptureState.SourceSpecificState, which may hold a position instead.
 func StoredName(memory source.CaptureState) string {
 	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted

@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
@@ -18,13 +16,7 @@ func (c *Client) Events(ctx context.Context) ([]api.Event, error) {
 		return nil, err
 	}
 
-	code, body, err := c.get(ctx, "/api/events")
-	if code == http.StatusNotFound {
-		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s runs a release that records no events", c.address),
-			Fix:  "upgrade the node, or select another node with --address HOST:PORT",
-		}
-	}
+	_, body, err := c.get(ctx, "/api/events")
 	if err != nil {
 		return nil, err
 	}

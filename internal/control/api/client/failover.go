@@ -26,7 +26,7 @@ const statusPatience = 5 * time.Second
 // StatusResponse is the cluster status as returned by one node.
 type StatusResponse struct {
 	Status api.Status
-	Raw    []byte // as received: a newer node may send fields that Status lacks
+	Raw    []byte // as received
 }
 
 // Status returns the cluster status from the first responding node that knows the leader. If no
@@ -36,12 +36,9 @@ func (c *Client) Status(ctx context.Context) (StatusResponse, error) {
 	return c.fetchStatus(ctx, "/api/status")
 }
 
-// Summary is like Status, but asks for the summary: see api.Status.Summarized. With a node of an
-// earlier release, Raw holds the full status.
+// Summary is like Status, but asks for the summary: see api.Status.Summarized.
 func (c *Client) Summary(ctx context.Context) (StatusResponse, error) {
-	a, err := c.fetchStatus(ctx, "/api/status?tables=summary")
-	a.Status = a.Status.Summarized()
-	return a, err
+	return c.fetchStatus(ctx, "/api/status?tables=summary")
 }
 
 func (c *Client) fetchStatus(ctx context.Context, path string) (StatusResponse, error) {

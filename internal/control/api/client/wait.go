@@ -18,14 +18,10 @@ const retryEvery = 50 * time.Millisecond
 // most api.MaxWait, and the node may be starting or electing a leader.
 func (c *Client) WaitForStore(ctx context.Context, request api.WaitForStore, timeout time.Duration) (api.Result, error) {
 	path := "/api/stores/" + url.PathEscape(request.Store) + "/wait"
-	resumes := true
 
 	for began, waited := time.Now(), time.Duration(0); ; waited = time.Since(began) {
 		request.TimeoutSeconds = min(max(timeout-waited, time.Millisecond), api.MaxWait).Seconds()
-		request.WaitedSeconds = 0
-		if resumes {
-			request.WaitedSeconds = waited.Seconds()
-		}
+		request.WaitedSeconds = waited.Seconds()
 
 		result, err := c.Execute(ctx, path, request)
 		refusal, refused := errors.AsType[*api.Refusal](err)
@@ -33,8 +29,6 @@ func (c *Client) WaitForStore(ctx context.Context, request api.WaitForStore, tim
 		case err == nil, time.Since(began) >= timeout:
 			return result, err
 		case kafkasync.Unreachable(err) && !isTLSError(err), refused && (refusal.Code == api.Unavailable || refusal.Code == api.TimedOut):
-		case refused && refusal.Code != api.Conflict && request.WaitedSeconds > 0:
-			resumes = false // a node of an earlier release rejects WaitedSeconds
 		default:
 			return result, err
 		}

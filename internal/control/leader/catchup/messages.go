@@ -92,7 +92,7 @@ func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipelin
 func (cl *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := cl.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := cl.stores.Live(cl.name).InCharge(known)
-		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
+		return r != nil && (!r.IsSetUp() || r.Analyzed == requestID), nil
 	})
 	if err != nil {
 		return err

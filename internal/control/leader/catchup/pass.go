@@ -132,7 +132,7 @@ func (cl *call) needOfDamage(gen *record.Generation) (_ record.Need, damaged boo
 func (cl *call) expectsQuickPass(known *record.Record) bool {
 	r := cl.stores.Live(cl.name).InCharge(known)
 	gen := known.Live
-	if r == nil || !r.Verifiable || r.Release() < record.BackgroundSince {
+	if r == nil || !r.Verifiable {
 		return false
 	}
 

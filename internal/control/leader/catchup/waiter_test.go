@@ -132,7 +132,7 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 func TestWaitCommand_WaitsOnlyForQuickPass(t *testing.T) {
 	w := newFixture(t)
 	w.sendReport(record.Report{
-		Process: "1", Definition: definition(), Ready: true, Verifiable: true, Analyzed: new(int64),
+		Process: "1", Definition: definition(), Ready: true, Verifiable: true,
 	})
 
 	for name, tt := range map[string]struct {
@@ -201,7 +201,7 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 			w := newFixture(t)
 			w.sendReport(record.Report{Process: "1", Definition: definition()})
 			report := record.Report{
-				Process: "1", Definition: definition(), Ready: true, Verifiable: true, KnowsTenants: true,
+				Process: "1", Definition: definition(), Ready: true, Verifiable: true,
 			}
 			w.sendReport(report)
 

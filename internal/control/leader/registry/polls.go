@@ -14,31 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// LongPollStore is a long poll by a store process. It returns when the leader's state of one store
-// has changed, or after the timeout. Processes of earlier releases use it, and current processes
-// fall back to it while LongPollAllStores fails.
-func (r *Registry) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
-	if err := cluster.RequireLeader(r.Raft); err != nil {
-		return api.Result{}, err
-	}
-
-	r.mu.Lock()
-	e := r.stores[o.Store]
-	if e == nil || e.revision != o.News {
-		r.mu.Unlock()
-		return api.Result{}, nil
-	}
-	announced := e.revisionChanged.Next()
-	r.mu.Unlock()
-
-	select {
-	case <-announced:
-	case <-time.After(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery))):
-	case <-ctx.Done():
-	}
-	return api.Result{}, nil
-}
-
 // LongPollAllStores is a long poll by a store process for all of its stores. The request has the
 // revision number that the process last saw for each store. LongPollAllStores returns when one of
 // those numbers is outdated, or after record.ReportEvery. The poll also counts as a heartbeat, so
@@ -122,7 +97,6 @@ func (r *Registry) Wake(name string) {
 
 func (r *Registry) wakeLocked(e *entry) {
 	e.revision++
-	e.revisionChanged.Broadcast()
 	r.revisionChanged.Broadcast()
 }
 

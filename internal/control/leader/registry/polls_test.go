@@ -24,29 +24,27 @@ func (leaderRecords) Status() raftstate.Status {
 func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil)
+		s.Receive("search", &record.Report{Process: "1"})
 		news := s.Revision("search")
-		expectReturnAfter := func(what string, o api.StoreLongPoll, want time.Duration) {
+		expectReturnAfter := func(what string, known int64, want time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if _, err := s.LongPollStore(t.Context(), o); err != nil || time.Since(began) != want {
+			poll := api.AllStoresLongPoll{Process: "1", News: map[string]int64{"search": known}}
+			if _, err := s.LongPollAllStores(t.Context(), poll); err != nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v, want a return after %v", what, err, time.Since(began), want)
 			}
 		}
 
-		expectReturnAfter("no news",
-			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
-		// The timeout is aligned to the report interval.
-		expectReturnAfter("a long timeout",
-			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
-		expectReturnAfter("the news of a former leader",
-			api.StoreLongPoll{Store: "search", News: news - 1, Timeout: time.Second}, 0)
+		expectReturnAfter("no news", news, record.ReportEvery)
+		expectReturnAfter("the news of a former leader", news-1, 0)
 
 		time.AfterFunc(time.Millisecond, func() { s.Wake("other") })
 		time.AfterFunc(2*time.Millisecond, func() { s.Wake("search") })
-		expectReturnAfter("news",
-			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
-		expectReturnAfter("news before the call",
-			api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 0)
+		expectReturnAfter("news", news, 2*time.Millisecond)
+		expectReturnAfter("news before the call", news, 0)
+
+		// The timeout is aligned to the report interval.
+		expectReturnAfter("no further news", s.Revision("search"), record.ReportEvery-2*time.Millisecond)
 	})
 }
 

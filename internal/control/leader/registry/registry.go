@@ -52,9 +52,8 @@ type Registry struct {
 
 // entry is the in-memory state of a store. Registry.mu guards reports and revision.
 type entry struct {
-	reports         map[string]receivedReport // by process
-	revision        int64                     // see record.Answer.News
-	revisionChanged wait.Signal
+	reports  map[string]receivedReport // by process
+	revision int64                     // see record.Answer.News
 
 	recordMu wait.Mutex // see Lock
 }

@@ -18,8 +18,6 @@ type receivedReport struct {
 
 // Receive keeps a process's report. It returns the process's previous one, or nil.
 func (r *Registry) Receive(name string, latest *record.Report) (previous *record.Report) {
-	latest.Upgrade()
-
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

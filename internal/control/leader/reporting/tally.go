@@ -81,7 +81,7 @@ func (rep *Reporter) lagSeconds(name string, now time.Time) float64 {
 	}
 
 	for _, r := range rep.stores.Live(name) {
-		if r.Paused != nil && *r.Paused {
+		if r.Paused {
 			continue
 		}
 

@@ -90,8 +90,8 @@ func (st staleness) addTo(one *api.Store, now time.Time) {
 	one.StaleBoundSeconds = max(usualBound, st.Due.Sub(st.Since).Truncate(time.Second)).Seconds()
 }
 
-// RecordGroups gives the meter the offsets that Kafka has for the groups. They stand in
-// for the reports of a process that is paused, dead or of an earlier release.
+// RecordGroups gives the meter the offsets that Kafka has for the groups. They stand in for the
+// reports of a process that is paused or dead.
 func (m *Meter) RecordGroups(groups []kafka.Group) {
 	committed := make(map[string][]kafka.GroupTopic, len(groups))
 	for _, g := range groups {

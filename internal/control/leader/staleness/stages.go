@@ -19,8 +19,6 @@ import (
 const (
 	// usualTransit is how long it may take until the leader learns that a message was applied.
 	usualTransit = record.ReportEvery + wait.MaxStall
-	// polledTransit is the same for a process that reports no offsets: two polls of Kafka's groups.
-	polledTransit = 2 * time.Minute
 	// embeddingPause is how long the number of pending vectors may stand still.
 	embeddingPause = 5 * time.Minute
 	// boundInRuns is the bound of a pass or a backfill, as a multiple of its expected duration. A
@@ -347,11 +345,7 @@ func (r *stageReader) inKafka(published bool) []waiting {
 	var behind time.Duration
 	live := r.reports[r.name]
 	for i := range live {
-		p, runs := live[i].Generations[r.gen.Name]
-		behind = max(behind, p.Lag)
-		if runs && live[i].Release() < record.OffsetsSince {
-			w.Due = timex.Later(w.Due, sent.Add(polledTransit))
-		}
+		behind = max(behind, live[i].Generations[r.gen.Name].Lag)
 	}
 
 	switch waited := r.now.Sub(sent); {

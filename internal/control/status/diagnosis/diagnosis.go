@@ -61,30 +61,6 @@ func Conditions(f *Facts) condition.Set {
 	return all
 }
 
-// Of returns the conditions in a store's status. If a leader or a node on the way knows none, it
-// translates the fields of that release.
-func Of(s *api.Store) condition.Set {
-	if s.Conditions != nil {
-		return s.Conditions
-	}
-
-	all := condition.Set{}
-	if s.Error != "" {
-		kind := condition.Fails
-		if s.PausedSince != nil {
-			kind = condition.Paused
-		}
-		all = append(all, condition.FromReleased(kind, condition.Blocks, new(s.AsFault())))
-	}
-
-	all = all.With(rejectedIn(s, &record.Generation{Rejected: s.Rejected, MoreRejected: s.MoreRejected}, false)...)
-	all = all.With(measured(s, all, time.Now())...)
-	all = all.With(condition.Warnings(condition.Warning, "", s.Warnings...)...)
-
-	all.Sort()
-	return all
-}
-
 // unblockReindex replaces the advice to wait for the reindex, if the reindex cannot finish.
 func unblockReindex(all condition.Set) {
 	awaitsReindex := func(c *condition.Condition) bool { return strings.HasSuffix(c.Fix, record.FixReindexing) }

@@ -32,7 +32,7 @@ func reindexing() *Facts {
 			Reconciliation:    &api.Reconciliation{},
 		},
 		Record:       &record.Record{Live: generation("live"), Next: generation("next")},
-		Reports:      record.Reports{{Process: "1", Paused: new(false)}},
+		Reports:      record.Reports{{Process: "1"}},
 		Uncaptured:   map[string]map[string]error{},
 		HeardFromAll: true,
 		InConfig:     true,
@@ -64,12 +64,12 @@ func causes() map[condition.Kind]cause {
 		},
 		condition.ConfigsDiffer: func(f *Facts, _ *record.Generation) {
 			f.Reports = append(f.Reports, record.Report{
-				Definition: record.Definition{Hash: "other"}, Paused: new(false),
+				Definition: record.Definition{Hash: "other"},
 			})
 		},
 		condition.Untracked: func(f *Facts, _ *record.Generation) {
 			f.Record.Live.Followed = ""
-			f.Reports = append(f.Reports, record.Report{Derives: true})
+			f.Reports = append(f.Reports, record.Report{Definition: record.Definition{Hash: "1"}})
 		},
 		condition.MissedDeletes: func(f *Facts, _ *record.Generation) {
 			f.Record.Next.Definition.Queue = true
@@ -165,7 +165,7 @@ func excludeEachOther(a, b condition.Kind) bool {
 
 func TestConditions_HealthyStoreHasAnEmptySet(t *testing.T) {
 	if got := Conditions(reindexing()); got == nil || len(got) > 0 {
-		t.Errorf("got %#v, want an empty set, which tells a reader that the leader knows conditions", got)
+		t.Errorf("got %#v, want an empty set, which JSON shows as []", got)
 	}
 }
 

@@ -15,13 +15,6 @@ const PipelineLagFix = "if the lag persists, run 'kafkasync check', which tests 
 
 // lag reports a store that is beyond its bound, unless one of the other conditions has the cause.
 func lag(s *api.Store, others condition.Set) condition.Set {
-	if s.StaleBoundSeconds == 0 && s.Loading == nil { // a leader of an earlier release knows only the lag
-		lagging := *s
-		lagging.StaleSeconds = s.LagSeconds
-		lagging.StaleBoundSeconds = api.UsualStaleBoundSeconds
-		s = &lagging
-	}
-
 	throttled := s.StaleStage == api.StageThrottle && others.OfKind(condition.Throttled) != nil
 	withheld := s.StaleStage == api.StagePass && others.OfKind(condition.HeldDeletes) != nil
 	if s.Freshness() != api.BeyondBound || throttled || withheld {

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// measured returns the conditions that follow from the measurements in a store's status, and so are
-// known for a leader of any release. others are the store's other conditions.
+// measured returns the conditions that follow from the measurements in a store's status. others are
+// the store's other conditions.
 func measured(s *api.Store, others condition.Set, now time.Time) condition.Set {
 	all := slices.Concat(damage(s), heldDeletes(s), differs(s), throttled(s, now), unstable(s), drift(s))
 

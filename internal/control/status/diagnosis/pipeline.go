@@ -24,11 +24,10 @@ func stalledPipeline(f *Facts) condition.Set {
 	return found(kind, condition.Blocks, "", condition.TextOf(p.FaultOfItsStores()))
 }
 
-// untracked needs a process that analyzes the query. Those of earlier releases do not, and send a
-// warning of their own about joined tables.
+// untracked needs a process that analyzes the query.
 func untracked(f *Facts) condition.Set {
 	gen := f.Record.Live
-	analyzes := slices.ContainsFunc(f.Reports, func(r record.Report) bool { return r.Release() >= record.TracesSince })
+	analyzes := slices.ContainsFunc(f.Reports, func(r record.Report) bool { return r.IsSetUp() })
 	if !analyzes || gen == nil || gen.Followed != "" || gen.Passes.Regular != "" || gen.Definition.Queue {
 		return nil
 	}

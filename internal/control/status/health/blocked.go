@@ -72,10 +72,9 @@ func formatStoreNames(names []string) string {
 	return "stores " + human.ListUpTo(names, 5)
 }
 
-// waitsFor reports whether the problem is that a store's pipeline is stalled. An earlier release
-// sends that as an error without a kind.
+// waitsFor reports whether the problem is that a store's pipeline is stalled.
 func (p *Problem) waitsFor(pipeline *api.Pipeline) bool {
-	return len(p.blocked) == 1 && (p.ofPipeline && p.blocked[0].Pipeline == pipeline.Name || p.cause == pipeline.FaultOfItsStores().What)
+	return len(p.blocked) == 1 && p.ofPipeline && p.blocked[0].Pipeline == pipeline.Name
 }
 
 // blamePipelines gives the stores that wait for their pipeline the cause of that pipeline's

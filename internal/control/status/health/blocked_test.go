@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -21,7 +22,7 @@ func TestEvaluate_SaysWhichBlockedStoresAreStillUpdated(t *testing.T) {
 
 	const want = "the documents of stores a and c are not being updated, so applications read stale data; " +
 		"the documents of store b are still being updated as before, but the change to the config file is not in effect"
-	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].Risk != want {
+	if got := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems; len(got) != 1 || got[0].Risk != want {
 		t.Errorf("got %+v, want one problem with the risk %q", got, want)
 	}
 }
@@ -32,13 +33,14 @@ func TestEvaluate_PutsAFrozenStoreBeforeOneThatIsStillUpdated(t *testing.T) {
 		{Name: "b", LastError: lastError("the target is down", "", ""), Updates: record.UpdatesStopped},
 	}}
 
-	if got, want := health.Evaluate(&s, time.Now()).Text, "Store b is waiting: the target is down"; got != want {
+	if got, want := health.Evaluate(diagnosistest.Status(s), time.Now()).Text, "Store b is waiting: the target is down"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestStoreError_KeepsItsOwnRiskAndClaimsNothingUnknown(t *testing.T) {
-	got := health.SingleStoreProblems(&api.Store{Name: "a", LastError: lastError("it is odd", "the disk fills", "")})[0]
+	odd := api.Store{Name: "a", LastError: lastError("it is odd", "the disk fills", "")}
+	got := health.SingleStoreProblems(diagnosistest.Store(odd))[0]
 
 	if want := "the documents may not be updated until this is fixed; the disk fills"; got.Risk != want {
 		t.Errorf("got %q, want %q", got.Risk, want)
@@ -55,14 +57,13 @@ func TestEvaluate_ReportsStoresWithTheirWaitingPipeline(t *testing.T) {
 	s := api.Status{Pipelines: []api.Pipeline{shop}}
 	for _, name := range []string{"a", "b"} {
 		s.Stores = append(s.Stores, api.Store{
-			Name:      name,
-			Pipeline:  "shop",
-			LastError: api.LastErrorOf(shop.FaultOfItsStores()),
-			Updates:   record.UpdatesStopped,
+			Name:     name,
+			Pipeline: "shop",
+			Updates:  record.UpdatesStopped,
 		})
 	}
 
-	all := health.Evaluate(&s, time.Now()).Problems
+	all := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
@@ -83,10 +84,10 @@ func TestEvaluate_ReportsStoresWithTheirPausedPipeline(t *testing.T) {
 	}
 	s := api.Status{
 		Pipelines: []api.Pipeline{shop},
-		Stores:    []api.Store{{Name: "a", Pipeline: "shop", LastError: api.LastErrorOf(shop.FaultOfItsStores())}},
+		Stores:    []api.Store{{Name: "a", Pipeline: "shop"}},
 	}
 
-	got := health.Evaluate(&s, time.Now())
+	got := health.Evaluate(diagnosistest.Status(s), time.Now())
 	if len(got.Problems) != 1 || got.Text != "Pipeline shop has been paused by an operator" {
 		t.Errorf("got %+v, want only the pause", got)
 	}
@@ -103,7 +104,7 @@ func TestEvaluate_ReportsStaleStoresWithTheirLaggingPipeline(t *testing.T) {
 		})
 	}
 
-	got := health.Evaluate(&s, time.Now()).Problems
+	got := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems
 	if len(got) != 2 || !slices.Equal(got[0].Also, []string{"store a", "store b"}) || !got[1].Affects("c") {
 		t.Errorf("got %+v, want the pipeline's lag with the stores a and b, and a problem of store c", got)
 	}

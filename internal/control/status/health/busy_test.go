@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 )
 
 func TestStoreStatus_NamesBusyTable(t *testing.T) {
@@ -26,7 +27,7 @@ func TestStoreStatus_NamesBusyTable(t *testing.T) {
 			}
 		}
 
-		got := SingleStoreProblems(s)
+		got := SingleStoreProblems(diagnosistest.Store(*s))
 		if len(got) != problems || problems > 0 && !strings.Contains(got[0].Detail, "public.sellers.sales") {
 			t.Errorf("got the problems %+v after %v s, want %d about the column", got, stale, problems)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
@@ -50,7 +51,8 @@ func TestHeadline_SaysWhatFailedIfTheCauseIsALibrarysError(t *testing.T) {
 func TestHeadline_NeverEndsAtAnAddress(t *testing.T) {
 	const text = "dial tcp 127.0.0.1:17590: connect: connection refused"
 
-	got := health.SingleStoreProblems(&api.Store{Name: "cache", LastError: api.LastErrorOf(errors.New(text))})[0]
+	failing := api.Store{Name: "cache", LastError: api.LastErrorOf(errors.New(text))}
+	got := health.SingleStoreProblems(diagnosistest.Store(failing))[0]
 	if want := "Store cache is waiting: " + text; got.What != want {
 		t.Errorf("got %q, want %q", got.What, want)
 	}

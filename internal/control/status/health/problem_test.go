@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -88,14 +89,6 @@ func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 			"t has publish: false", "inspecting the tables of touches",
 		},
 		{of(errors.New("closing")), "closing", ""},
-		// Earlier releases send neither the operation nor the cause.
-		{
-			api.LastError{
-				Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"},
-			},
-			"opening the log: the slot is gone", "",
-		},
-		{api.LastError{Error: "the slot is gone: 42704"}, "the slot is gone: 42704", ""},
 	} {
 		var sent api.LastError
 		if text, err := json.Marshal(tt.err); err != nil || json.Unmarshal(text, &sent) != nil {
@@ -103,7 +96,7 @@ func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 		}
 
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: sent}}}
-		got := health.Evaluate(&s, time.Now())
+		got := health.Evaluate(diagnosistest.Status(s), time.Now())
 		if got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
@@ -112,7 +105,7 @@ func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 
 func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 	s := kafkaDownStatus()
-	all := health.Evaluate(&s, time.Now()).Problems
+	all := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
@@ -136,7 +129,7 @@ func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing
 		},
 	}}}
 
-	got := health.Evaluate(&s, time.Now()).Problems
+	got := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems
 	if len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
 	}
@@ -163,9 +156,9 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 		}
 	}
 	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
-	got := health.StoreProblems(&api.Status{
+	got := health.StoreProblems(diagnosistest.Status(api.Status{
 		Stores: []api.Store{warned("a", one), warned("b", other), warned("c", one)},
-	})
+	}))
 	if len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
@@ -174,7 +167,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 func TestProblem_KeepsNodesApart(t *testing.T) {
 	silent := lastError("it does not respond", "", "start it")
 	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: silent}, {ID: "c", LastError: silent}}}}
-	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 2 {
+	if got := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)
 	}
 }
@@ -191,7 +184,7 @@ func TestEvaluate_ReportsLostDelayMessagesUntilAcknowledged(t *testing.T) {
 			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.t"}}},
 			Delays:    []api.Delay{{Topic: "t", DelayMS: 300000, Lost: 12, Acknowledged: acknowledged}},
 		}
-		if got := health.Evaluate(&s, time.Now()).Text; got != want {
+		if got := health.Evaluate(diagnosistest.Status(s), time.Now()).Text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

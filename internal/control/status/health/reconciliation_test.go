@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -54,7 +55,7 @@ func TestPass_ResultsAppearInStatus(t *testing.T) {
 	} {
 		s := &api.Store{Name: "search", Reconciliation: api.NewReconciliationStatus(&test.passes, now)}
 		for i, got := range []string{
-			fmt.Sprint(health.ProgressLinesOfStore(s)), fmt.Sprint(health.SingleStoreProblems(s)),
+			fmt.Sprint(health.ProgressLinesOfStore(s)), fmt.Sprint(health.SingleStoreProblems(diagnosistest.Store(*s))),
 		} {
 			want := []string{test.activity, test.problem}[i]
 			if !strings.Contains(got, want) || want == "" && got != "[]" {
@@ -70,9 +71,9 @@ func TestDriftWarning_ClearsAfterAnHourWithoutStaleDocuments(t *testing.T) {
 		Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}},
 	}
 	shown := func(after time.Duration) string {
-		return fmt.Sprint(health.SingleStoreProblems(&api.Store{
+		return fmt.Sprint(health.SingleStoreProblems(diagnosistest.Store(api.Store{
 			Name: "search", Drift: api.NewDriftStatus(gen, found.Add(after)),
-		}))
+		})))
 	}
 
 	got := shown(2 * time.Hour)

@@ -23,7 +23,7 @@ func describeStaleness(s *api.Store) []ProgressLine {
 }
 
 // storesInSyncText returns the last clause of a healthy cluster's verdict, which is about the
-// stores. It is "" for a leader of an earlier release, which has no evidence.
+// stores. It is "" if the staleness of one is unknown.
 func storesInSyncText(stores []api.Store) string {
 	var stalest *api.Store
 	behind := 0

@@ -2,11 +2,11 @@ package health_test
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
@@ -35,8 +35,6 @@ func TestVerdict_SaysInSyncOnlyWithEvidence(t *testing.T) {
 			`"stale_seconds": 30, "stale_bound_seconds": 60, "spot_checks": {"inconclusive": true}`,
 			"New changes are being published, but spot checks have not confirmed the documents of film yet", 0,
 		},
-		{"an earlier release", `"behind_seconds": 0`, well, 0},
-		{"an earlier release with a lag", `"behind_seconds": 75`, "Store film is 1.2 min behind (bound: 1.0 min)", 1},
 	} {
 		status := api.Status{
 			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.film"}}},
@@ -46,12 +44,9 @@ func TestVerdict_SaysInSyncOnlyWithEvidence(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if got := health.Evaluate(&status, time.Now()); got.Text != tt.want || len(got.Problems) != tt.problems {
+		if got := health.Evaluate(diagnosistest.Status(status), time.Now()); got.Text != tt.want || len(got.Problems) != tt.problems {
 			t.Errorf("%s: got %q with %d problems, want %q with %d",
 				tt.name, got.Text, len(got.Problems), tt.want, tt.problems)
-		}
-		if got := status.Stores[0].StaleSeconds; !strings.Contains(tt.fields, "stale_seconds") && got != -1 {
-			t.Errorf("%s: got a staleness of %v, want -1", tt.name, got)
 		}
 	}
 }

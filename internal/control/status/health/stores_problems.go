@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -32,14 +31,13 @@ func allStoreProblems(s *api.Status) (found []Problem) {
 
 // SingleStoreProblems returns a problem for each condition of a store, in their order.
 func SingleStoreProblems(s *api.Store) (found []Problem) {
-	conditions := diagnosis.Of(s)
-	for i := range conditions {
-		found = append(found, ProblemOf(s, &conditions[i]))
+	for i := range s.Conditions {
+		found = append(found, ProblemOf(s, &s.Conditions[i]))
 	}
 
 	// Urgent problems move to the front, and those before them must stay before them.
 	for i := len(found) - 1; i > 0; i-- {
-		stays := conditions[i].Effect != condition.Warns
+		stays := s.Conditions[i].Effect != condition.Warns
 		found[i-1].Urgent = found[i-1].Urgent || found[i].Urgent && stays
 	}
 	return found

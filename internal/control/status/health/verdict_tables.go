@@ -155,7 +155,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 func formatDismissCommands(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
-		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release
+		if b.State == "failed" && b.Table != "" { // a backfill without a table could not be decoded
 			commands = append(commands, api.ChangeBackfillState{ID: b.ID, Do: "cancel"}.CommandLine())
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -60,15 +61,6 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 					p.LastError = lastError("the slot is gone", "changes", "kafkasync recover shop")
 				}),
 			}, "Pipeline shop has stopped: the slot is gone | kafkasync recover shop", 2, true,
-		},
-		{
-			"a node of an earlier release",
-			api.Status{
-				Cluster: api.Cluster{
-					Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: repair it"}}},
-				},
-			},
-			"Node b is odd; to fix: repair it", 1, false,
 		},
 		{
 			"pipelines with one cause", api.Status{Pipelines: []api.Pipeline{
@@ -279,7 +271,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := health.Evaluate(&tt.status, now)
+			got := health.Evaluate(diagnosistest.Status(tt.status), now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
 				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
@@ -311,7 +303,7 @@ func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.
 			RefusedSchemas: []kafkasync.Fault{refused},
 		}},
 	}
-	got := health.Evaluate(&status, time.Now()).Problems
+	got := health.Evaluate(diagnosistest.Status(status), time.Now()).Problems
 	if len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
 		t.Errorf("got %+v, want the refusal with its fix", got)
 	}
@@ -320,7 +312,7 @@ func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.
 func TestStoreProblems_WarnsOfMoreStoresThanBenchmarked(t *testing.T) {
 	for stores, want := range map[int]int{api.MaxBenchmarkedStores: 0, api.MaxBenchmarkedStores + 1: 1} {
 		all := slices.Repeat([]api.Store{{Name: "search", State: api.StoreFollowing}}, stores)
-		if got := health.StoreProblems(&api.Status{Stores: all}); len(got) != want {
+		if got := health.StoreProblems(diagnosistest.Status(api.Status{Stores: all})); len(got) != want {
 			t.Errorf("got %+v for %d stores, want %d problems", got, stores, want)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
-// Unknown is a kind that this release does not know.
-const Unknown condition.Kind = "of-a-later-release"
+// Unknown is a kind that kinds.go does not list.
+const Unknown condition.Kind = "unknown"
 
 // Kinds returns all kinds, by the names of their constants. It reads them from their source file,
 // so that a new one is tested at once. root is the path to the module's root.

@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Before there were conditions, a store had one error and a list of warnings. Programs and earlier
-// releases still read those. A new kind needs no entry in this file: its effect decides.
+// A store's status sums up its conditions in one error and a list of warnings. A new kind needs no
+// entry in this file: its effect decides.
 
 // Stops reports whether the condition can be the store's error, which makes its state "waiting".
 func (c *Condition) Stops() bool {
@@ -15,7 +15,7 @@ func (c *Condition) Stops() bool {
 }
 
 // hasOwnField reports whether the status has another field for the condition than its error and its
-// warnings. Earlier releases would show it twice.
+// warnings.
 func (c *Condition) hasOwnField() bool {
 	return slices.Contains([]Kind{HeldDeletes, Rejected, Damage, Lag, Throttled, Differs, Drift, Unstable}, c.Kind)
 }
@@ -23,20 +23,12 @@ func (c *Condition) hasOwnField() bool {
 // Stopper returns the condition that is the store's error, or nil.
 func (s Set) Stopper() *Condition { return s.First((*Condition).Stops) }
 
-// ReleasedWarnings returns the store's list of warnings.
-func (s Set) ReleasedWarnings() (all []kafkasync.Fault) {
+// Warnings returns the store's list of warnings.
+func (s Set) Warnings() (all []kafkasync.Fault) {
 	for i := range s {
 		if c := &s[i]; !c.Stops() && !c.hasOwnField() {
 			all = append(all, *c.Fault())
 		}
 	}
 	return all
-}
-
-// FromReleased translates an error or a warning of a release without conditions. Those releases
-// have put row data into their own sentences.
-func FromReleased(kind Kind, effect Effect, f *kafkasync.Fault) Condition {
-	c := Condition{Kind: kind, Effect: effect, Text: TextOf(f)}
-	c.Opaque = kind == Fails || kind == Warning
-	return c
 }

@@ -30,12 +30,13 @@ type situation struct {
 	arrange func(p *scriptedStore) // gets a store that is loaded and healthy
 }
 
-// releasedSituations are reported as a process of v0.9.0 reports them.
-func releasedSituations() []situation {
+// storeSituations covers the kinds of trouble that change what programs read.
+func storeSituations() []situation {
 	const doing = "writing to Redis at cache:6379"
 	down := &kafkasync.Fault{What: doing, Operation: doing, Cause: "EOF", Err: errors.New("EOF"), Fix: "start Redis"}
-	guard := record.FaultFor(record.NewDeleteGuardError(condition.HeldSwitch, "s",
-		"the new index has only 3 documents"))
+	guard := func(kind condition.Kind) condition.Set {
+		return condition.Of("", record.NewDeleteGuardError(kind, "s", "the new index has only 3 documents"))
+	}
 	warning := kafkasync.Fault{What: "the query reads a view", Risk: "slow updates", Fix: "read the table"}
 	missing := record.Finding{Missing: 13, Sampled: 64, Examples: []string{"7"}}
 
@@ -58,50 +59,46 @@ func releasedSituations() []situation {
 		{
 			"target-down",
 			reporting(func(r *record.Report) {
-				r.LastError = record.FaultFor(fmt.Errorf("testing the target: %w", down))
+				r.Conditions = condition.Of("", fmt.Errorf("testing the target: %w", down))
 			}),
 		},
 		{
 			"plain-error",
-			reporting(func(r *record.Report) { r.LastError = record.FaultFor(errors.New("out of memory")) }),
+			reporting(func(r *record.Report) { r.Conditions = condition.Of("", errors.New("out of memory")) }),
 		},
-		{"warning", reporting(func(r *record.Report) { r.Warnings = []kafkasync.Fault{warning} })},
+		{"warning", reporting(func(r *record.Report) {
+			r.Conditions = condition.Warnings(condition.QueryWarning, "", warning)
+		})},
 		{"untracked", func(*scriptedStore) {}}, // see simulateSituations
 		{"handed-over", reporting(func(r *record.Report) {
-			r.Reach.HandedOver = &kafkasync.Fault{What: "process 1 has handed over", Fix: "check it"}
+			r.Reach.HandedOver = true
+			r.Conditions = condition.Warnings(condition.HandedOver, "", kafkasync.Fault{What: "process 1 has handed over", Fix: "check it"})
 		})},
 		{"mismatch", reporting(func(r *record.Report) {
-			r.Mismatch = &kafkasync.Fault{What: "the target table lacks a column", Fix: "add it"}
-			r.LastError = r.Mismatch
+			lacks := &kafkasync.Fault{What: "the target table lacks a column", Fix: "add it"}
+			r.Conditions = condition.Of("", condition.Mark(condition.Mismatch, condition.Stale, lacks))
 		})},
 		{
 			"dropped-documents",
 			reporting(func(r *record.Report) { r.SpotCheck = &record.SpotCheck{Sampled: 64, Dropped: missing} }),
 		},
-		{"held-switch", reindexing(func(r *record.Report) {
-			r.Held = true
-			r.LastError = guard
-		})},
+		{"held-switch", reindexing(func(r *record.Report) { r.Conditions = guard(condition.HeldSwitch) })},
 		{"foreign", reindexing(func(r *record.Report) {
-			r.Foreign = true
-			r.LastError = &kafkasync.Fault{What: "the index belongs to another store", Fix: "kafkasync store adopt s"}
+			foreign := &kafkasync.Fault{What: "the index belongs to another store", Fix: "kafkasync store adopt s"}
+			r.Conditions = condition.Of("", condition.Mark(condition.ForeignTarget, condition.NeedsApproval, foreign))
 		})},
 		{"shrinks", reporting(func(r *record.Report) {
 			r.Definition.Hash = "2"
 			r.Ready = false
-			r.Shrinks = true
-			r.Held = true
-			r.LastError = guard
+			r.Conditions = guard(condition.HeldQuery)
 		})},
 		{"displaced", func(p *scriptedStore) {
 			fault := kafkasync.Fault{What: "searches use another index", Fix: "kafkasync store adopt s"}
 			p.reportAliasConflict(&record.AliasConflict{Fault: fault, Effect: "takes the alias", Displaced: true})
-			p.editReport(func(r *record.Report) { r.LastError = &fault })
 		}},
 		{"further-alias", func(p *scriptedStore) {
 			fault := kafkasync.Fault{What: "another index has the alias all", Fix: "kafkasync store adopt s"}
 			p.reportAliasConflict(&record.AliasConflict{Fault: fault, Effect: "takes the alias"})
-			p.editReport(func(r *record.Report) { r.Warnings = []kafkasync.Fault{fault} })
 		}},
 		{"rejected", having(record.Event{Rejected: []record.Rejection{{ID: "7", Why: "out of range"}}})},
 		{"damaged", having(record.Event{Damage: &missing})},
@@ -178,13 +175,13 @@ func simulateSituations(t *testing.T, situations func() []situation, scenario fu
 	})
 }
 
-// What programs read of a store is released: its JSON, the ids of its problems, its metrics, and
+// What programs read of a store is a contract: its JSON, the ids of its problems, its metrics, and
 // whether commands succeed. The golden file has a healthy store, and how each other store differs.
-func TestStoreStatus_KeepsReleasedOutput(t *testing.T) {
+func TestStoreStatus_KeepsOutputThatProgramsRead(t *testing.T) {
 	var got strings.Builder
 
-	simulateSituations(t, releasedSituations, func(s *simCluster, names []string) {
-		output := s.releasedOutput(names)
+	simulateSituations(t, storeSituations, func(s *simCluster, names []string) {
+		output := s.storeOutput(names)
 		healthy := output[0]
 		fmt.Fprintf(&got, "healthy\n  %s\n", strings.Join(healthy, "\n  "))
 
@@ -194,10 +191,10 @@ func TestStoreStatus_KeepsReleasedOutput(t *testing.T) {
 
 		s.execute("a", "pipelines/shop/pause", api.Pause{})
 		sleep(2 * time.Second)
-		writeDifference(&got, "healthy, with a paused pipeline", healthy, s.releasedOutput(names[:1])[0])
+		writeDifference(&got, "healthy, with a paused pipeline", healthy, s.storeOutput(names[:1])[0])
 	})
 
-	const file = "testdata/released_stores.txt"
+	const file = "testdata/store_output.txt"
 	if *update {
 		if err := os.WriteFile(file, []byte(got.String()), 0o600); err != nil {
 			t.Fatal(err)
@@ -229,8 +226,8 @@ func writeDifference(out *strings.Builder, name string, healthy, lines []string)
 	}
 }
 
-// releasedOutput returns, for each store, sorted lines of the form "KEY = VALUE".
-func (s *simCluster) releasedOutput(names []string) [][]string {
+// storeOutput returns, for each store, sorted lines of the form "KEY = VALUE".
+func (s *simCluster) storeOutput(names []string) [][]string {
 	var raw struct{ Stores []map[string]any }
 	s.request("a", http.MethodGet, "/api/status", nil, &raw)
 	problems := s.status().Problems
@@ -291,8 +288,8 @@ func flatten(key string, value any) (lines []string) {
 	case map[string]any:
 		if key == "json" {
 			v = maps.Clone(v)
-			for _, added := range []string{"conditions", "loaded_at", "damaged_at"} { // since v0.9.0
-				delete(v, added)
+			for _, skipped := range []string{"conditions", "loaded_at", "damaged_at"} {
+				delete(v, skipped)
 			}
 		}
 		for name, field := range v {
