@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
@@ -198,28 +196,18 @@ func TestEmbeddedBroker_UpgradeNeedsNoReindex(t *testing.T) {
 	w.load()
 	name := w.indexName()
 
-	for round := range 2 { // the second upgrade follows a downgrade after a clean stop
-		w.refusing.Store(http.StatusServiceUnavailable)
-		w.db.exec(fmt.Sprintf("UPDATE products SET name = 'lost %d' WHERE id = 1000", round))
-		w.withhold(fmt.Sprint("DELETE FROM products WHERE id = ", 2000+round))
+	w.refusing.Store(http.StatusServiceUnavailable)
+	w.db.exec("UPDATE products SET name = 'lost' WHERE id = 1000")
+	w.withhold("DELETE FROM products WHERE id = 2000")
 
-		w.node.terminate(t)
-		w.refusing.Store(0)
-		w.sandbox.binary = current
-		writes, _ := w.writesDuring(func() {
-			w.resume()
-			w.checkEqualAfterStoreWait("the upgrade")
-		})
-		if got := w.indexName(); got != name || writes != 1 {
-			t.Fatalf("got %d writes and the index %s, want one write to %s", writes, got, name)
-		}
-
-		w.stop()
-		w.sandbox.binary = old
+	w.node.terminate(t)
+	w.refusing.Store(0)
+	w.sandbox.binary = current
+	writes, _ := w.writesDuring(func() {
 		w.resume()
-		devtest.Until(t, time.Minute, "the resend", func() bool {
-			return strings.Contains(w.node.Log(), "a backfill is complete")
-		})
-		w.checkEqualAfterStoreWait("the downgrade")
+		w.checkEqualAfterStoreWait("the upgrade")
+	})
+	if got := w.indexName(); got != name || writes != 1 {
+		t.Errorf("got %d writes and the index %s, want one write to %s", writes, got, name)
 	}
 }

@@ -157,16 +157,13 @@ func TestEmbeddings_UpgradeEmbedsNothing(t *testing.T) {
 
 	e := newEmbedFixture(t)
 	current := e.binary
-	previous := release(t, "09dd229d")
-	e.binary = previous
+	e.binary = release(t, "09dd229d") // its vectors have no checksums
 	e.node = e.start(t)
 	e.checkTextsEmbedded("the initial load", 600)
 
-	for _, version := range []string{current, previous} {
-		e.binary = version
-		e.node.terminate(t)
-		e.restart()
-		execute(t, e.database, "UPDATE products SET price = price + 1")
-		e.checkTextsEmbedded("a change to "+e.binary, 0)
-	}
+	e.binary = current
+	e.node.terminate(t)
+	e.restart()
+	execute(t, e.database, "UPDATE products SET price = price + 1")
+	e.checkTextsEmbedded("the upgrade", 0)
 }

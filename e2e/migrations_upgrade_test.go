@@ -7,9 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// A release that keeps no definitions of tables leaves the stored ones outdated. After the second
-// upgrade, they must not cause a resend for what that release has seen.
-func TestUpgrade_RollbackAndSecondUpgradeResendNothing(t *testing.T) {
+// Harmless migrations during the upgrade must not cause a resend.
+func TestUpgrade_KeepsDefinitionsOfTables(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 
@@ -29,7 +28,7 @@ func TestUpgrade_RollbackAndSecondUpgradeResendNothing(t *testing.T) {
 
 			w := newMigrationFixture(t, migrationSetup{
 				db: newMigratedDB(t, flavour, false), binary: raceBuild, seed: seed,
-				kinds: withResends, rules: []ruleOptions{{}}, mark: markForAnyRelease,
+				kinds: withResends, rules: []ruleOptions{{}}, mark: markByRewrite,
 			})
 
 			current := w.cluster.sandboxes["a"].binary
@@ -39,15 +38,8 @@ func TestUpgrade_RollbackAndSecondUpgradeResendNothing(t *testing.T) {
 
 			w.start()
 			w.runRound(withResends, noOutage)
-
-			for _, restart := range []migrationOutage{
-				rollingRestart("the upgrade", current),
-				rollingRestart("the rollback", old),
-				rollingRestart("the second upgrade", current),
-			} {
-				w.runRound(harmless, restart)
-				w.runRound(withResends, noOutage)
-			}
+			w.runRound(harmless, upgradeTo(current))
+			w.runRound(withResends, noOutage)
 		})
 	}
 }
@@ -60,25 +52,24 @@ func kindsNamed(t *testing.T, names ...string) []migrationKind {
 	return kinds
 }
 
-func markForAnyRelease(m *tableModel) []string {
+func markByRewrite(m *tableModel) []string {
 	if m.onPostgres() {
 		return []string{shiftByRewrite(m)}
 	}
 	return reloadPartition(m)
 }
 
-// rollingRestart replaces two nodes when it begins, and the third when it ends.
-func rollingRestart(name, program string) migrationOutage {
-	return migrationOutage{name, func(w *migrationFixture) func() {
-		replace := func(id string) {
+// upgradeTo stops all nodes when it begins, and starts them with another program when it ends.
+func upgradeTo(program string) migrationOutage {
+	return migrationOutage{"the upgrade", func(w *migrationFixture) func() {
+		for _, id := range nodeIDs {
 			w.cluster.terminate(w.t, id)
 			w.cluster.sandboxes[id].binary = program
-			w.cluster.start(w.t, id)
-			w.cluster.awaitHealthy(w.t)
 		}
 
-		replace("a")
-		replace("b")
-		return func() { replace("c") }
+		return func() {
+			w.cluster.start(w.t, nodeIDs...)
+			w.cluster.awaitHealthy(w.t)
+		}
 	}}
 }

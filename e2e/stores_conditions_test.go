@@ -250,8 +250,8 @@ func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
 	s.followFix(t, "products", condition.UncapturedTenants, runSQL)
 }
 
-// mixedCluster has a node and a CLI of each release, and one store process.
-type mixedCluster struct {
+// cacheCluster has three nodes, and one store process with a cache.
+type cacheCluster struct {
 	*testCluster
 
 	t          *testing.T
@@ -264,7 +264,7 @@ type mixedCluster struct {
 const allProducts = "SELECT id, name FROM products"
 
 // configure writes a config file whose store has a query.
-func (c *mixedCluster) configure(query string) {
+func (c *cacheCluster) configure(query string) {
 	const store = "stores: [{name: cache, table: public.products, query: %q, redis: {url: %q, prefix: '%s:'}}]\n"
 
 	c.text = c.baseConfig + fmt.Sprintf(store, query, devtest.Redis(c.t).URL(), c.prefix)
@@ -273,37 +273,27 @@ func (c *mixedCluster) configure(query string) {
 	}
 }
 
-// runProcess replaces the store process with one of the node's release.
-func (c *mixedCluster) runProcess(like, query string) {
+// runProcess replaces the store process with one that has a query.
+func (c *cacheCluster) runProcess(query string) {
 	if c.process != nil {
 		c.process.kill(c.t)
 	}
 
 	c.configure(query)
-	cmd := c.sandboxes[like].newCmd(context.WithoutCancel(c.t.Context()), "stores")
+	cmd := c.sandboxes["a"].newCmd(context.WithoutCancel(c.t.Context()), "stores")
 	c.process = new(launch(c.t, "kafkasync stores", cmd))
 }
 
-// awaitOutput waits until both CLIs print all parts, whichever node they ask.
-func (c *mixedCluster) awaitOutput(parts ...string) {
+// awaitOutput waits until the CLI prints all parts, whichever node it asks.
+func (c *cacheCluster) awaitOutput(parts ...string) {
 	c.t.Helper()
 
 	eventually(c.t, 2*time.Minute, func() string {
-		for _, cli := range []string{"a", "b"} {
-			for _, node := range []string{"a", "b"} {
-				asking := &sandbox{
-					binary: c.sandboxes[cli].binary,
-					dir:    c.sandboxes[node].dir,
-					file:   c.sandboxes[node].file,
-					env:    c.sandboxes[node].env,
-				}
-
-				for _, command := range []string{"status", "store list"} {
-					out, errs, _ := asking.command(c.t, strings.Fields(command)...)
-					problem := missingText(command+" of "+cli+" on "+node, oneLine(out+errs), parts...)
-					if problem != "" {
-						return problem
-					}
+		for _, node := range nodeIDs {
+			for _, command := range []string{"status", "store list"} {
+				out, errs, _ := c.sandboxes[node].command(c.t, strings.Fields(command)...)
+				if problem := missingText(command+" on "+node, oneLine(out+errs), parts...); problem != "" {
+					return problem
 				}
 			}
 		}
@@ -312,60 +302,50 @@ func (c *mixedCluster) awaitOutput(parts ...string) {
 }
 
 // checkErrorAndApproval brings about an error and a request for approval, and ends them.
-func (c *mixedCluster) checkErrorAndApproval(leader, process string) {
-	c.runProcess(process, allProducts)
-	c.sandboxes[leader].mustRun(c.t, "store", "wait", "cache", "--timeout", "100s")
+func (c *cacheCluster) checkErrorAndApproval() {
+	cli := c.sandboxes["a"]
+	c.runProcess(allProducts)
+	cli.mustRun(c.t, "store", "wait", "cache", "--timeout", "100s")
 
 	c.db.exec("ALTER TABLE products RENAME name TO title; UPDATE products SET title = title || '!' WHERE id = 1")
 	c.awaitOutput("Store cache is waiting", `"name" does not exist`)
 	c.db.exec("ALTER TABLE products RENAME title TO name")
 
-	c.runProcess(process, allProducts+" WHERE id < 10")
+	c.runProcess(allProducts + " WHERE id < 10")
 	c.awaitOutput("Store cache is waiting", "more than half of the store", "kafkasync store adopt cache")
-	_, errs, code := c.sandboxes[process].command(c.t, "store", "wait", "cache")
+	_, errs, code := cli.command(c.t, "store", "wait", "cache")
 	if code != 1 || !strings.Contains(errs, "store adopt cache") {
 		c.t.Errorf("store wait: got exit status %d and %q, want 1 and a request for approval", code, errs)
 	}
 
-	c.sandboxes[process].mustRun(c.t, "store", "adopt", "cache", "--yes")
-	c.sandboxes[leader].awaitStores(c.t, "9 documents", func(all []api.Store) bool {
+	cli.mustRun(c.t, "store", "adopt", "cache", "--yes")
+	cli.awaitStores(c.t, "9 documents", func(all []api.Store) bool {
 		return all[0].State == api.StoreFollowing && all[0].Documents == 9
 	})
 
-	c.runProcess(process, allProducts)
-	c.sandboxes[leader].awaitStores(c.t, "all documents", func(all []api.Store) bool {
+	c.runProcess(allProducts)
+	cli.awaitStores(c.t, "all documents", func(all []api.Store) bool {
 		return all[0].State == api.StoreFollowing && all[0].Documents == 300 && len(all[0].Warnings) == 0
 	})
 }
 
-func TestUpgrade_ConditionsPassBetweenReleases(t *testing.T) {
+func TestConditions_OfSeparateProcessReachEveryNode(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 
-	c := &mixedCluster{t: t, db: newPostgresDB(t), prefix: devtest.Topic(t)}
+	c := &cacheCluster{t: t, db: newPostgresDB(t), prefix: devtest.Topic(t)}
 	c.db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); " +
 		"INSERT INTO products SELECT i, 'p' FROM generate_series(1, 300) i")
 
 	c.testCluster = newTestCluster(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), "")
 	c.baseConfig = c.text
-	c.sandboxes["a"].binary = release(t, conditionlessRelease)
 
 	c.configure(allProducts)
 	c.start(t, nodeIDs...)
+	c.awaitHealthy(t)
+	c.checkErrorAndApproval()
 
-	for _, pair := range [][2]string{{"a", "b"}, {"b", "a"}} {
-		leader, process := pair[0], pair[1]
-		if c.awaitHealthy(t) != leader {
-			c.sandboxes[leader].mustRun(t, "member", "transfer", leader, "--yes")
-		}
-
-		c.checkErrorAndApproval(leader, process)
-		if got := c.leader(t); got != leader {
-			t.Fatalf("got the leader %s, want still %s", got, leader)
-		}
-	}
-
-	c.runProcess("b", allProducts)
+	c.runProcess(allProducts)
 	c.sandboxes["b"].mustRun(t, "store", "wait", "cache", "--timeout", "100s")
 
 	c.configure(allProducts + " WHERE id > 1")

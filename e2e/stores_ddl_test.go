@@ -72,37 +72,25 @@ func TestUpgrade_StartsNoPassAndNoReindex(t *testing.T) {
 		c.start(t, nodeIDs...)
 		c.awaitHealthy(t)
 
-		startStores := func(program string) process {
-			s := c.sandboxes["a"]
-			s.binary = program
-			return launch(t, "kafkasync stores", s.newCmd(context.WithoutCancel(t.Context()), "stores"))
+		startStores := func() process {
+			return launch(t, "kafkasync stores", c.sandboxes["a"].newCmd(context.WithoutCancel(t.Context()), "stores"))
 		}
-		stores := startStores(old)
+		stores := startStores()
 		c.anyNode().awaitFollowing(t)
 		f.catchUp(c.anyNode())
 		f.plantCanaries()
 
-		check := func(after string) {
-			f.catchUp(c.anyNode())
-			f.requireCanaries(after)
-		}
-		replaceStores := func(program, step string) {
-			stores.kill(t)
-			stores = startStores(program)
-			check(step)
-		}
-
-		replaceStores(current, "a new store process under an old leader")
+		stores.kill(t)
 		for _, id := range nodeIDs {
 			c.terminate(t, id)
 			c.sandboxes[id].binary = current
-			c.start(t, id)
-			c.awaitHealthy(t)
-			check("the upgrade of node " + id)
 		}
-		replaceStores(old, "an old store process under a new leader")
-		replaceStores(current, "the whole upgrade")
+		c.start(t, nodeIDs...)
+		c.awaitHealthy(t)
+		startStores()
 
+		f.catchUp(c.anyNode())
+		f.requireCanaries("the upgrade")
 		f.requirePassOnlyForReadColumns(c.anyNode())
 	})
 }

@@ -43,7 +43,7 @@ const shopQuery = `SELECT p.id, p.name, p.price, p.tags, c.name AS category,
 FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for each product`
 
 // searchFixture is a node with one store: an index over three tables of Postgres. One of them has a
-// touch, as earlier releases needed it.
+// touch.
 type searchFixture struct {
 	*sandbox
 	t          *testing.T

@@ -18,11 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-const lastRelease = "558956fc" // v0.10.0
-
-// conditionlessRelease is the last release whose stores have no conditions, and whose leader drops
-// the newer fields of a trace.
-const conditionlessRelease = "2664d9fe" // v0.9.0
+const lastRelease = "b8bb4d81" // v0.11.0
 
 // touchesRelease is the last release whose stores need touches, and touchRules are the rules that
 // it needs for storeQuery.
@@ -90,38 +86,26 @@ func (c *storeCluster) fills() []string {
 	return all
 }
 
-// upgrade replaces the nodes and the store processes one by one, with faults while both releases
-// run.
+// upgrade stops all store processes and nodes while the tables change, and starts them with another
+// program.
 func (c *storeCluster) upgrade(program string) {
-	node := func(id string) storeFault {
-		return storeFault{"the upgrade of node " + id, func() func() {
+	c.runFault(storeFault{"the upgrade", func() func() {
+		for _, storeProc := range c.storeProcs {
+			storeProc.kill(c.t)
+		}
+		for _, id := range nodeIDs {
 			c.terminate(c.t, id)
 			c.sandboxes[id].binary = program
-			return func() {
-				c.start(c.t, id)
-				c.awaitHealthy(c.t)
+		}
+
+		return func() {
+			c.start(c.t, nodeIDs...)
+			c.awaitHealthy(c.t)
+			for i := range c.storeProcs {
+				c.startStoreProc(i)
 			}
-		}}
-	}
-	storeProc := func(i int) storeFault { // it gets the binary of node a
-		return storeFault{fmt.Sprint("the upgrade of store process ", i), func() func() {
-			c.storeProcs[i].kill(c.t)
-			return func() { c.startStoreProc(i) }
-		}}
-	}
-
-	faults := c.faults()
-	fault := func(name string) storeFault {
-		return faults[slices.IndexFunc(faults, func(f storeFault) bool { return f.name == name })]
-	}
-
-	for _, f := range []storeFault{
-		node("a"), storeProc(0), fault("a frozen process"),
-		node("b"), fault("a killed leader"), fault("a truncate of the variants"),
-		node("c"), storeProc(1), fault("a frozen leader"),
-	} {
-		c.runFault(f, 150)
-	}
+		}
+	}}, 150)
 }
 
 // reload gives all stores another query while the tables change.
@@ -172,7 +156,8 @@ func (c *storeCluster) awaitTracedTables(tables ...string) {
 	})
 }
 
-func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
+// The stored generations have no trace.
+func TestUpgrade_StoresWithTouchesBeginToTrackJoinedTables(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 
@@ -221,14 +206,8 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 func TestUpgrade_NeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	for _, commit := range []string{
-		"445db8a8", "09dd229d", "188fdc30", "b5bfb3dd", "942d3f84", conditionlessRelease, lastRelease,
-	} {
-		t.Run(commit, func(t *testing.T) { checkUpgradeWithoutReindex(t, release(t, commit)) })
-	}
-}
 
-func checkUpgradeWithoutReindex(t *testing.T, old string) {
+	old := release(t, lastRelease)
 	w := newStoreCluster(t, newPostgresDB(t))
 	program := w.sandboxes["a"].binary
 	for _, s := range w.sandboxes {

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -10,27 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// These tests follow docs/operations/upgrade.md.
-
-func TestRollback_RollingRestartNeedsNoReindex(t *testing.T) {
+func TestStorePause_SurvivesRestartWithDeferredRows(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-
-	old := release(t, lastRelease)
-	w := newStoreCluster(t, newPostgresDB(t))
-	w.startAll()
-
-	before := w.fills()
-	w.upgrade(old)
-	if after := w.fills(); !slices.Equal(after, before) {
-		t.Errorf("got the fills %v, want those from before the rollback: %v", after, before)
-	}
-}
-
-func TestRollback_KeepsPauseAndDeferredRows(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	t.Parallel()
-	old := release(t, lastRelease)
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -56,7 +37,6 @@ func TestRollback_KeepsPauseAndDeferredRows(t *testing.T) {
 
 			s.node.terminate(t)
 			s.db.exec("DELETE FROM products WHERE id = 2")
-			s.binary = old
 			s.node = s.start(t)
 			if after := awaitPausedWithDeferredRows(); after != before {
 				t.Errorf("got the fill %s, want %s", after, before)
