@@ -6,6 +6,10 @@ import (
 	"net"
 	"regexp"
 	"time"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 )
 
 // Cluster holds the settings of the `cluster` section.
@@ -113,6 +117,33 @@ func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node 
 	node.Raft, node.RaftListen = readAddresses("raft", "raft_listen")
 	node.HTTP, node.HTTPListen = readAddresses("http", "http_listen")
 	return node
+}
+
+// minClusterToken is the length of a random token that cannot be guessed, even by someone who has
+// recorded a node's handshake.
+const minClusterToken = 16
+
+// checkClusterToken fails if this node's Raft port listens beyond loopback without enough protection.
+func (c *Config) checkClusterToken() error {
+	listen := cmp.Or(c.RaftListen, c.RaftAddress)
+	length := utf8.RuneCountInString(c.HTTP.Token)
+	switch {
+	case c.RaftAddress == "", handshake.IsLoopback(listen):
+		return nil
+	case length >= minClusterToken, length == 0 && c.Cluster.TLS.Cert != "":
+		return nil
+	}
+
+	problem := "is not set"
+	if length > 0 {
+		problem = fmt.Sprintf("has fewer than %d characters", minClusterToken)
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("node %s listens for other nodes at %s, but http.token, which keeps strangers out, %s", c.NodeID, listen, problem),
+		Fix: fmt.Sprintf("set http.token to the same random secret of at least %d characters on all nodes and store processes; "+
+			"'openssl rand -hex 16' prints one", minClusterToken),
+	}
 }
 
 // checkUnique reports an id or address that an earlier entry already has.

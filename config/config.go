@@ -183,7 +183,16 @@ func (r *reader) read(data []byte) (*Config, error) {
 
 // UseNode selects the cluster node that this process runs as (the --node flag). An empty id selects
 // the only node, and is an error if the file lists several.
+//
+// It fails if strangers could use the node's Raft port.
 func (c *Config) UseNode(id string) error {
+	if err := c.selectNode(id); err != nil {
+		return err
+	}
+	return c.checkClusterToken()
+}
+
+func (c *Config) selectNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {
 		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: "+

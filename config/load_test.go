@@ -90,7 +90,7 @@ func expect(t *testing.T, what string, got, want any) {
 }
 
 func TestLoad_ReadsFullExampleFile(t *testing.T) {
-	t.Setenv("KAFKASYNC_TOKEN", "write-token")
+	t.Setenv("KAFKASYNC_TOKEN", "write-token-of-the-example")
 	t.Setenv("READ_TOKEN", "read-token")
 	t.Setenv("PGPASSWORD", "p@ss/word?")
 
@@ -119,7 +119,8 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 	expect(t, "node", c.NodeID, "c")
 	expect(t, "raft", []string{c.RaftAddress, c.RaftListen}, []string{"10.0.0.3:7400", "10.0.0.3:7400"})
 	expect(t, "http", c.HTTP, config.HTTP{
-		Listen: ":7480", Token: "write-token", ReadToken: "read-token", TLS: config.TLS{Cert: "web.pem", Key: "web.key"},
+		Listen: ":7480", Token: "write-token-of-the-example", ReadToken: "read-token",
+		TLS: config.TLS{Cert: "web.pem", Key: "web.key"},
 	})
 
 	expect(t, "kafka", c.Kafka, kafka.Config{
@@ -279,6 +280,7 @@ func TestParse_DerivesServerIDFromInstallationName(t *testing.T) {
 
 func TestNodeNumber_IsPositionInNodeList(t *testing.T) {
 	c := mustParse(t, mysqlCluster, "PASSWORD", "x")
+	c.HTTP.Token = "0123456789abcdef"
 
 	for id, want := range map[string]int{"a": 0, "b": 1, "c": 2} {
 		if err := c.UseNode(id); err != nil {
@@ -531,7 +533,8 @@ func TestUseNode_AcceptsOnlyListedNode(t *testing.T) {
 }
 
 func TestUseNode_RequiresNodeIDIfFileListsSeveralNodes(t *testing.T) {
-	c := mustParse(t, minimal+`cluster:
+	c := mustParse(t, minimal+`http: {token: 0123456789abcdef}
+cluster:
   nodes:
     - {id: a, raft: "h1:7400", http: "h1:7480"}
     - {id: b, raft: "h2:7400", http: "h2:7480", raft_listen: ":7400", http_listen: "127.0.0.1:80"}

@@ -158,7 +158,7 @@ func kubernetesNodes(t testing.TB, text string) []deployedNode {
 		}
 
 		for _, e := range c.Env {
-			p.env[e.Name] = "secret"
+			p.env[e.Name] = "0123456789abcdef"
 		}
 		p.env["KAFKASYNC_NODE"] = pod
 

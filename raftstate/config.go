@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kafkasync/kafkasync/internal/lib/format"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 )
 
 // DefaultElectionTimeout suits a latency of up to about 50 ms between nodes.
@@ -59,8 +62,10 @@ type Config struct {
 	// node. The first bootstraps the cluster. Once Dir holds data, Peers serve only to find the
 	// other nodes. An empty list means a single node.
 	Peers []Peer
-	// TLS secures the connections between nodes; if it is nil, every machine that reaches Listen
-	// can connect.
+	// Token is the secret that the nodes prove to each other. If it is "" and TLS is nil, every
+	// machine that reaches Listen can connect.
+	Token string `json:"-"`
+	// TLS makes the nodes present certificates as well. Connections are encrypted without it, too.
 	TLS *TLS
 	// ElectionTimeout is how long a leader may be silent before the other nodes start an election.
 	// A leader without a quorum steps down after four fifths of that time. Default 500 ms.
@@ -83,6 +88,8 @@ type Config struct {
 	// NewListener listens on an address; nil means TCP. It is for tests on a simulated network,
 	// which must also set Dial.
 	NewListener func(ctx context.Context, address string) (net.Listener, error)
+	// Format is the number that other nodes must have. Default format.Number; tests set another.
+	Format int
 	// Disk is called before each write to the Raft log, and an error fails the write. Tests use it
 	// to inject disk failures.
 	Disk func() error
@@ -156,6 +163,7 @@ func (c Config) withDefaults() Config {
 	c.DiskTimeout = cmp.Or(c.DiskTimeout, defaultDiskTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Listen = cmp.Or(c.Listen, c.Address)
+	c.Format = cmp.Or(c.Format, format.Number)
 
 	if c.Dial == nil {
 		c.Dial = dialTCP
@@ -168,6 +176,9 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
+
+// isShielded reports whether something other than the token keeps strangers from Listen.
+func (c Config) isShielded() bool { return c.TLS != nil || handshake.IsLoopback(c.Listen) }
 
 // raftConfig returns the configuration of the Raft library. Pre-vote stays enabled (the default),
 // so a node that cannot win an election does not disrupt the cluster by starting one.
@@ -206,19 +217,19 @@ type TLS struct {
 	CA   string
 }
 
-// wrapServerConn wraps an accepted connection in TLS, and requires a client certificate.
-func (t *TLS) wrapServerConn(conn net.Conn) (net.Conn, error) {
+// serverConfig returns the settings for an accepted connection, which needs a client certificate.
+func (t *TLS) serverConfig() (*tls.Config, error) {
 	cfg, err := t.loadConfig()
 	if err != nil {
 		return nil, err
 	}
 	cfg.ClientAuth = tls.RequireAndVerifyClientCert
-	return tls.Server(conn, cfg), nil
+	return cfg, nil
 }
 
-// wrapClientConn wraps a dialed connection in TLS. The server's certificate must be valid for the
-// host in address.
-func (t *TLS) wrapClientConn(conn net.Conn, address string) (net.Conn, error) {
+// clientConfig returns the settings for a dialed connection. The server's certificate must be valid
+// for the host in address.
+func (t *TLS) clientConfig(address string) (*tls.Config, error) {
 	cfg, err := t.loadConfig()
 	if err != nil {
 		return nil, err
@@ -226,7 +237,7 @@ func (t *TLS) wrapClientConn(conn net.Conn, address string) (net.Conn, error) {
 	if cfg.ServerName, _, err = net.SplitHostPort(address); err != nil {
 		return nil, fmt.Errorf("reading the address %q: %w", address, err)
 	}
-	return tls.Client(conn, cfg), nil
+	return cfg, nil
 }
 
 func (t *TLS) loadConfig() (*tls.Config, error) {
@@ -244,10 +255,5 @@ func (t *TLS) loadConfig() (*tls.Config, error) {
 		return nil, fmt.Errorf("reading the certificate authority %s: the file contains no certificate", t.CA)
 	}
 
-	return &tls.Config{
-		Certificates: []tls.Certificate{pair},
-		RootCAs:      pool,
-		ClientCAs:    pool,
-		MinVersion:   tls.VersionTLS12,
-	}, nil
+	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool, ClientCAs: pool}, nil
 }

@@ -52,6 +52,8 @@
 //   - A write to the disk fails or hangs. The node stops, so that the others continue (disk.go).
 //   - A node returns with an empty data directory. Its member ID includes the directory's own ID,
 //     so it cannot vote as its former self (identity.go), and has to join again (join.go).
+//   - A caller has another token or format. The gate refuses it (gate.go, refusal.go). While the
+//     token is being changed, the previous one still counts (keyring.go).
 //   - A member's address moves (addresses.go), or its host name now resolves to another machine
 //     (mux_renew.go). A node that has taken over the address never answers for it (peer_named.go).
 //

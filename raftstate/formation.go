@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,6 +91,14 @@ func (f *clusterFormation) checkForConflictingPeers(found pollResult, now time.T
 	return requireMajorityHasData(known.members, append(nodeInfos(found), f.self))
 }
 
+// waitReason returns why the node cannot form or join a cluster yet. err is from its attempt to join.
+func (f *clusterFormation) waitReason(found pollResult, err error) error {
+	if fault := found.refusalFault(f.self.id); fault != nil && err == nil {
+		return fmt.Errorf("waiting to form or join the cluster: %w", fault)
+	}
+	return errors.New(f.describeWaitReason(found, err))
+}
+
 // describeWaitReason describes for the operator what the node waits for.
 func (f *clusterFormation) describeWaitReason(found pollResult, err error) string {
 	var missing []string
@@ -116,6 +125,17 @@ func (f *clusterFormation) describeWaitReason(found pollResult, err error) strin
 	default:
 		return fmt.Sprintf("waiting for node %s, the first in the config file, to form the cluster", f.self.configuredPeers[0].ID)
 	}
+}
+
+// explainNoLeader returns why a member has no leader, if no other node knows one either.
+func explainNoLeader(self string, members []raft.Server, found pollResult) error {
+	if err := checkAwaitsUpgrade(self, members, found); err != nil {
+		return err
+	}
+	if fault := found.refusalFault(self); fault != nil {
+		return fault
+	}
+	return noLeaderError(found)
 }
 
 // noLeaderError explains to the operator why this node knows of no leader.

@@ -32,6 +32,8 @@ type cluster struct {
 	stops map[string]func() error
 }
 
+const clusterToken = "token-of-the-cluster"
+
 // simulate runs a test of a cluster in simulated time. In real time, a stall of the machine causes
 // an election that no test expects.
 func simulate(t *testing.T, test func(*testing.T)) {
@@ -79,7 +81,7 @@ func (c *cluster) form() *cluster {
 func (c *cluster) config(id string) raftstate.Config {
 	cfg := raftstate.Config{
 		ID: id, Dir: filepath.Join(c.dir, id), Address: c.address(id),
-		Peers: slices.Clone(c.peers), ElectionTimeout: c.timeout,
+		Peers: slices.Clone(c.peers), ElectionTimeout: c.timeout, Token: clusterToken,
 		NewListener: c.net.Listen, Dial: c.net.dialer(id),
 		Logger: slog.New(slog.NewTextHandler(c.log, nil)).With("node", id),
 	}

@@ -2,7 +2,6 @@ package raftstate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
@@ -109,7 +109,7 @@ func (d *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 		}
 
-		d.node.setNotParticipatingReason(errors.New(f.describeWaitReason(found, err)))
+		d.node.setNotParticipatingReason(f.waitReason(found, err))
 		select {
 		case <-ctx.Done():
 			return raft.Configuration{}, context.Cause(ctx)
@@ -128,16 +128,27 @@ func (d *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 // The check is for a node with an empty data directory whose config file lists no other node. Nodes
 // may have been added since the file was written. An incoming connection is then the only sign that
 // a cluster exists.
+//
+// A caller with another token or format may be such a member too. It has proved nothing, so it must
+// not end this node, which waits for an operator instead.
 func (d *discovery) checkNoExistingCluster(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case err := <-d.node.fatal:
-		return err
-	case member := <-d.node.staleCallers:
-		return dialedByUnknownClusterFault(member)
-	case <-time.After(bootstrapWaitTimeouts * d.node.cfg.ElectionTimeout):
-		return nil
+	decide := time.After(bootstrapWaitTimeouts*d.node.cfg.ElectionTimeout + handshake.Penalty)
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case err := <-d.node.fatal:
+			return err
+		case member := <-d.node.staleCallers:
+			return dialedByUnknownClusterFault(member)
+		case <-decide:
+			fault := d.node.refusedCallerFault()
+			if fault == nil {
+				return nil
+			}
+			fault.Fix += "; then restart this node"
+			d.node.setNotParticipatingReason(fmt.Errorf("this node forms no cluster, because it may belong to one: %w", fault))
+		}
 	}
 }
 
@@ -161,12 +172,13 @@ func (d *discovery) askToJoin(ctx context.Context, leader string) error {
 }
 
 // watchForLeaderLoss diagnoses long periods without a known leader, and returns the error that
-// stops the node. Apart from an election, there are five causes:
+// stops the node. Apart from an election, there are six causes:
 //   - This member was removed while it was down. It is not notified; the others just stop sending.
 //   - Its address changed, and the others still send to the old one.
 //   - The addresses of most members changed, so none can win an election.
 //   - A majority of the voters lost their data directories.
 //   - The leader is sending to a clone of this node.
+//   - The other members have another token or format.
 func (d *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
 	every := d.node.cfg.ElectionTimeout
 	silent := time.Now()
@@ -212,8 +224,9 @@ func (d *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 			return err
 		}
 		if err != nil {
-			d.node.setNotParticipatingReason(fmt.Errorf("this node cannot follow the leader: %w", err))
+			err = fmt.Errorf("this node cannot follow the leader: %w", err)
 		}
+		d.node.setNotParticipatingReason(err)
 		return nil
 	}
 
@@ -226,15 +239,14 @@ func (d *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 		return nil
 	}
 
-	d.node.setNotParticipatingReason(noLeaderError(found))
+	d.node.setNotParticipatingReason(explainNoLeader(d.node.cfg.ID, members, found))
 	return nil
 }
 
 // checkNoDuplicateOfThisNode returns a Fault if a second process runs with a copy of this node's
 // data directory. The leader would replicate to whichever of the two processes last asked to join.
 //
-// The check contacts every address known for this node, and asks for the process ID. It misses a
-// duplicate that runs an older release, which does not support that request.
+// The check contacts every address known for this node, and asks for the process ID.
 func (d *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
 	self := serverID(d.node.cfg.ID, d.storage.incarnation)
 	addresses := map[string]bool{}

@@ -85,7 +85,7 @@ func TestBootstrap_RejectsDifferingPeerLists(t *testing.T) {
 // fail to store its entries, and exit.
 func (c *cluster) formAlone() *raftstate.Node {
 	c.t.Helper()
-	c.adjust = func(cfg *raftstate.Config) { cfg.Disk = (&brokenDisk{left: 4}).write }
+	c.adjust = func(cfg *raftstate.Config) { cfg.Disk = (&brokenDisk{left: 5}).write }
 	_, b, _ := c.launch("b")
 	_, third, _ := c.launch("c")
 	c.adjust = nil

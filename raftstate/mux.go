@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 )
 
 const (
@@ -26,7 +28,8 @@ const (
 type mux struct {
 	listener       net.Listener
 	self           raft.ServerAddress
-	dial           func(address string, timeout time.Duration) (net.Conn, error)
+	gate           *gate
+	dial           func(address string, timeout time.Duration) (*handshake.Conn, error)
 	identify       func(address string) (nodeInfo, error)
 	checkHandshake func(raftHandshake) error // rejects a Raft connection not meant for this node
 	serveRequest   func(net.Conn)            // handles a request
@@ -63,6 +66,7 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 	w := &mux{
 		listener: l,
 		self:     serverAddress(address, s.incarnation),
+		gate:     n.gate,
 		cfg:      n.cfg,
 		accepted: make(chan net.Conn),
 		done:     make(chan struct{}),
@@ -70,17 +74,22 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		conns:    map[net.Conn]bool{},
 	}
 
-	w.dial = func(address string, timeout time.Duration) (net.Conn, error) {
+	w.dial = func(address string, timeout time.Duration) (*handshake.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 
-		cfg := n.cfg
+		dial := n.cfg.Dial
 		if own, _ := splitAddress(w.self); address == own {
 			// A sole voter dials itself to start an election. Use the listener's address: behind a
 			// proxy or NAT, the advertised address may not be reachable from this host.
-			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dialSelf(ctx, l.Addr().String()) }
+			dial = func(ctx context.Context, _ string) (net.Conn, error) { return dialSelf(ctx, l.Addr().String()) }
 		}
-		return dialNode(ctx, cfg, address)
+
+		raw, err := dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return n.gate.call(ctx, raw, address)
 	}
 
 	w.identify = func(address string) (nodeInfo, error) { return n.caller.fetchNodeInfo(ctx, address) }
@@ -97,21 +106,8 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// dialNode connects to a node, with TLS if the cluster has it.
-func dialNode(ctx context.Context, cfg Config, address string) (net.Conn, error) {
-	conn, err := cfg.Dial(ctx, address)
-	if err != nil || cfg.TLS == nil {
-		return conn, err
-	}
-	secure, err := cfg.TLS.wrapClientConn(conn, address)
-	if err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	return secure, nil
-}
-
 // acceptLoop accepts connections until the mux is closed.
-func (m *mux) acceptLoop() {
+func (m *mux) acceptLoop(ctx context.Context) {
 	slots := make(chan struct{}, maxHandshakes)
 	for {
 		conn, err := m.listener.Accept()
@@ -130,8 +126,8 @@ func (m *mux) acceptLoop() {
 		slots <- struct{}{}
 		m.group.Go(func() {
 			defer func() { <-slots }()
-			if err := m.handleConn(conn); err != nil {
-				m.cfg.Logger.Debug("rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
+			if err := m.handleConn(ctx, conn); err != nil {
+				m.cfg.Logger.DebugContext(ctx, "rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
 				m.closeConn(conn)
 			}
 		})
@@ -140,18 +136,15 @@ func (m *mux) acceptLoop() {
 
 // handleConn does the handshake of a connection, and passes the connection to the Raft library or
 // answers its request.
-func (m *mux) handleConn(raw net.Conn) error {
-	conn := raw
-	if m.cfg.TLS != nil {
-		var err error
-		if conn, err = m.cfg.TLS.wrapServerConn(raw); err != nil {
-			return err
-		}
-	}
-
-	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
+func (m *mux) handleConn(ctx context.Context, raw net.Conn) error {
+	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("setting the handshake timeout: %w", err)
 	}
+	conn, err := m.gate.accept(ctx, raw)
+	if err != nil {
+		return err
+	}
+
 	connType, err := readConnType(conn)
 	if err != nil {
 		return err
@@ -163,13 +156,9 @@ func (m *mux) handleConn(raw net.Conn) error {
 		return nil
 	}
 
-	data, err := readFrame(conn, maxHandshakeFrame)
+	h, err := readRaftHandshake(conn)
 	if err != nil {
 		return err
-	}
-	h, err := decodeRaftHandshake(data)
-	if err != nil {
-		return fmt.Errorf("reading the handshake: %w", err)
 	}
 	if err := m.checkHandshake(h); err != nil {
 		return err
@@ -181,8 +170,12 @@ func (m *mux) handleConn(raw net.Conn) error {
 	if !m.trackConn(raw, true) {
 		return nil
 	}
+	inbound := inboundConn{
+		trackedConn: trackedConn{conn, func() { m.closeConn(raw) }},
+		isAccepted:  func() bool { return m.gate.accepts(conn) },
+	}
 	select {
-	case m.accepted <- inboundConn{trackedConn{conn, func() { m.closeConn(raw) }}}:
+	case m.accepted <- inbound:
 		return nil
 	case <-m.cutOff:
 		return errors.New("this node is disconnected from the cluster")
@@ -204,10 +197,17 @@ func (t trackedConn) Close() error {
 
 // inboundConn is an incoming Raft connection that turns every read error into io.EOF. A dropped
 // connection is normal, but the Raft library logs anything other than io.EOF as an error.
-type inboundConn struct{ trackedConn }
+type inboundConn struct {
+	trackedConn
+
+	isAccepted func() bool // false once the token that the caller has proved is retired
+}
 
 func (c inboundConn) Read(b []byte) (int, error) {
 	n, err := c.trackedConn.Read(b)
+	if !c.isAccepted() {
+		return 0, io.EOF
+	}
 	if err != nil {
 		err = io.EOF
 	}

@@ -71,11 +71,15 @@ func (s *stream) dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 			return s.sendRaftHandshake(conn, incarnation, deadline)
 		}
 
-		if time.Until(deadline) < redialAfter {
+		pause := redialAfter
+		if IsRefusal(err) || errors.As(err, new(*hangUpError)) { // a handshake costs both nodes CPU time
+			pause = s.mux.cfg.ElectionTimeout
+		}
+		if time.Until(deadline) < pause {
 			return nil, err
 		}
 		select {
-		case <-time.After(redialAfter):
+		case <-time.After(pause):
 		case <-s.mux.cutOff:
 			return nil, errors.Join(err, net.ErrClosed)
 		}
@@ -88,7 +92,7 @@ func (s *stream) sendRaftHandshake(conn net.Conn, incarnation string, deadline t
 
 	err := conn.SetDeadline(deadline)
 	if err == nil {
-		_, err = conn.Write(appendFrame([]byte{forRaft, wireVersion}, h.encode()))
+		_, err = conn.Write(appendFrame([]byte{forRaft}, h.encode()))
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
@@ -118,13 +122,12 @@ type memberAddr raft.ServerAddress
 func (memberAddr) Network() string  { return "tcp" }
 func (a memberAddr) String() string { return string(a) }
 
-// Every connection between nodes starts with two bytes: the connection type and the protocol
-// version. Frames follow, each a four-byte big-endian length and a payload. On a Raft connection,
-// the dialer sends one frame, a raftHandshake, and then hands the connection to the Raft library.
+// After the gate's handshake, the dialer sends one byte, the connection type. Frames follow, each a
+// four-byte big-endian length and a payload. On a Raft connection, the dialer sends one frame, a
+// raftHandshake, and then hands the connection to the Raft library.
 const (
-	forRaft     = 'R'
-	forPeer     = 'P'
-	wireVersion = 1
+	forRaft = 'R'
+	forPeer = 'P'
 )
 
 const (
@@ -154,6 +157,18 @@ func decodeRaftHandshake(data []byte) (raftHandshake, error) {
 	return h, r.CheckFullyDecoded()
 }
 
+func readRaftHandshake(from io.Reader) (raftHandshake, error) {
+	data, err := readFrame(from, maxHandshakeFrame)
+	if err != nil {
+		return raftHandshake{}, err
+	}
+	h, err := decodeRaftHandshake(data)
+	if err != nil {
+		return raftHandshake{}, fmt.Errorf("reading the handshake: %w", err)
+	}
+	return h, nil
+}
+
 // appendFrame appends a frame.
 func appendFrame(b, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(payload))), payload...)
@@ -178,16 +193,22 @@ func readFrame(from io.Reader, limit uint32) ([]byte, error) {
 	return payload, nil
 }
 
-// readConnType reads the first two bytes of a connection, and returns forRaft or forPeer.
+// readConnType returns forRaft or forPeer.
 func readConnType(from io.Reader) (byte, error) {
-	var head [2]byte
-	if _, err := io.ReadFull(from, head[:]); err != nil {
+	connType, err := readByte(from)
+	if err != nil {
 		return 0, fmt.Errorf("reading the connection type: %w", err)
 	}
-	if head[1] != wireVersion || head[0] != forRaft && head[0] != forPeer {
-		return 0, errors.New("the remote end is not a kafkasync node, or uses a different version of the cluster protocol")
+	if connType != forRaft && connType != forPeer {
+		return 0, errNotANode
 	}
-	return head[0], nil
+	return connType, nil
+}
+
+func readByte(from io.Reader) (byte, error) {
+	var one [1]byte
+	_, err := io.ReadFull(from, one[:])
+	return one[0], err
 }
 
 const (

@@ -19,6 +19,7 @@ import (
 type Node struct {
 	cfg              Config
 	machine          *stateMachine
+	gate             *gate
 	caller           *peerClient
 	membership       *membership
 	addressOverrides addressOverrides
@@ -89,7 +90,8 @@ func New(cfg Config) (*Node, error) {
 		handovers:     make(chan handover),
 		trackingEnded: make(chan struct{}),
 	}
-	n.caller = &peerClient{cfg: n.cfg, cluster: n.localClusterID}
+	n.gate = &gate{cfg: n.cfg, identifyMember: n.identifyMember}
+	n.caller = &peerClient{cfg: n.cfg, gate: n.gate, cluster: n.localClusterID}
 	n.membership = &membership{node: n}
 	return n, nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // nodeInfo is a node's description of itself and of the cluster, which it gives to any node that
-// asks.
+// has the token.
 type nodeInfo struct {
 	id              string
 	incarnation     string
@@ -19,6 +19,10 @@ type nodeInfo struct {
 	applied         uint64
 	configuredPeers []Peer        // nodes that its configuration file lists
 	members         []raft.Server // the Raft configuration as far as the node has received it
+
+	// sameToken is set if the node has the token of the node that has asked. It is not sent: the
+	// handshake shows it.
+	sameToken bool
 }
 
 // memberID returns the node's ID in the Raft configuration: the node ID plus the ID of its data

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,8 +19,8 @@ import (
 // the caller's cluster ID ("" if none yet), the caller's timeout in milliseconds, and a body. The
 // response frame holds a status byte and a body.
 
-// requestKind identifies a request on the wire. The values must never change. The comment on each
-// value says which node serves the request, and how.
+// requestKind identifies a request on the wire. The comment on each value says which node serves
+// the request, and how.
 type requestKind byte
 
 const (
@@ -30,7 +31,6 @@ const (
 	askRemove                               // the leader: RemoveMember
 	askTransfer                             // the leader: TransferLeadership
 	askLeader                               // the leader: Config.Answer
-	askMember                               // any node: Config.Answer
 	askProcessID                            // any node: its member ID, and Node.process
 	askNamedMember                          // the node that it names: Config.Answer, see peer_named.go
 )
@@ -163,15 +163,12 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		return w.encode(), nil
 	}
 
-	if own := n.localClusterID(); q.cluster != own && (q.kind != askJoin || q.cluster != "") {
-		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
+	if q.kind == askNamedMember {
+		return n.answerIfNamed(ctx, q)
 	}
 
-	if q.kind == askMember {
-		return n.callRequestHandler(ctx, q.body)
-	}
-	if q.kind == askNamedMember {
-		return n.answerIfNamed(ctx, q.body)
+	if err := n.checkCluster(q); err != nil {
+		return nil, err
 	}
 	if q.kind == askProcessID {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.processID), nil
@@ -215,8 +212,16 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		}
 		return nil, n.requestLeadershipTransfer(ctx, to)
 	default:
-		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.kind)
+		return nil, fmt.Errorf("reading a request of the unknown kind %d: %w", q.kind, codec.ErrMalformed)
 	}
+}
+
+// checkCluster rejects a request from another cluster. Only a node that joins may have none.
+func (n *Node) checkCluster(q request) error {
+	if own := n.localClusterID(); q.cluster != own && (q.kind != askJoin || q.cluster != "") {
+		return fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
+	}
+	return nil
 }
 
 func (n *Node) callRequestHandler(ctx context.Context, payload []byte) ([]byte, error) {
@@ -255,6 +260,15 @@ func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	// until Raft is running.
 	n.admit.Do(func() { close(n.admitted) })
 	return nil
+}
+
+// identifyMember implements gate.identifyMember.
+func (n *Node) identifyMember(h raftHandshake) (id string, ok bool) {
+	own, err := n.ownNodeInfo()
+	isSender := func(m raft.Server) bool { return string(m.ID) == h.from }
+
+	ok = err == nil && h.cluster == own.cluster && h.incarnation == own.incarnation && slices.ContainsFunc(own.members, isSender)
+	return nodeIDOf(raft.ServerID(h.from)), ok
 }
 
 // raftIfLeader returns the Raft instance; it fails with ErrLeadershipLost on a node that does not

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -33,20 +34,24 @@ const (
 // peerClient sends peer protocol requests (see peer.go) to other nodes.
 type peerClient struct {
 	cfg     Config
+	gate    *gate
 	cluster func() string // this node's cluster ID; "" before it has joined a cluster
 }
 
 // call sends a request to the node at an address and returns its answer.
 func (c *peerClient) call(ctx context.Context, address string, kind requestKind, body []byte) ([]byte, error) {
-	data, err := c.exchange(ctx, address, kind, body)
+	data, _, err := c.exchange(ctx, address, kind, body)
 	if err != nil {
 		return nil, err
 	}
 	return decodeAnswerFrom(address, data)
 }
 
-// exchange sends a request to the node at an address and returns the encoded response.
-func (c *peerClient) exchange(ctx context.Context, address string, kind requestKind, body []byte) ([]byte, error) {
+// exchange sends a request to the node at an address and returns the encoded response. See
+// handshake.Conn for sameToken.
+func (c *peerClient) exchange(
+	ctx context.Context, address string, kind requestKind, body []byte,
+) (data []byte, sameToken bool, err error) {
 	limit := maxPeerTimeout
 	if _, bounded := ctx.Deadline(); !bounded {
 		limit = peerTimeout
@@ -54,11 +59,9 @@ func (c *peerClient) exchange(ctx context.Context, address string, kind requestK
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	dialing, stop := context.WithTimeout(ctx, StallTimeout)
-	defer stop()
-	conn, err := dialNode(dialing, c.cfg, address)
+	conn, err := c.dial(ctx, address)
 	if err != nil {
-		return nil, fmt.Errorf("querying the node at %s: %w", address, &dialError{err})
+		return nil, false, fmt.Errorf("querying the node at %s: %w", address, &dialError{err})
 	}
 	defer func() { _ = conn.Close() }() // the response has been read or abandoned
 
@@ -67,19 +70,29 @@ func (c *peerClient) exchange(ctx context.Context, address string, kind requestK
 
 	deadline, _ := ctx.Deadline()
 	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
-	_, err = conn.Write(appendFrame([]byte{forPeer, wireVersion}, q.encode()))
-	var data []byte
+	_, err = conn.Write(appendFrame([]byte{forPeer}, q.encode()))
 	if err == nil {
 		data, err = readFrame(conn, maxAnswerFrame)
 	}
 
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return nil, fmt.Errorf("querying the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
+		return nil, false, fmt.Errorf("querying the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
 	case err != nil:
-		return nil, fmt.Errorf("querying the node at %s: %w", address, newHangUpError(err))
+		return nil, false, fmt.Errorf("querying the node at %s: %w", address, newHangUpError(err, true))
 	}
-	return data, nil
+	return data, conn.SameToken, nil
+}
+
+func (c *peerClient) dial(ctx context.Context, address string) (*handshake.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, StallTimeout)
+	defer cancel()
+
+	raw, err := c.cfg.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	return c.gate.call(ctx, raw, address)
 }
 
 func decodeAnswerFrom(address string, data []byte) ([]byte, error) {
@@ -98,35 +111,43 @@ func (d *dialError) Unwrap() error        { return d.err }
 func (d *dialError) Is(target error) bool { return target == ErrNotSent }
 
 // hangUpError means that a node accepted a connection and closed it without responding. If that
-// keeps happening, the TLS settings of the two nodes do not match.
-type hangUpError struct{ err error }
+// keeps happening, see ErrHungUp.
+type hangUpError struct {
+	err  error
+	sent bool // the node may have received a request
+}
 
 func (e *hangUpError) Error() string        { return e.err.Error() }
 func (e *hangUpError) Unwrap() error        { return e.err }
-func (e *hangUpError) Is(target error) bool { return target == ErrNoResponse }
+func (e *hangUpError) Is(target error) bool { return e.sent && target == ErrNoResponse }
 
 // newHangUpError strips from err the details that vary between attempts. Nodes log every change of
 // the error text, so one cause must always produce the same text.
-func newHangUpError(err error) *hangUpError {
+func newHangUpError(err error, sent bool) *hangUpError {
 	if op, ok := errors.AsType[*net.OpError](err); ok { // its text contains an ephemeral port
 		err = op.Err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(syscall.Errno)) {
 		err = errors.New("connection closed")
 	}
-	return &hangUpError{err}
+	return &hangUpError{err, sent}
 }
 
 // fetchNodeInfo asks the node at an address for its nodeInfo.
 func (c *peerClient) fetchNodeInfo(ctx context.Context, address string) (nodeInfo, error) {
-	data, err := c.call(ctx, address, askNodeInfo, nil)
+	data, sameToken, err := c.exchange(ctx, address, askNodeInfo, nil)
+	if err == nil {
+		data, err = decodeAnswerFrom(address, data)
+	}
 	if err != nil {
 		return nodeInfo{}, err
 	}
+
 	w, err := decodeNodeInfo(data)
 	if err != nil {
 		return nodeInfo{}, fmt.Errorf("reading the identity of the node at %s: %w", address, err)
 	}
+	w.sameToken = sameToken
 	return w, nil
 }
 
@@ -143,12 +164,13 @@ func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Dura
 	var (
 		mu    sync.Mutex
 		group sync.WaitGroup
-		s     = pollResult{hangUps: map[Peer]error{}, standIns: map[Peer]string{}}
+		s     = pollResult{hangUps: map[Peer]error{}, refusals: map[Peer]error{}, standIns: map[Peer]string{}}
 	)
 
 	for _, p := range peers {
 		group.Go(func() {
 			w, err := c.fetchNodeInfo(ctx, p.Address)
+			err = c.gate.explain(p.ID, err)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -158,6 +180,9 @@ func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Dura
 				s.missing = append(s.missing, p)
 				if refused := new(hangUpError); errors.As(err, &refused) {
 					s.hangUps[p] = refused
+				}
+				if reason := refusalIn(err); reason != nil {
+					s.refusals[p] = reason
 				}
 			case w.id != p.ID:
 				s.missing = append(s.missing, p)
@@ -179,6 +204,8 @@ type pollResult struct {
 	replies []reply
 	missing []Peer
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
+	// refusals holds the missing nodes that have another token or format: see refusalIn.
+	refusals map[Peer]error
 	// standIns holds the missing nodes at whose address another node responded, with that node's ID.
 	standIns map[Peer]string
 }

@@ -13,8 +13,8 @@ import (
 // the encoded answer follows.
 
 // answerIfNamed returns the response to askNamedMember.
-func (n *Node) answerIfNamed(ctx context.Context, request []byte) ([]byte, error) {
-	r := &codec.Reader{Rest: request}
+func (n *Node) answerIfNamed(ctx context.Context, q request) ([]byte, error) {
+	r := &codec.Reader{Rest: q.body}
 	meant := r.Text()
 	if r.Failed {
 		return nil, codec.ErrMalformed
@@ -24,20 +24,18 @@ func (n *Node) answerIfNamed(ctx context.Context, request []byte) ([]byte, error
 	if meant != n.cfg.ID {
 		return response, nil
 	}
+	if err := n.checkCluster(q); err != nil {
+		return append(response, encodeAnswer(nil, err)...), nil
+	}
 	return append(response, encodeAnswer(n.callRequestHandler(ctx, r.Rest))...), nil
 }
 
 // callMember passes the payload to Config.Answer on a node. If another node has its address, the
 // payload is not executed, and the error is an OtherNodeError.
 func (c *peerClient) callMember(ctx context.Context, p Peer, payload []byte) ([]byte, error) {
-	data, err := c.exchange(ctx, p.Address, askNamedMember, append(codec.PutString(nil, p.ID), payload...))
+	response, err := c.call(ctx, p.Address, askNamedMember, append(codec.PutString(nil, p.ID), payload...))
 	if err != nil {
-		return nil, err
-	}
-
-	response, refusal := decodeAnswer(data)
-	if refusal != nil {
-		return c.callMemberOfOlderRelease(ctx, p, payload)
+		return nil, c.gate.explain(p.ID, err)
 	}
 
 	r := &codec.Reader{Rest: response}
@@ -49,20 +47,6 @@ func (c *peerClient) callMember(ctx context.Context, p Peer, payload []byte) ([]
 		return nil, &OtherNodeError{Address: p.Address, ID: responder}
 	}
 	return decodeAnswerFrom(p.Address, r.Rest)
-}
-
-// callMemberOfOlderRelease is callMember for v0.10.0 and earlier, which refuse askNamedMember. It
-// first asks who has the address.
-func (c *peerClient) callMemberOfOlderRelease(ctx context.Context, p Peer, payload []byte) ([]byte, error) {
-	info, err := c.fetchNodeInfo(ctx, p.Address)
-	if err != nil {
-		return nil, err
-	}
-	if info.id != p.ID {
-		return nil, &OtherNodeError{Address: p.Address, ID: info.id}
-	}
-
-	return c.call(ctx, p.Address, askMember, payload)
 }
 
 // OtherNodeError means that a request has reached a node for which it was not meant. It matches

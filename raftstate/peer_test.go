@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Nodes of two releases talk to each other during an upgrade, so these bytes never change.
+// A change of these bytes needs a new format.Number.
 func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 	w := nodeInfo{
 		id: "a", incarnation: "1f", cluster: "C", leads: true, leader: "a#1f", lastIndex: 9, applied: 8,
@@ -33,15 +33,15 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 	}{
 		{
 			"hello",
-			appendFrame([]byte{forRaft, wireVersion},
+			appendFrame([]byte{forRaft},
 				raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()),
-			"520100000013" + "0000000143" + "000000023166" + "0000000462233266",
+			"5200000013" + "0000000143" + "000000023166" + "0000000462233266",
 		},
 		{
 			"request",
-			appendFrame([]byte{forPeer, wireVersion},
-				request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode()),
-			"50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f",
+			appendFrame([]byte{forPeer},
+				request{kind: askLeader, cluster: "C", wait: time.Second, body: []byte("?")}.encode()),
+			"500000000f" + "07" + "0000000143" + "00000000000003e8" + "3f",
 		},
 		{"who", w.encode(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" +
 			"0000000000000009" + "0000000000000008" +
@@ -70,7 +70,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 
 	for q, want := range map[requestKind]byte{
 		askNodeInfo: 1, askJoin: 2, askSetDelayRules: 3, askAdd: 4, askRemove: 5,
-		askTransfer: 6, askLeader: 7, askMember: 8, askProcessID: 9, askNamedMember: 10,
+		askTransfer: 6, askLeader: 7, askProcessID: 8, askNamedMember: 9,
 	} {
 		if byte(q) != want {
 			t.Errorf("got the request kind %d, want %d", q, want)
@@ -110,8 +110,8 @@ func TestReadFrame_EnforcesLimit(t *testing.T) {
 	}
 }
 
-func TestPeerProtocol_RejectsUnknownConnectionTypeOrVersion(t *testing.T) {
-	for _, head := range []string{"", "R", "GE", "R\x02", "P\x00"} {
+func TestPeerProtocol_RejectsUnknownConnectionType(t *testing.T) {
+	for _, head := range []string{"", "GET", "\x00"} {
 		if _, err := readConnType(bytes.NewReader([]byte(head))); err == nil {
 			t.Errorf("%q: got no error, want one", head)
 		}
@@ -124,7 +124,7 @@ func FuzzWhatNodesSend(f *testing.F) {
 		configuredPeers: []Peer{{ID: "a", Address: "h:1"}},
 		members:         []raft.Server{{ID: "a", Address: "h:1"}},
 	}.encode())
-	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode())
+	f.Add(request{kind: askLeader, cluster: "C", wait: time.Second, body: []byte("?")}.encode())
 	f.Add(raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode())
 	f.Add(encodeAnswer(nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "w"}))
 	f.Fuzz(func(t *testing.T, data []byte) {

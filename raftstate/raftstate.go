@@ -44,7 +44,7 @@ var (
 	ErrNoResponse = errors.New("the node did not respond")
 	// ErrHungUp means that another node accepted a connection and closed it without responding.
 	ErrHungUp = errors.New("the remote node closed the connection, " +
-		"probably because cluster.tls differs between nodes or a certificate was rejected")
+		"probably because cluster.tls differs between nodes, a certificate was rejected, or that node runs an older release")
 	// ErrNotMember is returned for a node that is not a member of the cluster.
 	ErrNotMember = errors.New("not a member of the cluster")
 	// ErrHeld is returned by HoldLease if another HoldLease call on this node already holds the

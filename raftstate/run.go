@@ -55,7 +55,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.raft = r
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
-	defer n.startLeaderLossWatcher(alive, r, w, disc)()
+	defer n.startWatchers(alive, r, w, disc)()
 
 	n.advanceLifecyclePhase(opening, open)
 	n.startElectionIfSoleVoter(r, transport)
@@ -72,6 +72,9 @@ func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	if n.cfg.Address == "" {
 		return nil, nil
 	}
+	if err := n.gate.open(s); err != nil {
+		return nil, err
+	}
 	w, err := n.openMux(ctx, s)
 	if err != nil {
 		return nil, err
@@ -80,7 +83,7 @@ func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	n.mu.Lock()
 	n.mux = w
 	n.mu.Unlock()
-	w.group.Go(w.acceptLoop)
+	w.group.Go(func() { w.acceptLoop(ctx) })
 	return w, nil
 }
 
@@ -175,18 +178,25 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	d.unblockFailedTermWrite()
 }
 
-// startLeaderLossWatcher runs discovery.watchForLeaderLoss in the background, and returns a
-// function that stops it. It starts nothing if w is nil, which means that the node runs alone and
-// has no network listener.
-func (n *Node) startLeaderLossWatcher(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
+// startWatchers runs discovery.watchForLeaderLoss and retireEarlierKeys in the background, and
+// returns a function that stops them. It starts nothing if w is nil, which means that the node runs
+// alone and has no network listener.
+func (n *Node) startWatchers(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
-	if w != nil {
-		n.tasks.Go(func() {
-			if err := disc.watchForLeaderLoss(watching, r); err != nil {
-				n.stopWithError(err)
-			}
-		})
+	if w == nil {
+		return stop
 	}
+
+	n.tasks.Go(func() {
+		if err := disc.watchForLeaderLoss(watching, r); err != nil {
+			n.stopWithError(err)
+		}
+	})
+	n.tasks.Go(func() {
+		if err := n.retireEarlierKeys(watching, r, disc.storage); err != nil {
+			n.stopWithError(err)
+		}
+	})
 	return stop
 }
 

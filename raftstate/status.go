@@ -34,6 +34,13 @@ type Status struct {
 	LeaderSeen time.Time
 	// LeaderSince is when this node became the leader; zero if it is not.
 	LeaderSince time.Time
+
+	// AwaitsUpgrade is set while this node is ready without a leader: see Ready.
+	AwaitsUpgrade *kafkasync.Fault
+	// RefusedCaller is set while a node with another token or format keeps calling this one.
+	RefusedCaller *kafkasync.Fault
+	// TokenChange is set while this node has a new token that some members lack.
+	TokenChange *kafkasync.Fault
 }
 
 // Member is a node of the cluster.
@@ -55,12 +62,17 @@ func (n *Node) PausedSince(pipeline string) time.Time {
 func (n *Node) Status() Status {
 	s := n.machine.status()
 	s.ID = n.cfg.ID
+	s.RefusedCaller = n.refusedCallerFault()
+	s.TokenChange = n.gate.keyring.unfinishedChangeFault()
 
 	n.mu.Lock()
 	phase := n.phase
 	r := n.raft
 	if n.term != nil {
 		s.LeaderSince = n.term.began
+	}
+	if awaits, ok := errors.AsType[awaitsUpgradeError](n.waiting); ok {
+		s.AwaitsUpgrade = awaits.Fault
 	}
 	n.mu.Unlock()
 
@@ -119,7 +131,7 @@ func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 const maxBacklog = 64
 
 // Ready returns nil when a leader is known and this node has applied the entries that it knows to
-// be committed.
+// be committed. It also returns nil while the node only waits for older members to be upgraded.
 func (n *Node) Ready() error {
 	if err := n.machine.failure(); err != nil {
 		return err
@@ -140,6 +152,9 @@ func (n *Node) Ready() error {
 	}
 
 	if address, _ := r.LeaderWithID(); address == "" {
+		if errors.As(waiting, new(awaitsUpgradeError)) {
+			return nil
+		}
 		return cmp.Or(waiting, noLeaderError(pollResult{}))
 	}
 

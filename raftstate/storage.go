@@ -29,6 +29,7 @@ const (
 	keyNode        = "kafkasync/node"        // ID of the node that owns the directory
 	keyIncarnation = "kafkasync/incarnation" // see identity.go
 	keyCluster     = "kafkasync/cluster"     // ID of the directory's cluster
+	keyKeyring     = "kafkasync/keyring"     // see keyring.go
 	// keyFormed is set once the directory holds Raft log entries, so that a later loss of the
 	// entries can be detected.
 	keyFormed   = "kafkasync/formed"

@@ -308,7 +308,7 @@ func TestDiscovery_DetectsClonedNode(t *testing.T) {
 // The node is killed before each of its disk writes in turn.
 func TestBootstrap_SurvivesCrashAtEveryStep(t *testing.T) {
 	t.Parallel()
-	for step := range 14 {
+	for step := range 15 {
 		t.Run(fmt.Sprintf("after %d writes", step), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := newCluster(t, "a", "b", "c")

@@ -118,6 +118,7 @@ type SelfReport struct {
 
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	Problem       *kafkasync.Fault  `json:"problem,omitempty"`
+	RefusedCaller *kafkasync.Fault  `json:"refused_caller,omitempty"` // see raftstate.Status
 }
 
 // Reply is a node's response, or the error of the request.

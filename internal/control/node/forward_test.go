@@ -42,7 +42,8 @@ func TestStatus_ReportsLocalViewIfThereIsNoLeader(t *testing.T) {
 			"no leader can be elected: an election needs 2 of the 3 voting nodes, " +
 				"but node b reaches no other node: no leader is known, and node a cannot be queried: " +
 				"the remote node closed the connection, " +
-				"probably because cluster.tls differs between nodes or a certificate was rejected; " +
+				"probably because cluster.tls differs between nodes, a certificate was rejected, " +
+				"or that node runs an older release; " +
 				"to fix: start or reconnect node a or node c",
 		},
 		{

@@ -15,6 +15,7 @@ func raftConfigOf(cfg *config.Config) raftstate.Config {
 		Dir:             filepath.Join(cfg.DataDir, cfg.NodeID),
 		Address:         cfg.RaftAddress,
 		Listen:          cfg.RaftListen,
+		Token:           cfg.HTTP.Token,
 		ElectionTimeout: cfg.Cluster.ElectionTimeout,
 	}
 

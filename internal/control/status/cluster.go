@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -126,6 +127,8 @@ func (c *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 
 	fault := noLeaderFault(state.ID, askedLeaderID, status.Cluster.Nodes, cause)
 	switch err := c.CheckReady(); {
+	case state.AwaitsUpgrade != nil:
+		fault = state.AwaitsUpgrade
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
 	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
@@ -196,6 +199,7 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
 	}
 
+	forgetCallersIfMemberIsRefused(replies)
 	committed := clusterCommitIndex(state, replies)
 	var delays []nodeDelays
 	for _, m := range state.Nodes {
@@ -209,12 +213,12 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		case !asked:
 			node.LastError = api.LastErrorOf(notJoinedFault(m.ID))
 		case reply.Err != nil:
-			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
+			node.LastError = api.LastErrorOf(cmp.Or(raftstate.RefusalFault("it", state.ID, reply.Err), unresponsiveFault(m, reply.Err)))
 		default:
 			node.Reachable = true
 			node.Lag = committed - min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
-			if problem := reply.Answer.Problem; problem != nil {
+			if problem := cmp.Or(reply.Answer.Problem, reply.Answer.RefusedCaller); problem != nil {
 				node.LastError = api.LastErrorOf(problem)
 			}
 
@@ -243,6 +247,20 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 
 	status.Delays = mergeDelayReports(state.ID, delays)
 	c.markUnusedTopics(status.Delays, state)
+}
+
+// forgetCallersIfMemberIsRefused keeps a member with another token or format from being reported
+// again by each node that it calls.
+func forgetCallersIfMemberIsRefused(replies map[string]cluster.Reply[cluster.SelfReport]) {
+	isRefused := func(r cluster.Reply[cluster.SelfReport]) bool { return raftstate.IsRefusal(r.Err) }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(replies)), isRefused) {
+		return
+	}
+
+	for id, reply := range replies {
+		reply.Answer.RefusedCaller = nil
+		replies[id] = reply
+	}
 }
 
 // Members returns the nodes as of the last ClusterStatus, which the journal of events asks for

@@ -3,6 +3,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -163,10 +164,11 @@ func (c *Collector) SelfReport() cluster.SelfReport {
 		Role:      s.Role,
 		Applied:   s.Applied,
 		Committed: s.Committed,
-		Problem:   c.kafkaMoved.Load(),
+		Problem:   cmp.Or(c.kafkaMoved.Load(), s.TokenChange),
 		Delays:    c.Delays.Status(),
 		Lacks:     c.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
 	}
+	self.RefusedCaller = s.RefusedCaller
 	if c.PendingConfig != nil {
 		self.PendingConfig = c.PendingConfig()
 	}
