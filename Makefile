@@ -73,8 +73,20 @@ JOBS      ?= 3
 PARALLEL  ?= 3
 # Further flags of go test, such as -v.
 TESTFLAGS ?=
-# Repeats the random choices of an earlier run.
+# Repeats the random choices of an earlier run. See tier.Seed.
 SEED      ?=
+# The seed of the tests' order.
+SHUFFLE   ?= 1
+
+# The gate must give the same answer for the same commit, so its seeds are fixed. The slow tests
+# draw fresh ones, and so do the gate's tests when a long run repeats them.
+ifneq ($(SEED),)
+export TEST_SEED := $(SEED)
+else
+stall soak versions versions-%: export TEST_SEED := fresh
+endif
+stall: export SHUFFLE := on
+slow-%: SHUFFLE := on
 
 # The linter, the tests and the binaries that tests build share these flags, so each package is
 # compiled once. Without inlining and debug information, that takes half as long.
@@ -91,10 +103,10 @@ export GORACE := atexit_sleep_ms=0
 OWN_SESSION := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 
 # go vet is part of make lint.
-GO_TEST = go test $(OWN_SESSION) -vet=off -shuffle=on -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
+GO_TEST = go test $(OWN_SESSION) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
 
 short: ## The unit tests only, without servers
-	go test -short -shuffle=on ./...
+	go test -short -shuffle=$(SHUFFLE) ./...
 
 test: compile test-servers ## The unit, simulated and smoke tests; CI adds RACE=-race TIERS=smoke,integration
 	@echo 'go test: the unit tests, and the tiers $(TIERS)'
@@ -113,7 +125,7 @@ slow-migrations: postgres-tools
 postgres-tools: test-servers
 	@bin/servers -install postgresql-tools
 
-stall: ## The tests of CI, while their processes are frozen for 2 s at a time; SEED=... repeats the moments
+stall: ## The tests of CI, while their processes are frozen for 2 s at a time; SEED=... repeats the moments and choices
 	$(MAKE) compile test-servers RACE=-race
 	go build -o bin/stall ./internal/dev/stall
 	bin/stall $(if $(SEED),-seed $(SEED)) $(MAKE) test RACE=-race TIERS=smoke,integration
@@ -179,15 +191,15 @@ soak-busy: ## A store beside busy rows for an hour; lag, memory, goroutines and 
 
 # Also checks that the chaos test fails on builds with planted bugs.
 chaos: ## Three nodes under load and random faults; MINUTES=30, SEED=..., SOURCE=mysql or mariadb
-	TEST_TIERS=soak E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) \
+	TEST_TIERS=soak E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) \
 		go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestChaos_DetectsPlantedBugs$$|^TestChaos$$|^TestChaos_ThreeBrokers$$' ./e2e
 
 chaos-consumers: ## Consumers that are killed, frozen and rebalanced; MINUTES=30, SEED=...
-	TEST_TIERS=soak E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) \
+	TEST_TIERS=soak E2E_CONSUMERS_MINUTES=$(MINUTES) \
 		go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_CopiesEqualSourceTableDespiteFaults$$' ./e2e
 
 clusters: ## Patroni, Galera, Group Replication, lost zones and secured servers; FAULTS=20, SEED=..., RUN=...; needs root
-	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) E2E_SEED=$(SEED) \
+	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) \
 		go test -count=1 -v -timeout 280m -run '^TestClusters_''$(RUN)' ./e2e
 
 # Postgres 14 has no publication with row filters, column lists or whole schemas.
@@ -236,7 +248,7 @@ versions-elasticsearch-%:
 
 # The random tests, on servers with their default settings. Two seeds in a row include an even one,
 # with which the migrations have cascades.
-RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 E2E_SEED=$(SEED) \
+RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 \
 	go test -count=1 -timeout 45m
 RANDOM_MIGRATIONS := ^Test(Migrations_ConsumerEqualsItsTablesThroughEveryOutage|Stores_MatchQueryUnderRandomDDL)$$
 RANDOM_CASCADES   := ^TestCascades_RandomWorkloadEndsEqualWithoutGap$$

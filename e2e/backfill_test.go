@@ -300,7 +300,7 @@ func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testin
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
-			r := rand.New(rand.NewPCG(testSeed(t), 1))
+			r := rand.New(rand.NewPCG(tier.Seed(t), 1))
 			p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))")
 			rows := envInt(t, "E2E_ROWS", 5000)
 			for first := 1; first <= rows; first += 10_000 {

@@ -130,7 +130,7 @@ func cascadeServer(t *testing.T, native string) *devstack.MySQL {
 func newCascadeFixture(t *testing.T, server *devstack.MySQL) *cascadeFixture {
 	db := newMigratedMySQL(t, server.Flavour(), server)
 	w := &cascadeFixture{
-		t: t, seed: testSeed(t), db: db, session: db.connect(),
+		t: t, seed: tier.Seed(t), db: db, session: db.connect(),
 		writers: []sqlSession{db.connect(), db.connect(), db.connect(), db.connect()},
 		copies:  map[string]*tableCopy{},
 		app:     &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},

@@ -35,8 +35,7 @@ type brokerChaos struct {
 func TestChaos_ThreeBrokers(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	c := newBrokerChaos(t)
-	seed := uint64(envInt(t, "E2E_SEED", rand.IntN(1<<30)))
-	t.Logf("E2E_SEED=%d", seed)
+	seed := tier.Seed(t)
 
 	writing, stop := context.WithCancel(t.Context())
 	defer stop()

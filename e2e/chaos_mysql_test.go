@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // mysqlDatabase is a MySQL or a MariaDB with a load.
@@ -36,7 +37,7 @@ func startMySQLDatabase(t testing.TB, flavour string, rows int) *mysqlDatabase {
 		executeMySQL(t, server, chaosName,
 			fmt.Sprintf("INSERT INTO big (id) SELECT id + %d FROM big WHERE id <= %d", n, rows-n))
 	}
-	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), testSeed(t))}
+	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), tier.Seed(t))}
 }
 
 func (m *mysqlDatabase) writers() *writerPool { return m.writerPool }

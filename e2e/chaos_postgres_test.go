@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // postgresDatabase is a Postgres with a load.
@@ -38,7 +39,7 @@ func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	}
 
 	p := &postgresDatabase{
-		load:   newLoad(server.URL(chaosName), devtest.Topic(t), testSeed(t)),
+		load:   newLoad(server.URL(chaosName), devtest.Topic(t), tier.Seed(t)),
 		server: server,
 		slot:   "kafkasync_" + chaosName,
 	}

@@ -30,7 +30,7 @@ type loadedCluster struct {
 // newLoadedCluster writes the config files. It starts nothing.
 func newLoadedCluster(t testing.TB, name string) *loadedCluster {
 	t.Helper()
-	seed := testSeed(t)
+	seed := tier.Seed(t)
 	s := &loadedCluster{
 		t:       t,
 		rng:     rand.New(rand.NewPCG(seed, writers)),

@@ -126,7 +126,7 @@ func TestClusters_FollowFailovers(t *testing.T) {
 		t.Run(kind.name, func(t *testing.T) {
 			f := hurriedBuild.with(os.Getenv(plantedBug))
 			binary(t, f) // the compiler would make the cluster miss its timeouts
-			r := &clusterRun{rng: rand.New(rand.NewPCG(testSeed(t), 1))}
+			r := &clusterRun{rng: rand.New(rand.NewPCG(tier.Seed(t), 1))}
 			r.db, r.dbMachines = kind.start(t)
 			r.begin(f)
 

@@ -76,7 +76,7 @@ func runConsumerChaos(t *testing.T, options bool) {
 
 func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration, options bool) *consumerChaos {
 	t.Helper()
-	seed := testSeed(t)
+	seed := tier.Seed(t)
 	f := &consumerChaos{
 		t:     t,
 		rng:   rand.New(rand.NewPCG(seed, 1)),

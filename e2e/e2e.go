@@ -6,8 +6,8 @@
 //
 // Environment variables make the tests longer or repeatable:
 //
-//	E2E_SEED              repeats the random choices of a run
-//	E2E_SEEDS             how many seeds of random migrations are played, from E2E_SEED on
+//	TEST_SEED             repeats the random choices of a run
+//	E2E_SEEDS             how many seeds of random migrations are played, from TEST_SEED on
 //	E2E_KILLS             how often the process is killed
 //	E2E_ROWS              the rows of a huge transaction, or the initial rows of a table
 //	E2E_SOAK=1            keeps Kafka down for longer than the Postgres replication timeout

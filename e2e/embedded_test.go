@@ -41,7 +41,7 @@ func newEmbeddedFixture(t *testing.T, f buildVariant) *embeddedFixture {
 	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
 		t:      t,
 		db:     db,
-		r:      rand.New(rand.NewPCG(testSeed(t), 7)),
+		r:      rand.New(rand.NewPCG(tier.Seed(t), 7)),
 		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
 		redis:  devtest.StartDedicatedRedis(t, devstack.RedisConfig{}),
 		app:    &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},

@@ -39,7 +39,7 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 
 	executeMySQL(t, w.primary, "", "CREATE DATABASE shop")
 	executeMySQL(t, w.primary, "shop", mysqlSchema)
-	w.load = newMySQLLoad(w.primary, "shop", devtest.Topic(t), testSeed(t))
+	w.load = newMySQLLoad(w.primary, "shop", devtest.Topic(t), tier.Seed(t))
 
 	after := &mysqlLoad{writerPool: w.load.writerPool, server: w.replica, database: "shop"}
 	w.load.open = func(ctx context.Context, writer int) (session, error) {

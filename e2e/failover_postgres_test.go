@@ -80,7 +80,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 		fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", w.standby.StandbySlot()),
 		"SELECT pg_reload_conf()")
 
-	l := newLoad(w.url, devtest.Topic(t), testSeed(t))
+	l := newLoad(w.url, devtest.Topic(t), tier.Seed(t))
 	execute(t, l.url, schema)
 	brokers := devtest.Kafka(t).Brokers()
 	s := newSandbox(t, raceBuild, kafkaSection(brokers, partitions), pipelineText("followed", l.url, l.tables()))

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"testing"
 	"time"
@@ -69,7 +68,7 @@ func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
 			// nothing is missing.
 			start := endOffsets(t, h.brokers, h.topic).total()
 			h.update(t, c.compress)
-			part := start + 1 + rand.Int64N(int64(rows)*9/10)
+			part := start + 1 + tier.Random(t).Int64N(int64(rows)*9/10)
 			eventually(t, 10*time.Minute, func() string {
 				if end := endOffsets(t, h.brokers, h.topic).total(); end < part {
 					return fmt.Sprintf("the topic ends at %d, want %d", end, part)

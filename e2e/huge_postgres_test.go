@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"testing"
 	"time"
@@ -103,7 +102,7 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	// missing.
 	start := endOffsets(t, brokers, topic).total()
 	execute(t, url, "UPDATE big SET n = n + 1")
-	part := start + 1 + rand.Int64N(int64(rows)*9/10)
+	part := start + 1 + tier.Random(t).Int64N(int64(rows)*9/10)
 	eventually(t, 10*time.Minute, func() string {
 		if end := endOffsets(t, brokers, topic).total(); end < part {
 			return fmt.Sprintf("the topic ends at %d, want %d", end, part)

@@ -80,7 +80,7 @@ type killRun struct {
 
 func newKillRun(t testing.TB, f buildVariant) *killRun {
 	t.Helper()
-	seed := testSeed(t)
+	seed := tier.Seed(t)
 	r := &killRun{brokers: devtest.Kafka(t).Brokers(), rng: rand.New(rand.NewPCG(seed, writers))}
 	r.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	execute(t, r.load.url, schema)

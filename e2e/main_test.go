@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -146,21 +145,6 @@ func envInt(t testing.TB, name string, otherwise int) int {
 		t.Fatalf("%s: got %q, want a positive whole number", name, text)
 	}
 	return n
-}
-
-// testSeed returns the seed of a test's random choices, and logs how to repeat them.
-func testSeed(t testing.TB) uint64 {
-	t.Helper()
-	seed := rand.Uint64N(1_000_000)
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("E2E_SEED: %v", err)
-		}
-	}
-	t.Logf("the seed is %d: repeat with E2E_SEED=%d", seed, seed)
-
-	return seed
 }
 
 // eventually polls ask until it returns "", and fails the test with the last problem after limit.

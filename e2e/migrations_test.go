@@ -14,66 +14,96 @@ import (
 //
 // To add a kind of migration, add a row in one of the files migrations_kinds*.
 
+// The gate's three tests share the modes and the outages, so that each occurs with any seed.
+
 func TestMigrations_ConsumerEqualsPostgresTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	runQuickMigrations(t, "postgres")
+
+	setup := migrationSetup{db: newMigratedDB(t, "postgres", false), hasWildcard: new(true)}
+	runQuickMigrations(t, setup, "a pause", "a kill")
 }
 
 func TestMigrations_ConsumerEqualsMySQLTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	runQuickMigrations(t, "mysql")
+
+	setup := migrationSetup{db: newMigratedDB(t, "mysql", false), hasWildcard: new(true)}
+	runQuickMigrations(t, setup, "no outage", "a failover")
 }
 
 func TestMigrations_ConsumerEqualsMariaDBTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	runQuickMigrations(t, "mariadb")
+
+	setup := migrationSetup{db: newMigratedDB(t, "mariadb", false), hasWildcard: new(false), followsCascades: true}
+	runQuickMigrations(t, setup, "a stop", "a frozen leader")
 }
 
-// runQuickMigrations leaves out the kinds whose sweep waits for a minute.
-func runQuickMigrations(t *testing.T, flavour string) {
-	kinds := slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
-	setup := migrationSetup{db: newMigratedDB(t, flavour, false), binary: raceBuild, seed: testSeed(t), kinds: kinds}
-	runMigrations(t, setup, 2)
+// runQuickMigrations plays a round with each of the named outages. It leaves out the kinds whose
+// sweep waits for a minute.
+func runQuickMigrations(t *testing.T, setup migrationSetup, outages ...string) {
+	setup.binary = raceBuild
+	setup.seed = tier.Seed(t)
+	setup.kinds = slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
+	w := startRandomMigrations(t, setup)
+
+	for _, name := range outages {
+		i := slices.IndexFunc(migrationOutages, func(o migrationOutage) bool { return o.name == name })
+		w.runRound(w.kinds, migrationOutages[i])
+	}
 }
 
-// Three seeds in four have a binlog without column names, which is the servers' default.
 func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
-	first := testSeed(t)
+	first := tier.Seed(t)
 	for i := range envInt(t, "E2E_SEEDS", 3) {
-		seed := first + uint64(i)
-
 		for _, flavour := range migratedFlavours {
-			t.Run(fmt.Sprintf("%s/%d", flavour, seed), func(t *testing.T) {
-				t.Parallel()
-
-				db := newMigratedDB(t, flavour, seed%4 != 0)
-				setup := migrationSetup{db: db, binary: hurriedBuild, seed: seed, kinds: migrationKinds()}
-				runMigrations(t, setup, len(migrationOutages))
-			})
+			runSeedOfMigrations(t, flavour, first+uint64(i), len(migrationOutages))
 		}
 	}
 }
 
-// runMigrations plays rounds, each with another outage. Even seeds follow cascades.
-func runMigrations(t *testing.T, setup migrationSetup, rounds int) {
+// In the first round of these seeds, a failover and a kill follow harmless ALTERs. The checkpoint
+// can then be older than the stored definitions, and the rows in between need the replaced ones.
+func TestMigrations_CrashResendsNothingIfBinlogLacksColumnNames(t *testing.T) {
+	tier.Set(t, tier.Migrations)
+	t.Parallel()
+
+	runSeedOfMigrations(t, "mysql", 138421, 1)
+	runSeedOfMigrations(t, "mysql", 138422, 1)
+}
+
+// runSeedOfMigrations plays rounds in a subtest, each with another outage. Even seeds follow
+// cascades. Three seeds in four have a binlog without column names, which is the servers' default.
+func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, rounds int) {
+	t.Run(fmt.Sprintf("%s/%d", flavour, seed), func(t *testing.T) {
+		t.Parallel()
+
+		w := startRandomMigrations(t, migrationSetup{
+			db:              newMigratedDB(t, flavour, seed%4 != 0),
+			binary:          hurriedBuild,
+			seed:            seed,
+			kinds:           migrationKinds(),
+			followsCascades: flavour != "postgres" && seed%2 == 0,
+		})
+
+		for _, outage := range shuffled(w, migrationOutages)[:rounds] {
+			w.runRound(w.kinds, outage)
+		}
+	})
+}
+
+func startRandomMigrations(t *testing.T, setup migrationSetup) *migrationFixture {
 	setup.rules = drawnRules
 	setup.mark = oneStatement(toggleTimeZone)
-
-	setup.followsCascades = setup.db.flavour != "postgres" && setup.seed%2 == 0
 	if setup.followsCascades {
 		setup.kinds = withCascades(setup.kinds)
 	}
 
 	w := newMigrationFixture(t, setup)
 	w.start()
-
-	for _, outage := range shuffled(w, migrationOutages)[:rounds] {
-		w.runRound(setup.kinds, outage)
-	}
+	return w
 }

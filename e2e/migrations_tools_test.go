@@ -38,7 +38,7 @@ func newMaintenanceFixture(t *testing.T, adminSQL string, create ...string) *mai
 
 	w := &maintenanceFixture{events: events}
 	w.migrationFixture = newMigrationFixture(t, migrationSetup{
-		db: db, binary: raceBuild, seed: testSeed(t), rules: []ruleOptions{{}},
+		db: db, binary: raceBuild, seed: tier.Seed(t), rules: []ruleOptions{{}},
 		given: []*migratedTable{events}, mark: oneStatement(toggleTimeZone),
 	})
 	return w

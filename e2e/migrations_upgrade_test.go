@@ -13,7 +13,7 @@ func TestUpgrade_KeepsDefinitionsOfTables(t *testing.T) {
 	t.Parallel()
 
 	old := release(t, lastRelease)
-	seed := testSeed(t)
+	seed := tier.Seed(t)
 
 	harmless := kindsNamed(t, "add an index", "comment", "change a default", "change nullability", "lengthen a varchar",
 		"add a column with a default", "rename a column", "drop a column", "add an enum label",

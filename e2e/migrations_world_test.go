@@ -28,6 +28,7 @@ type migrationSetup struct {
 	given  []*migratedTable // further tables, which exist already
 
 	followsCascades bool
+	hasWildcard     *bool // nil lets the seed decide
 
 	// mark returns a migration of a marker that must cause a resend: see settle.
 	mark func(*tableModel) []string
@@ -105,9 +106,12 @@ func (f *migrationFixture) qualified(table *migratedTable) string {
 	return f.db.schema + "." + table.name
 }
 
-// pipeline returns the config of the pipeline. The seed decides whether it has a wildcard.
+// pipeline returns the config of the pipeline.
 func (f *migrationFixture) pipeline(topic string) string {
 	wildcard := f.random.IntN(2) == 0
+	if f.hasWildcard != nil {
+		wildcard = *f.hasWildcard
+	}
 	f.t.Logf("a wildcard rule: %t; a binlog without column names: %t", wildcard, f.db.namelessBinlog)
 
 	rule := func(match, options string) string {

@@ -75,7 +75,7 @@ func (o *outage) begin(t *testing.T, name string, f buildVariant) {
 		t.Fatal(err)
 	}
 
-	o.load = newLoad(o.postgres.URL(name), devtest.Topic(t), testSeed(t))
+	o.load = newLoad(o.postgres.URL(name), devtest.Topic(t), tier.Seed(t))
 	o.load.pace = writers / 2 // most of the load is written while a server starts
 	execute(t, o.load.url, schema)
 	o.sandbox = newSandbox(t, f, kafkaSection(o.kafka.Brokers(), partitions),

@@ -83,7 +83,7 @@ func newDamageFixture(t *testing.T, db *sourceDB, target sharedTarget) *damageFi
 	s := &damageFixture{
 		target: target,
 		rows:   envInt(t, "E2E_DAMAGE_ROWS", 2000),
-		random: rand.New(rand.NewPCG(testSeed(t), 0)),
+		random: tier.Random(t),
 	}
 
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, price BIGINT); INSERT INTO products VALUES (1, 1)")
@@ -257,7 +257,7 @@ func TestDamage_IsNotReportedForChangesRejectionsOrReindex(t *testing.T) {
 		return areChecked(all)
 	})
 
-	random := rand.New(rand.NewPCG(testSeed(t), 0))
+	random := tier.Random(t)
 	seconds := envInt(t, "E2E_NO_DAMAGE_SECONDS", 30)
 	for second := range seconds {
 		if second == seconds/3 {

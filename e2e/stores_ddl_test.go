@@ -139,7 +139,7 @@ func TestStores_MatchQueryUnderRandomDDL(t *testing.T) {
 	onEachFlavour(t, func(t *testing.T, flavour string) {
 		m := &migrator{
 			ddlFixture: newDDLFixture(t, flavour, ddlQueries(flavour)...),
-			r:          rand.New(rand.NewPCG(testSeed(t), 11)),
+			r:          rand.New(rand.NewPCG(tier.Seed(t), 11)),
 			generated:  map[string]bool{},
 		}
 		s := m.startNode()

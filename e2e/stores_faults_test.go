@@ -157,7 +157,7 @@ func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	w := &storeCluster{
 		t:      t,
 		db:     db,
-		r:      rand.New(rand.NewPCG(testSeed(t), 7)),
+		r:      rand.New(rand.NewPCG(tier.Seed(t), 7)),
 		topic:  topic,
 		rules:  fmt.Sprintf(storeRules, db.schema, topic),
 		query:  storeQuery,

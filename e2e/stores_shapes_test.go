@@ -215,7 +215,7 @@ func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
 				sandbox: newSandbox(t, raceBuild, "", ""),
 				t:       t,
 				db:      start(t),
-				r:       rand.New(rand.NewPCG(testSeed(t), 37)),
+				r:       rand.New(rand.NewPCG(tier.Seed(t), 37)),
 				shapes:  queryShapes(postgres),
 			}
 			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})

@@ -33,7 +33,7 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 			target := httptest.NewServer(app)
 			t.Cleanup(target.Close)
 
-			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), app: app}
+			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(tier.Seed(t), 7)), app: app}
 			db.exec(storeSchema)
 			if name == "postgres" {
 				db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")

@@ -37,7 +37,7 @@ const (
 )
 
 func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
-	w := &waitFixture{db: db, r: rand.New(rand.NewPCG(testSeed(t), 47))}
+	w := &waitFixture{db: db, r: rand.New(rand.NewPCG(tier.Seed(t), 47))}
 
 	joined := "SELECT p.id, CONCAT(p.name, ' in ', c.name) AS text " +
 		"FROM products p JOIN categories c ON c.id = p.category_id"

@@ -165,7 +165,7 @@ func TestTenants_ThatDriftApartAreServedAsIfAlone(t *testing.T) {
 			db := newCountingTenantDB(t, flavour)
 			r := &driftRun{
 				tenantFixture: newQuietTenantFixture(t, db, newTenantCache(t, db)),
-				random:        rand.New(rand.NewPCG(testSeed(t), 0)),
+				random:        tier.Random(t),
 				tenants:       []string{"t_a", "t_b", "t_c", "t_d", "t_e", "t_f"},
 				drifted:       map[string][]string{},
 			}

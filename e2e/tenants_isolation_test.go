@@ -139,7 +139,7 @@ func TestTenants_NeverMixOrLoseDocuments(t *testing.T) {
 }
 
 func newIsolationRun(t *testing.T, flavour string) *isolationRun {
-	r := &isolationRun{t: t, random: rand.New(rand.NewPCG(testSeed(t), 0)), db: newTenantDB(t, flavour)}
+	r := &isolationRun{t: t, random: tier.Random(t), db: newTenantDB(t, flavour)}
 	r.ledger = &tenantLedger{marks: map[string][]string{}, whole: map[string]int{}}
 	r.target = newTenantCache(t, r.db)
 	for range len(awkwardTenants()) - 2 {

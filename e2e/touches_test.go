@@ -93,7 +93,7 @@ func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testin
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
-			r := rand.New(rand.NewPCG(testSeed(t), 1))
+			r := rand.New(rand.NewPCG(tier.Seed(t), 1))
 
 			p.exec(catalogue)
 			if name == "postgres" {

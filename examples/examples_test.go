@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -56,9 +55,7 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	}
 	cache := w.startExample(t, "cache", 1, entries.Options().Addr, filepath.Join(w.bin, "cache"))
 
-	seed := rand.Uint64()
-	t.Logf("the seed is %d", seed)
-	w.runLoad(t, seed,
+	w.runLoad(t, tier.Seed(t),
 		"UPDATE products SET price = price * 0.9",
 		"DELETE FROM products WHERE id % 10 = 0",
 		"UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")

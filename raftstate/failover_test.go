@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -146,13 +145,11 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	}
 }
 
-// Nodes are partitioned and killed at random. The test prints its seed.
+// Nodes are partitioned and killed at random.
 func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	simulate(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
-		random := rand.New(rand.NewPCG(seed, 0))
+		random := tier.Random(t)
 		c := startCluster(t)
 
 		l := &ledger{t: t}

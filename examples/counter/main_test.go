@@ -4,7 +4,6 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -167,12 +166,13 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 		published <- err
 	}()
 
+	random := tier.Random(t)
 	running := []*devstack.Process{start(), start()}
 	for round := range 6 {
 		awaitMembers(2)
 		awaitProgress()
 
-		victim := rand.IntN(2)
+		victim := random.IntN(2)
 		// A frozen process loses its partitions, and then continues with its old batch.
 		if round%3 == 2 {
 			must(running[victim].Signal(syscall.SIGSTOP))

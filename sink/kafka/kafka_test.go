@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -179,9 +178,10 @@ func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
 
 func TestPublish_OversizedMessageFailsWithoutLeakingContent(t *testing.T) {
 	tier.Set(t, tier.Integration)
+	letters := tier.Random(t)
 	random := make([]byte, 700_000) // does not compress
 	for i := range random {
-		random[i] = byte('a' + rand.IntN(26))
+		random[i] = byte('a' + letters.IntN(26))
 	}
 
 	tests := map[string]struct {

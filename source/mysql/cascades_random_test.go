@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -95,7 +93,7 @@ func TestCascades_RandomWorkloadEndsEqualWithNativeForeignKeys(t *testing.T) {
 
 func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
 	t.Helper()
-	seed, _ := strconv.ParseUint(os.Getenv("CASCADES_SEED"), 10, 64)
+	seed := tier.Seed(t)
 	db := newDatabase(t, server, append(cascadetest.Schema(), "CREATE TABLE done (id int PRIMARY KEY)")...)
 
 	wanted := columns{"done": nil}

@@ -47,8 +47,7 @@ func TestStream_DeliversSameChangesWithStreamingOptionOnOrOff(t *testing.T) {
 			ordinary := db.newSlotReader(t, "ordinary", "logical_decoding_work_mem=1GB")
 			streamed := db.newSlotReader(t, "streamed", c.setting)
 
-			seed := rand.Uint64()
-			t.Logf("the seed is %d", seed)
+			seed := tier.Seed(t)
 			streamed.restarts = rand.New(rand.NewPCG(seed, 1))
 			failed := make(chan error, 1)
 			go func() { failed <- streamed.read(t.Context()) }()

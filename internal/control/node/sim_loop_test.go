@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,9 +18,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// seedVariable names the environment variable that replaces the fresh seeds with a given one.
-const seedVariable = "TEST_SEED"
-
 func TestFaultLoop_StoresConverge(t *testing.T) {
 	runFaultLoops(t, 1, 2)
 }
@@ -32,22 +27,13 @@ func TestFaultLoop_StoresConvergeWithFreshSeeds(t *testing.T) {
 	runFaultLoops(t, freshSeeds(t, 18)...)
 }
 
-// freshSeeds returns so many random seeds, or the one in seedVariable.
+// freshSeeds returns so many seeds, or the one that tier.SeedVariable repeats.
 func freshSeeds(t *testing.T, count int) (seeds []uint64) {
 	t.Helper()
-
-	if text := os.Getenv(seedVariable); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("%s: %v", seedVariable, err)
-		}
-		return []uint64{seed}
-	}
-
 	for range count {
-		seeds = append(seeds, rand.Uint64N(1e9))
+		seeds = append(seeds, tier.Seed(t))
 	}
-	return seeds
+	return slices.Compact(seeds)
 }
 
 // The random faults seldom kill a leader whose checkpoint is due while a lookup still runs.
@@ -349,7 +335,7 @@ func (l *faultLoop) explainFailure() {
 	l.t.Logf("the faults of seed %d:\n%s", l.seed, &schedule)
 	l.t.Logf("to repeat them, with goroutines in other orders:\n"+
 		"%s=%d go test -race -count=10 -run '%s' ./internal/control/node",
-		seedVariable, l.seed, l.t.Name())
+		tier.SeedVariable, l.seed, l.t.Name())
 }
 
 // randomWriter inserts, updates and deletes items and order lines. It often returns to a row that

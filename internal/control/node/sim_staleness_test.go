@@ -5,9 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -301,7 +299,7 @@ func (c *staleCluster) mayReplaceLeader(change func()) {
 	c.watch(5*time.Second, change)
 }
 
-// blockEachStage has the seed in its subtests' names. See seedVariable.
+// blockEachStage has the seed in its subtests' names. See tier.Seed.
 func blockEachStage(t *testing.T, seed uint64) {
 	t.Helper()
 	for i, b := range blockages() {
@@ -317,17 +315,7 @@ func TestStaleness_KeepsAgeOfCommitsAfterKafkaOutage(t *testing.T) {
 
 func TestStaleness_CoversEachBlockedStage(t *testing.T) {
 	tier.Set(t, tier.Simulation)
-
-	if text := os.Getenv(seedVariable); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("%s: %v", seedVariable, err)
-		}
-		blockEachStage(t, seed)
-		return
-	}
-
-	blockEachStage(t, rand.Uint64N(1e9))
+	blockEachStage(t, tier.Seed(t))
 }
 
 func TestStaleness_HealthyStoresStayInSync(t *testing.T) {

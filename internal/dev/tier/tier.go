@@ -99,14 +99,20 @@ func Set(t testing.TB, tier Tier) {
 // tier. Helpers call it before they hand out a server.
 func Require(t testing.TB) Tier {
 	t.Helper()
+	tier, ok := lookUp(t)
+	if !ok {
+		t.Fatal("this test needs a server or a binary, so its first line must declare a tier with tier.Set")
+	}
+	return tier
+}
+
+func lookUp(t testing.TB) (Tier, bool) {
 	for name := t.Name(); name != ""; name = parentOf(name) {
 		if tier, ok := declared.Load(name); ok {
-			return tier.(Tier)
+			return tier.(Tier), true
 		}
 	}
-
-	t.Fatal("this test needs a server or a binary, so its first line must declare a tier with tier.Set")
-	return ""
+	return "", false
 }
 
 func parentOf(test string) string { return test[:max(strings.LastIndexByte(test, '/'), 0)] }

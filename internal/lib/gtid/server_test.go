@@ -3,7 +3,6 @@ package gtid_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -50,13 +49,14 @@ func TestSet_ArithmeticMatchesServer(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	m := devtest.MySQL(t)
 
-	random := func() gtid.Set {
+	random := tier.Random(t)
+	drawSet := func() gtid.Set {
 		var s gtid.Set
-		for range rand.IntN(40) {
+		for range random.IntN(40) {
 			id := gtid.ID{
-				Source: gtid.UUID{15: byte(rand.IntN(2))},
-				Tag:    []string{"", "", "blue"}[rand.IntN(3)],
-				Number: rand.Int64N(30) + 1,
+				Source: gtid.UUID{15: byte(random.IntN(2))},
+				Tag:    []string{"", "", "blue"}[random.IntN(3)],
+				Number: random.Int64N(30) + 1,
 			}
 			s.Add(id)
 		}
@@ -64,7 +64,7 @@ func TestSet_ArithmeticMatchesServer(t *testing.T) {
 	}
 
 	for range 100 {
-		s, other := random(), random()
+		s, other := drawSet(), drawSet()
 		const sql = "SELECT GTID_SUBTRACT('%s', '%s'), GTID_SUBSET('%[2]s', '%[1]s'), GTID_SUBTRACT('%[1]s,%[2]s', '')"
 		got := queryRow(t, m, fmt.Sprintf(sql, s, other))
 

@@ -1,12 +1,12 @@
 package gtid_test
 
 import (
-	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
@@ -158,7 +158,7 @@ func TestSet_AddAcceptsTransactionsInAnyOrder(t *testing.T) {
 			all = append(all, gtid.ID{Source: gtid.UUID{0: 1}, Tag: tag, Number: n + 1})
 		}
 	}
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	tier.Random(t).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 
 	var s gtid.Set
 	for n, id := range all {

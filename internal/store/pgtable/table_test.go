@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"net/url"
 	"slices"
 	"strconv"
@@ -141,12 +140,13 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	const writers, rounds, size = 4, 10, 200
+	random := tier.Random(t)
 
 	for round := range rounds {
 		var group sync.WaitGroup
 		for version := range int64(writers) {
 			var docs []target.Document
-			for _, n := range rand.Perm(size) {
+			for _, n := range random.Perm(size) {
 				name := fmt.Sprint("v", version)
 				if (n+int(version))%2 == 0 {
 					name = "" // a delete
