@@ -1,7 +1,6 @@
 package source
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -336,44 +335,4 @@ type Walk struct {
 
 	After string // "" for the first page
 	Limit int
-}
-
-// DeniedError means that the database user lacks the privileges to run a query. It is wrapped in a
-// Fault whose suggested fix grants all missing privileges.
-type DeniedError struct {
-	// Tables lists the tables that the query reads. The list may be incomplete.
-	Tables []string
-	// Trace describes which tables the query depends on. It is derived from the catalog alone, and
-	// is nil if the user may not read the catalog. The server has not validated the SQL in this
-	// Trace, so use it only to advise the user, never to update an index or cache.
-	Trace *Trace
-	Err   error
-}
-
-// Error returns the database's error message.
-func (e *DeniedError) Error() string { return e.Err.Error() }
-
-// Unwrap returns the cause.
-func (e *DeniedError) Unwrap() error { return e.Err }
-
-// Filter is a query's comparison of a column with constants, such as meta_key = '_price'.
-type Filter struct {
-	Column string   `json:"column"`
-	Values []string `json:"values,omitempty"` // printable ASCII, without trailing spaces
-	Null   bool     `json:"null,omitempty"`   // NULL passes
-}
-
-// Rejects reports whether a value certainly fails the filter. A collation may ignore case, trailing
-// spaces, accents and control characters, so text that could differ only in these passes.
-func (f *Filter) Rejects(v Value) bool {
-	switch v.Kind {
-	case Null:
-		return !f.Null
-	case Int, BigInt, Bool, Text:
-		text := bytes.TrimRight(v.Bytes, " ")
-		return !bytes.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) &&
-			!slices.ContainsFunc(f.Values, func(s string) bool { return len(s) == len(text) && strings.EqualFold(s, string(text)) })
-	default:
-		return false
-	}
 }

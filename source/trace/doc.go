@@ -40,5 +40,6 @@
 //   - columns.go: the columns whose updates or DDL can change a document
 //   - root.go: how result rows relate to the root table
 //   - obstacle.go: why a table is untraced
-//   - advice.go: the indexes that a query or a lookup lacks
+//   - advice.go, advice_conversion.go: the indexes that a query or a lookup lacks, or cannot use
+//   - fingerprint.go: the hashes that show whether DDL concerns a query
 package trace

@@ -7,9 +7,10 @@
 //  1. A Dialer takes the hosts of a URL (config.go), and tries them in turn (dialer.go). It logs in
 //     with the TLS that the server offers (greeting.go), and explains a refusal (dialer_faults.go).
 //  2. It asks the server who it is (identity.go). Of several hosts it takes the primary (role.go,
-//     galera.go). Pinned later returns to that same server (pinned.go).
+//     role_primary.go, galera.go). Pinned later returns to that same server (pinned.go).
 //  3. The Session overrides the server's defaults (settings.go), and runs statements (session.go,
-//     quote.go). Query reads their rows into structs. Classify explains their errors (faults.go).
+//     quote.go). Query reads their rows into structs (query.go). Classify explains their errors
+//     (faults.go).
 //
 // # Reading order
 //
