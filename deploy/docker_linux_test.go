@@ -210,7 +210,7 @@ func runClusterCompose(t *testing.T, built *image) {
 	start := func(host string) {
 		nodes[host] = e.startService(t, "compose.yaml", host, func(config string) string {
 			rule := "- {match: public.products, topic: " + name + "}"
-			return "name: " + name + "\n" + mustReplace(t, config, "- match: public.*", rule)
+			return "name: " + name + "\n" + mustReplace(t, config, "- match: public.products", rule)
 		})
 	}
 	awaitHealthy := func(host string) {

@@ -15,7 +15,7 @@ func TestReadme_ConfigExamplesAreValidAndShort(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wants := []struct{ lines, rules, stores int }{{16, 0, 1}, {11, 1, 0}}
+	wants := []struct{ lines, rules, stores int }{{16, 0, 1}, {11, 2, 0}}
 	blocks := strings.Split(string(readme), "```yaml\n")[1:]
 	if len(blocks) != len(wants) {
 		t.Fatalf("got %d files in README.md, want one with a store and one without", len(blocks))

@@ -47,8 +47,8 @@ variable or file that holds the password. A flag value can also refer to an envi
 variable, as in --database '${DATABASE_URL}'.
 
 Admin commands, such as recover, need a token. If KAFKASYNC_TOKEN is set, the config
-file refers to that variable. Otherwise init writes a random token and makes the config
-file readable only by its owner.`,
+file refers to that variable. Otherwise init writes a random token. A config file with
+that token, or with anything else that may be secret, is readable only by its owner.`,
 		Example: `  kafkasync init
   kafkasync init --database postgres://cdc@127.0.0.1:5432/shop --brokers 127.0.0.1:9092
   kafkasync init --store opensearch=http://127.0.0.1:9200 --table products --query products.sql

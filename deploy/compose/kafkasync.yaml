@@ -20,4 +20,4 @@ pipelines:
         url: postgres://cdc@postgres:5432/shop
         password: ${CDC_PASSWORD}
     tables:
-      - match: public.*
+      - match: public.products

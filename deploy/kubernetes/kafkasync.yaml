@@ -1,5 +1,5 @@
-# Three kafkasync nodes for your existing Postgres and Kafka. Put their addresses into the ConfigMap, then create the secret
-# and apply this file:
+# Three kafkasync nodes for your existing Postgres and Kafka. Put their addresses and your tables into the ConfigMap,
+# then create the secret and apply this file:
 #
 #   kubectl create secret generic kafkasync --from-literal=PGPASSWORD=... --from-literal=KAFKASYNC_TOKEN="$(openssl rand -hex 16)"
 #   kubectl apply -f kafkasync.yaml
@@ -34,7 +34,7 @@ data:
             url: postgres://cdc@postgres:5432/shop
             password: ${PGPASSWORD}
         tables:
-          - match: public.*
+          - match: public.products   # one rule for each table to publish
 ---
 # The DNS names of the nodes: kafkasync-0.kafkasync and so on.
 apiVersion: v1

@@ -65,14 +65,9 @@ func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline,
 		return nil
 	}
 
-	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+	described, err := Describe(ctx, cfg, p, sel, sel.TouchSourceAndTargetTables(nil))
 	if err != nil {
 		return nil // reported by the database's own checks
-	}
-
-	described, err := db.Describe(ctx, sel.TouchSourceAndTargetTables(nil))
-	if err != nil {
-		return nil // also reported by the database's own checks
 	}
 	return sel.CheckTouchRules(described)
 }

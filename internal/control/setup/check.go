@@ -48,6 +48,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 
 		ofSource := correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others)
 		findings = append(findings, inPipeline(p.Name, ofSource)...)
+		findings = append(findings, inPipeline(p.Name, checkCredentials(ctx, cfg, p, seen))...)
 		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
 		findings = append(findings, gapFindings(running, p.Name)...)
 
@@ -178,6 +179,8 @@ type recordingRouter struct {
 	*route.Router
 
 	tables []string
+	// withCredentialColumn lists the tables that have a wanted column with a credential's name.
+	withCredentialColumn []string
 }
 
 // Captures reports whether the pipeline's rules capture the table, and if so adds it to r.tables.
@@ -187,4 +190,14 @@ func (r *recordingRouter) Captures(table string) bool {
 		r.tables = append(r.tables, table)
 	}
 	return captured
+}
+
+// WantedColumns returns the columns that the rules want, and notes a table that may publish a
+// credential.
+func (r *recordingRouter) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
+	wanted, err := r.Router.WantedColumns(table, columns, primaryKey)
+	if slices.ContainsFunc(wanted, isCredentialColumn) {
+		r.withCredentialColumn = append(r.withCredentialColumn, table)
+	}
+	return wanted, err
 }

@@ -171,6 +171,8 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 		if err := store.qualifyTableAndDeriveName(d.defaultSchema(), found.tables); err != nil {
 			return err
 		}
+		delete(found.credentials, store.Table) // the user has named it
+
 		if len(i.Tables) == 0 { // the store needs no rules
 			schema, _ := source.SplitName(store.Table)
 			d.Pipeline = cmp.Or(d.Pipeline, pipelineName(schema))

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -124,14 +123,6 @@ func (d *configDraft) setAdminToken() {
 	if os.Getenv(tokenVariable) != "" {
 		d.Token = "${" + tokenVariable + "}"
 	}
-}
-
-// fileMode returns the config file's permissions: owner-only if the file contains a literal token.
-func (d *configDraft) fileMode() fs.FileMode {
-	if strings.HasPrefix(d.Token, "${") {
-		return 0o644
-	}
-	return 0o600
 }
 
 func (d *configDraft) renderYAML() (string, error) { return renderTemplate(draftText, d) }

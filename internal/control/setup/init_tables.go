@@ -23,6 +23,7 @@ import (
 type catalog struct {
 	tables        []string                     // sorted
 	unpublishable map[string]kafkasync.Finding // why a table cannot be published as it is
+	credentials   map[string]string            // by table: the column that would publish a credential
 }
 
 // listTables asks the database for its tables.
@@ -77,7 +78,9 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 
 	c := catalog{tables: slicesx.SortedSet(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
 	c.markUnpublishable(findings, router)
-	return c, nil
+
+	c.credentials, err = findCredentials(ctx, cfg, p, seen)
+	return c, err
 }
 
 // databaseCheckError returns the error for the finding that ended a database check.
@@ -145,7 +148,7 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 
 // createTableRules creates the rules for the tables that the patterns match. A table that cannot be
 // published gets a skip rule with the reason, because 'kafkasync check' would otherwise reject the
-// file.
+// file. So does a table whose key is a credential.
 func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
@@ -158,10 +161,9 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 			continue
 		}
 
-		// Skip an unpublishable table only if a wildcard matched it. If the user named the table,
-		// keep it, so that 'kafkasync check' reports why it cannot be published.
-		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
-			comments := []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}
+		// Skip a table only if a wildcard matched it. If the user named the table, keep it:
+		// 'kafkasync check' reports if it cannot be published.
+		if comments := c.whyLeftOut(table); comments != nil && hasWildcard(patterns[at]) {
 			rules = append(rules, draftRule{Match: table, Skip: true, Comments: comments})
 			d.skippedTables = append(d.skippedTables, table)
 			continue
@@ -189,6 +191,20 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		schema, _ := source.SplitName(patterns[0])
 		d.Pipeline = pipelineName(schema)
 	}
+}
+
+// whyLeftOut returns the comments of a table's skip rule, or nil if the table needs none.
+func (c *catalog) whyLeftOut(table string) []string {
+	if column, found := c.credentials[table]; found {
+		return []string{
+			"left out: its key " + oneLine(column) + " looks like a credential, which every reader of the topic would get",
+			"to publish it: remove 'skip: true', if that key is no secret",
+		}
+	}
+	if why, found := c.unpublishable[table]; found {
+		return []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}
+	}
+	return nil
 }
 
 // oneLine collapses whitespace, so that any text fits in a comment.

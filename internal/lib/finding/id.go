@@ -8,6 +8,7 @@ const (
 	UncapturedTables = "T02"
 	RuleColumns      = "T03"
 	Touches          = "T04"
+	Credentials      = "T05"
 )
 
 // Kafka.

@@ -1,0 +1,127 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// In many frameworks, the primary key of a session or a token is the cookie or the token itself. A
+// message would hand it to every reader of the topic. Only names and types can tell, so a rule that
+// names a table is believed.
+
+// credentialWords matches a credential at the end of a name in snake case.
+const credentialWords = `[a-z]*(token|secret|password|credential)|(api|access|auth|activation|session)_?key|auth(orization)?_?code`
+
+var (
+	credentialColumn = regexp.MustCompile(`(^|_)(` + credentialWords + `|sess(ion)?_?id)$`)
+	credentialTable  = regexp.MustCompile(`(^|_)(` + credentialWords + `|(user|http|web)?session|password_reset|persistent_login)s?` +
+		`(_(data|store|storage|cache|v?[0-9]+))?$`)
+
+	wordStart = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+)
+
+func inSnakeCase(name string) string {
+	return strings.ToLower(wordStart.ReplaceAllString(name, "${1}_$2"))
+}
+
+func isCredentialColumn(column string) bool { return credentialColumn.MatchString(inSnakeCase(column)) }
+
+func isCredentialTable(table string) bool {
+	_, name := source.SplitName(table)
+	return credentialTable.MatchString(inSnakeCase(name))
+}
+
+func hasWildcard(pattern string) bool {
+	_, _, literal := route.ParseTablePattern(pattern)
+	return !literal
+}
+
+// findCredentials returns the tables that publish a credential although the config file does not
+// name them, each with that column. seen must have been through a check of the database.
+func findCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter) (map[string]string, error) {
+	isUnasked := func(table string) bool {
+		rule, found := seen.Rule(table)
+		ofStore := slices.ContainsFunc(cfg.Stores, func(s config.Store) bool { return s.Pipeline == p.Name && s.Table == table })
+		return found && hasWildcard(rule.Match) && !rule.Skip && !rule.Unpublished && !ofStore
+	}
+
+	suspects := slicesx.SortedSet(slicesx.Filter(seen.tables, isCredentialTable), seen.withCredentialColumn)
+	suspects = slicesx.Filter(suspects, isUnasked)
+	if len(suspects) == 0 {
+		return nil, nil
+	}
+
+	described, err := database.Describe(ctx, cfg, p, seen.Router, suspects)
+	if err != nil {
+		return nil, fmt.Errorf("looking for credentials in the keys of %s: %w", joinFirstFewNames(suspects), err)
+	}
+
+	found := map[string]string{}
+	for table, d := range described {
+		if column := publishedCredential(seen.Router, table, d); column != "" {
+			found[table] = column
+		}
+	}
+	return found, nil
+}
+
+// publishedCredential returns a column in a table's messages that looks like a credential, or "".
+func publishedCredential(rules *route.Router, table string, d source.Description) string {
+	published, _ := rules.WantedColumns(table, d.Columns, d.PrimaryKey) // T03 reports the error
+
+	for _, column := range published {
+		named := isCredentialColumn(column) || isCredentialTable(table) && slices.Contains(d.PrimaryKey, column)
+
+		// A number is no secret: such a session has its cookie in another column.
+		opaque := slices.Contains([]source.BaseType{source.TypeText, source.TypeBinary, source.TypeUnknown}, d.Types[column].Base)
+		if named && opaque {
+			return column
+		}
+	}
+	return ""
+}
+
+// checkCredentials warns of the credentials that a wildcard publishes.
+func checkCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter) []kafkasync.Finding {
+	found, err := findCredentials(ctx, cfg, p, seen)
+	switch {
+	case err != nil:
+		return []kafkasync.Finding{finding.WarningOf(finding.Credentials, err)}
+	case len(found) == 0:
+		return nil
+	}
+	return []kafkasync.Finding{credentialsWarning(found)}
+}
+
+func credentialsWarning(columnByTable map[string]string) kafkasync.Finding {
+	const maxRules = 20
+	tables := slices.Sorted(maps.Keys(columnByTable))
+
+	fix := []string{"put these rules first under the pipeline's tables, and leave out 'skip: true' where the column is no secret:"}
+	for _, table := range tables[:min(len(tables), maxRules)] {
+		match, _ := yamlScalar(escapeReferences(table)) // any string can be encoded
+		fix = append(fix, "  - {match: "+match+", skip: true}")
+	}
+	if len(tables) > maxRules {
+		fix = append(fix, "for the same table in many schemas, write * in place of the schema")
+	}
+	fix = append(fix, "if a table was published already, delete its topic, and revoke those sessions or tokens")
+
+	columns := slicesx.Map(tables, func(table string) string { return table + "." + columnByTable[table] })
+	return finding.Warning(finding.Credentials,
+		"a wildcard rule publishes columns that look like credentials: "+joinFirstFewNames(columns),
+		"whoever reads the topics could use these sessions or tokens",
+		strings.Join(fix, "\n"))
+}
