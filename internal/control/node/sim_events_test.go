@@ -125,8 +125,8 @@ func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing
 			t.Errorf("got %+v, want the store's error at %s, without the document's id", e, since)
 		}
 		got := s.getWithoutToken("a", "/api/events")
-		if strings.Contains(got, secret) || !strings.Contains(got, headline) {
-			t.Errorf("without a token: got %s, want the problem without the document's id", got)
+		if strings.Contains(got, secret) || !strings.Contains(got, "Store search: "+api.Hidden) {
+			t.Errorf("without a token: got %s, want the store's event without its text", got)
 		}
 	})
 }

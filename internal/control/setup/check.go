@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -126,6 +127,8 @@ func delayerFindings(running *api.Status) (found []Finding) {
 
 // fetchStatus returns the status from the node at the configured address.
 func fetchStatus(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+	cfg.ReadToken = cmp.Or(cfg.ReadToken, cfg.Token) // errors and fixes need a token
+
 	node, err := client.New(cfg)
 	if err != nil {
 		return nil, err

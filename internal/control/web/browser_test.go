@@ -150,7 +150,7 @@ func useStorePage(t *testing.T, hour []api.Minute) {
 // pressButtons presses every button on a phone, the first one also with a wrong token.
 func pressButtons(t *testing.T) {
 	r := &reporter{status: statusWithButtons(), result: api.Result{Done: true, Text: "Done."}}
-	site := serveFramed(t, startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+	site := serveFramed(t, loggedIn(t, startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())))
 	got := openInBrowser(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
 	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; " +
 		"Retry: Done.; Repair: Done.; " +
@@ -158,6 +158,25 @@ func pressButtons(t *testing.T) {
 	if got != want || len(r.commands) != 6 {
 		t.Errorf("got %q and the commands %v, want %q and one command for each button", got, r.commands, want)
 	}
+}
+
+// loggedIn returns the URL of a proxy that sends the token with each GET, as a browser does after
+// the login.
+func loggedIn(t *testing.T, node string) string {
+	t.Helper()
+	to, err := url.Parse(node)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(to)
+		if r.In.Method == http.MethodGet {
+			r.Out.SetBasicAuth("", "s3cret")
+		}
+	}})
+	t.Cleanup(proxy.Close)
+	return proxy.URL
 }
 
 // frameScript measures the framed pages. With a screen's height it counts the visible stores, and

@@ -25,7 +25,7 @@ func TestDamage_AppearsInPageAndMetrics(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(web.StoreMetrics(func() []api.Store { return stores }))
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: stores}
-	url := startServer(t, web.Config{}, &reporter{status: status}, registry)
+	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: status}, registry)
 
 	for path, wants := range map[string][]string{
 		"/": {
@@ -37,7 +37,7 @@ func TestDamage_AppearsInPageAndMetrics(t *testing.T) {
 			`kafkasync_store_spot_check_age_seconds{store="search"} 4`,
 		},
 	} {
-		body := request(t, http.MethodGet, url+path, "").body
+		body := request(t, http.MethodGet, url+path, "Bearer s3cret").body
 		for _, want := range wants {
 			if !strings.Contains(body, want) {
 				t.Errorf("%s: got %s, want %q in it", path, body, want)

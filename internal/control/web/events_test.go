@@ -11,22 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
-func TestEvents_DetailsNeedToken(t *testing.T) {
-	r := &reporter{
-		events: []api.Event{{Kind: api.EventProblem, Text: "Store search is waiting", Detail: "12.50 is out of range"}},
-	}
-	url := startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
-
-	for authorization, want := range map[string]bool{
-		"":                  false,
-		"Bearer wrong":      false,
-		"Bearer s3cret":     true,
-		basicAuth("s3cret"): true,
+func TestEvents_NeedTokenForDetailsAndMostTexts(t *testing.T) {
+	for kind, wantText := range map[api.EventKind]bool{
+		api.EventLeader: true, api.EventNode: true, api.EventBackfill: true, api.EventReload: true,
+		api.EventProblem: false, api.EventResolved: false, api.EventGap: false, api.EventLoad: false, api.EventCommand: false,
 	} {
-		got := request(t, http.MethodGet, url+"/api/events", authorization)
-		shown := strings.Contains(got.body, "is out of range")
-		if !strings.Contains(got.body, "Store search is waiting") || shown != want {
-			t.Errorf("with %q: got %s, want the event, and its detail: %t", authorization, got.body, want)
+		r := &reporter{events: []api.Event{{Kind: kind, Store: "search", Text: "its text", Detail: "its detail"}}}
+		url := startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
+
+		got := request(t, http.MethodGet, url+"/api/events", "").body
+		if strings.Contains(got, "its text") != wantText || strings.Contains(got, `"detail"`) || !strings.Contains(got, "search") {
+			t.Errorf("%s: got %s, want the store, no detail, and the text: %t", kind, got, wantText)
 		}
 	}
 }

@@ -21,6 +21,7 @@ type handlers struct {
 	report   Reporter
 	operator Operator
 	page     *page
+	public   *allowList
 	log      *slog.Logger
 }
 

@@ -120,7 +120,7 @@ func (l *pageLayout) viewProblems(problems []health.Problem) []problemView {
 		if !p.Since.IsZero() {
 			views[i].Began = l.formatMoment(p.Since)
 		}
-		if p.Redacted {
+		if p.Redacted || strings.Contains(p.What+p.Detail, api.Hidden) {
 			views[i].Detail = strings.TrimPrefix(p.Detail+". The rest can quote row data, and needs a token.", ". ")
 			views[i].Login = l.Login
 		}

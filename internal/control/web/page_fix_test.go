@@ -86,8 +86,7 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 
 	var shown []string
 	buttons := regexp.MustCompile(`data-path="(.*?)" data-bodies="(.*?)" data-command="(.*?)"`)
-	pages := request(t, http.MethodGet, url+"/", "").body + request(t,
-		http.MethodGet, url+"/store?name=search", "").body
+	pages := pageAt(t, "/", r).body + pageAt(t, "/store?name=search", r).body
 	for _, b := range buttons.FindAllStringSubmatch(pages, -1) {
 		var bodies []json.RawMessage
 		if err := json.Unmarshal([]byte(html.UnescapeString(b[2])), &bodies); err != nil || len(bodies) != 1 {

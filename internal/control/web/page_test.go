@@ -18,10 +18,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pageAt returns a page of a node with this state.
+// pageAt returns a page of a node with this state, as an operator sees it who has logged in.
 func pageAt(t *testing.T, path string, r *reporter) answer {
 	t.Helper()
-	got := request(t, http.MethodGet, startServer(t, web.Config{}, r, prometheus.NewRegistry())+path, "")
+	url := startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
+
+	got := request(t, http.MethodGet, url+path, basicAuth("s3cret"))
 	if got.code != http.StatusOK || got.header.Get("Content-Type") != "text/html; charset=utf-8" {
 		t.Fatalf("%s: got %d %s, want 200 text/html", path, got.code, got.header.Get("Content-Type"))
 	}

@@ -2,13 +2,18 @@ package web
 
 import (
 	"net/http"
+	"reflect"
 	"slices"
+	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
-// hiddenReason replaces the reason for a rejection, which often quotes a field's value.
-const hiddenReason = "the reason needs a token, because it can quote row data; 'kafkasync store list' shows it"
+// hiddenFix also has to help on a node without any token.
+const hiddenFix = "to see the cause and its fix, use http.token; if the config file has none, add it and restart the node\n" +
+	"or run 'kafkasync check', and read the node's log"
 
 // hasReadAccess reports whether a request carries http.read_token or http.token.
 func (h *handlers) hasReadAccess(r *http.Request) bool {
@@ -19,45 +24,118 @@ func (h *handlers) hasReadAccess(r *http.Request) bool {
 
 // statusFor returns the status that a request may see.
 func (h *handlers) statusFor(r *http.Request) api.Status {
-	return h.redact(r, h.report.Status(r.Context()))
+	return visibleTo(h, r, h.report.Status(r.Context()))
 }
 
 // summaryFor is like statusFor, but returns the summary.
 func (h *handlers) summaryFor(r *http.Request) api.Status {
-	return h.redact(r, h.report.Summary(r.Context()))
+	return visibleTo(h, r, h.report.Summary(r.Context()))
 }
 
-// redact removes what a request may not see. Listening on loopback does not protect row data: with
-// DNS rebinding, any web page that the operator opens can send a GET.
-func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
+// eventsFor returns the events that a request may see, the oldest first.
+func (h *handlers) eventsFor(r *http.Request) []api.Event {
+	return visibleTo(h, r, h.report.Events())
+}
+
+// visibleTo returns what a request may see of a value. Only a token counts, and neither the
+// listener nor the Host header: a proxy or a sidecar connects from loopback, and with DNS
+// rebinding, so does any web page that the operator opens.
+func visibleTo[T any](h *handlers, r *http.Request, value T) T {
 	if h.hasReadAccess(r) {
-		return status
+		return value
 	}
 
-	status.Pipelines = slices.Clone(status.Pipelines)
-	for i := range status.Pipelines {
-		status.Pipelines[i].Throttle = redactThrottle(status.Pipelines[i].Throttle)
-	}
+	var public T
+	h.public.copy(reflect.ValueOf(&public).Elem(), reflect.ValueOf(value), false)
+	return public
+}
 
-	status.Stores = slices.Clone(status.Stores)
-	for i := range status.Stores {
-		s := &status.Stores[i]
-		s.SetConditions(s.Conditions.WithoutRowData())
-		s.Query = "" // its literals can be keys or personal data
-		s.Throttle = redactThrottle(s.Throttle)
-		s.Rejected = slices.Clone(s.Rejected)
-		for j := range s.Rejected {
-			s.Rejected[j].Why = hiddenReason
+// copy copies the public parts of from into to, which is zero. listed says whether the field that
+// holds from is public.
+func (l *allowList) copy(to, from reflect.Value, listed bool) {
+	switch kind := from.Kind(); {
+	case from.IsZero(), kind == reflect.Interface:
+
+	case kind == reflect.Struct && from.Type() != reflect.TypeFor[time.Time]():
+		l.copyStruct(to, from)
+
+	case kind == reflect.Pointer:
+		to.Set(reflect.New(from.Type().Elem()))
+		l.copy(to.Elem(), from.Elem(), listed)
+
+	case kind == reflect.Slice && from.Type().Elem().Kind() != reflect.Uint8:
+		to.Set(reflect.MakeSlice(from.Type(), from.Len(), from.Len()))
+		for i := range from.Len() {
+			l.copy(to.Index(i), from.Index(i), listed)
+		}
+
+	case kind == reflect.Map && listed:
+		to.Set(reflect.MakeMapWithSize(from.Type(), from.Len()))
+		for key, value := range from.Seq2() {
+			public := reflect.New(value.Type()).Elem()
+			l.copy(public, value, listed)
+			to.SetMapIndex(key, public)
+		}
+
+	case listed, kind == reflect.String && slices.Contains(l.constants, from.String()):
+		to.Set(from)
+
+	case kind == reflect.String:
+		to.SetString(api.Hidden)
+	}
+}
+
+func (l *allowList) copyStruct(to, from reflect.Value) {
+	for i := range from.NumField() {
+		if field := from.Type().Field(i); field.IsExported() {
+			l.copy(to.Field(i), from.Field(i), l.allows(from.Type(), field.Name))
 		}
 	}
-	return status
+
+	// These types have sentences of several parts, or fields that are absent instead of hidden.
+	switch public := to.Addr().Interface().(type) {
+	case *kafkasync.Fault:
+		*public = kafkasync.Fault{What: api.Hidden, Fix: hiddenFix}
+	case *api.Pipeline:
+		describePause(public)
+	case *api.Store:
+		public.Query = ""
+		if public.Conditions != nil { // the error and the warnings repeat them
+			public.SetConditions(public.Conditions)
+		}
+	case *condition.Condition:
+		public.Text = l.conditionText(from.Interface().(condition.Condition))
+	case *api.Event:
+		public.Text = l.eventText(from.Interface().(api.Event))
+		public.Detail = ""
+	}
 }
 
-func redactThrottle(t *api.Throttle) *api.Throttle {
-	if t == nil {
-		return nil
+// describePause replaces the hidden error of a paused pipeline, so that it does not look broken.
+func describePause(p *api.Pipeline) {
+	if p.Shown() == "paused" && p.Error != "" {
+		p.LastError = api.LastErrorOf(&kafkasync.Fault{
+			What: "paused by an operator since " + p.PausedSince.Format(time.DateTime+" MST"),
+			Fix:  api.Resume{Pipeline: p.Name}.CommandLine(),
+		})
 	}
-	redacted := *t
-	redacted.Why, _ = t.Reason()
-	return &redacted
+}
+
+func (l *allowList) conditionText(c condition.Condition) condition.Text {
+	if c.Opaque || !slices.Contains(l.conditions, c.Kind) {
+		return condition.Text{What: api.Hidden + " (" + string(c.Kind) + ")", Fix: hiddenFix, Redacted: true}
+	}
+	return condition.Text{What: c.What, Risk: c.Risk, Fix: c.Fix, Redacted: c.Details() != ""}
+}
+
+func (l *allowList) eventText(e api.Event) string {
+	switch {
+	case slices.Contains(l.events, e.Kind):
+		return e.Text
+	case e.Store != "":
+		return "Store " + e.Store + ": " + api.Hidden
+	case e.Pipeline != "":
+		return "Pipeline " + e.Pipeline + ": " + api.Hidden
+	}
+	return api.Hidden
 }

@@ -1,40 +1,280 @@
 package web_test
 
 import (
-	"errors"
+	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
+	"reflect"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/histogram"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/condition/conditiontest"
+	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestRejectionReasons_NeedToken(t *testing.T) {
-	stores := exampleStores()
-	stores[1].LastError = api.LastErrorOf(fmt.Errorf("sending: %w",
-		errors.New("the receiver responds with 500 Internal Server Error: 12.50 is out of range")))
-	stores[0].LastError = api.LastErrorOf(fmt.Errorf(`the search engine cannot write the document "a: b" to p-1: %w`,
-		errors.New("500 12.50 is out of range")))
-	stores[0].Throttle = &api.Throttle{Why: "the throttle query fails: 12.50 is out of range"}
-	status := api.Status{Stores: stores, Pipelines: []api.Pipeline{{Name: "shop", Throttle: stores[0].Throttle}}}
-	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: status}, prometheus.NewRegistry())
+// publicTexts are the text fields that need no token. Each is a name, a state or a position.
+const publicTexts = `
+	Cluster.ID Cluster.Leader Node.ID Node.Role Problem.ID
+	Event.Kind Event.Pipeline Event.Store Event.OtherStores
+	Consumer.Group ConsumerTopic.Topic ExpiredConsumer.Group ExpiredConsumer.Cause ExpiredConsumer.Topics
+	UncheckedConsumers.Denied
+	Pipeline.Name Pipeline.State Pipeline.Holder Pipeline.Position Pipeline.Slot Pipeline.Tables
+	Pipeline.TableCounts Pipeline.Topics Pipeline.TouchesOnly Pipeline.ChangesPerSecond
+	UncapturedTable.Table Delay.Topic DelayMetrics.Topic
+	Gap.Pipeline Gap.Table Gap.From Gap.To Gap.Kind Notice.Pipeline Notice.Table
+	Repair.Pipeline Repair.Table Repair.From Repair.To Repair.State
+	Backfill.Pipeline Backfill.Table Backfill.For Backfill.Why Backfill.State
+	Store.Name Store.Pipeline Store.Table Store.Kind Store.Target Store.Generation Store.State
+	Store.Updates Store.WaitingFor Store.StaleStage StoreTenants.Failing StoreTenants.Uncaptured
+	Condition.Kind Condition.Subject Condition.Effect Condition.Generation Condition.Tenants
+	StoreTable.Name StoreTable.Mode Advice.Kind DeferredRows.Column
+	Reconciliation.HeldTenants Damage.State Verification.Omitted
+	Snapshot.Name Snapshot.Published Snapshot.Restarts TableOp.Table`
 
-	for _, path := range []string{"/", "/store?name=search", "/api/status", "/api/stores"} {
-		for authorization, want := range map[string]bool{
-			"":                  false,
-			"Bearer wrong":      false,
-			"Bearer s3cret":     true,
-			basicAuth("s3cret"): true,
-		} {
-			got := request(t, http.MethodGet, url+path, authorization)
-			if shown := strings.Contains(got.body, "is out of range"); got.code != http.StatusOK || shown != want {
-				t.Errorf("%s with %q: got %d and the reason: %t, want 200 and %t",
-					path, authorization, got.code, shown, want)
+// marker matches what fill puts into a text, and captures the field's name.
+var marker = regexp.MustCompile(`zq_(\w+\.\w+)_qz`)
+
+// filled returns a value in which no field is zero, and each text is a marker.
+func filled[T any]() (value T) {
+	fill(reflect.ValueOf(&value).Elem(), "")
+	return value
+}
+
+func fill(v reflect.Value, field string) {
+	switch kind := v.Kind(); {
+	case v.Type() == reflect.TypeFor[time.Time]():
+		v.Set(reflect.ValueOf(time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)))
+	case v.Type() == reflect.TypeFor[histogram.Histogram]():
+		v.Set(reflect.ValueOf(histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{1, 1}}))
+	case v.Type() == reflect.TypeFor[error]():
+		v.Set(reflect.ValueOf(fmt.Errorf("zq_%s_qz", field)))
+	case kind == reflect.String:
+		v.SetString("zq_" + field + "_qz")
+	case kind == reflect.Bool:
+		v.SetBool(true)
+	case kind == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem(), field)
+	case kind == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fill(v.Index(0), field)
+	case kind == reflect.Array:
+		fill(v.Index(0), field)
+	case kind == reflect.Map:
+		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		fill(key, field)
+		fill(value, field)
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(key, value)
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			if f := v.Type().Field(i); f.IsExported() {
+				fill(v.Field(i), v.Type().Name()+"."+f.Name)
 			}
 		}
+	default: // a number; any other kind panics, until it has a case
+		v.Set(reflect.ValueOf(1).Convert(v.Type()))
+	}
+}
+
+// startFilledServer serves a status, events and metrics in which every field is set.
+func startFilledServer(t *testing.T, cfg web.Config) string {
+	t.Helper()
+	r := &reporter{status: filled[api.Status](), events: filled[[]api.Event]()}
+
+	metrics := web.NewMetrics(func() bool { return true },
+		filled[[]pipeline.Snapshot], filled[map[string]api.PipelineMetrics], filled[[]api.DelayMetrics])
+	metrics.ExpiredConsumers = filled[[]api.ExpiredConsumer]
+	metrics.Members = filled[[]api.Node]
+
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(metrics, web.StoreMetrics(filled[[]api.Store]))
+	return startServer(t, cfg, r, registry)
+}
+
+// shownTexts returns the names of the text fields that any route shows.
+func shownTexts(t *testing.T, url string, prepare func(*http.Request)) []string {
+	t.Helper()
+	shown := map[string]bool{}
+
+	for _, path := range []string{
+		"/", "/tables", "/tables?tables=all", "/store?name=zq_Store.Name_qz", "/events", "/metrics", "/healthz", "/readyz",
+		"/api/status", "/api/status?tables=summary", "/api/backfills", "/api/stores", "/api/events",
+	} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+path, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		prepare(req)
+
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s: got %d, %v and %s, want 200", path, resp.StatusCode, err, body)
+		}
+
+		for _, match := range marker.FindAllStringSubmatch(string(body), -1) {
+			shown[match[1]] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(shown))
+}
+
+func without(all, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(one string) bool { return slices.Contains(others, one) })
+}
+
+func TestRequestWithoutToken_GetsOnlyListedTexts(t *testing.T) {
+	withToken := startFilledServer(t, web.Config{Token: "s3cret"})
+
+	for name, tt := range map[string]struct {
+		url     string
+		prepare func(*http.Request)
+	}{
+		"no token":             {withToken, func(*http.Request) {}},
+		"wrong token":          {withToken, func(r *http.Request) { r.Header.Set("Authorization", "Bearer wrong") }},
+		"DNS rebinding":        {withToken, func(r *http.Request) { r.Host = "another-site.example" }},
+		"node without a token": {startFilledServer(t, web.Config{}), func(r *http.Request) { r.SetBasicAuth("", "") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, want := shownTexts(t, tt.url, tt.prepare), strings.Fields(publicTexts)
+
+			if leaked := without(got, want); len(leaked) > 0 {
+				t.Errorf("got %v, want them hidden", leaked)
+			}
+			if missing := without(want, got); len(missing) > 0 {
+				t.Errorf("got no %v, want them shown", missing)
+			}
+		})
+	}
+}
+
+func TestRequestWithToken_GetsEveryText(t *testing.T) {
+	url := startFilledServer(t, web.Config{Token: "s3cret"})
+
+	text, err := json.Marshal([]any{filled[api.Status](), filled[api.Event]()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want []string
+	for _, match := range marker.FindAllStringSubmatch(string(text), -1) {
+		want = append(want, match[1])
+	}
+
+	// A request without a token must not have changed what the node holds.
+	shownTexts(t, url, func(*http.Request) {})
+
+	for _, authorization := range []string{"Bearer s3cret", basicAuth("s3cret")} {
+		got := shownTexts(t, url, func(r *http.Request) { r.Header.Set("Authorization", authorization) })
+		if missing := without(want, got); len(missing) > 0 {
+			t.Errorf("with %q: got no %v, want them shown", authorization, missing)
+		}
+	}
+}
+
+// A hidden count would read as 0, so a new one must be listed, or be named here as row data.
+func TestRequestWithoutToken_GetsEveryNumberFlagAndTime(t *testing.T) {
+	url := startFilledServer(t, web.Config{Token: "s3cret"})
+	measurement := regexp.MustCompile(`"\w+": (1|true|"2026-)`)
+	describesText := regexp.MustCompile(`"(verbatim|step|opaque|redacted)": true`)
+
+	for _, path := range []string{"/api/status", "/api/events"} {
+		measurements := func(authorization string) []string {
+			body := request(t, http.MethodGet, url+path, authorization).body
+			return measurement.FindAllString(describesText.ReplaceAllString(body, ""), -1)
+		}
+
+		if got, want := measurements(""), measurements("Bearer s3cret"); !slices.Equal(got, want) || len(want) == 0 {
+			t.Errorf("%s: got %d values, want %d, also %v", path, len(got), len(want), without(want, got))
+		}
+	}
+}
+
+// statusWithoutToken returns the status and the overview page that a request without a token gets.
+func statusWithoutToken(t *testing.T, status api.Status) (public api.Status, page string) {
+	t.Helper()
+	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: status}, prometheus.NewRegistry())
+
+	if err := json.Unmarshal([]byte(request(t, http.MethodGet, url+"/api/status", "").body), &public); err != nil {
+		t.Fatal(err)
+	}
+	return public, request(t, http.MethodGet, url, "").body
+}
+
+func TestRequestWithoutToken_StillTellsTroubleFromHealth(t *testing.T) {
+	failure := api.LastErrorOf(&kafkasync.Fault{What: "row ann is broken", Fix: "delete ann"})
+	got, page := statusWithoutToken(t, api.Status{
+		Pipelines: []api.Pipeline{
+			{Name: "well", State: "streaming"},
+			{Name: "broken", State: "stopped", LastError: failure},
+			{Name: "resting", State: "waiting", LastError: failure, PausedSince: new(time.Now())},
+		},
+		Backfills: []api.Backfill{{ID: 1}, {ID: 2, Where: "name = 'ann'", LastError: failure}},
+		Gaps:      []api.Gap{{Kind: source.GapInitial, Cause: source.CauseInitialSnapshot}, {Cause: "ann"}},
+	})
+
+	if well, broken := got.Pipelines[0], got.Pipelines[1]; well.LastError != (api.LastError{}) || broken.Error == "" || broken.Fault == nil {
+		t.Errorf("got %+v and %+v, want an error only for the second", well, broken)
+	}
+	if b := got.Backfills; b[0].Where != "" || b[1].Where == "" {
+		t.Errorf("got %+v, want a condition only for the second", b)
+	}
+	if g := got.Gaps; !g[0].IsInitialSnapshot() || g[0].Cause != source.CauseInitialSnapshot || g[1].Cause != api.Hidden {
+		t.Errorf("got %+v, want an initial snapshot with its cause, and a hidden cause", g)
+	}
+
+	for _, want := range []string{"Pipeline broken has stopped", "Log in to see it", "has been paused by an operator", "Resume resting"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("got the page %s, want %q", page, want)
+		}
+	}
+	if strings.Contains(page, "Also affects") {
+		t.Errorf("got the page %s, want no common cause of the pipeline and the backfill", page)
+	}
+}
+
+func TestRequestWithoutToken_GetsSentencesOfListedConditionsOnly(t *testing.T) {
+	var withSentences []condition.Kind
+
+	for _, kind := range conditiontest.Kinds(t, "../../..") {
+		c := condition.Condition{Kind: kind, Effect: condition.Blocks, Text: filled[condition.Text]()}
+		c.Opaque = false
+		store := api.Store{Name: "search"}
+		store.SetConditions(condition.Set{c})
+
+		public, page := statusWithoutToken(t, api.Status{Stores: []api.Store{store}})
+		if got := public.Stores[0]; got.Conditions.OfKind(kind) == nil || (got.Error == "") != (store.Error == "") {
+			t.Errorf("%s: got %+v, want the condition, and an error if it stops the store", kind, got)
+		}
+
+		for _, match := range marker.FindAllStringSubmatch(fmt.Sprint(public, page), -1) {
+			if !slices.Contains([]string{"Text.What", "Text.Risk", "Text.Fix"}, match[1]) {
+				t.Errorf("%s: got %s, want it hidden", kind, match[1])
+			}
+			withSentences = append(withSentences, kind)
+		}
+	}
+
+	slices.Sort(withSentences)
+	const want = "[configs-differ damage differs drift held-deletes invalid-config lag no-process paused rejected removed throttled]"
+	if got := fmt.Sprint(slices.Compact(withSentences)); got != want {
+		t.Errorf("got the sentences of %s, want those of %s", got, want)
 	}
 }

@@ -80,7 +80,7 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	if err != nil {
 		return nil, err
 	}
-	h := handlers{cfg: cfg, report: report, operator: operator, page: page, log: log}
+	h := handlers{cfg: cfg, report: report, operator: operator, page: page, public: newAllowList(), log: log}
 	return &Server{cfg: cfg, handler: h.routes(metrics), log: log}, nil
 }
 

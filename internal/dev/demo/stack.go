@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -33,10 +34,11 @@ type stack struct {
 	nodes  *devstack.Programs
 	stores *devstack.Programs // the store process
 	file   string             // the config file of all processes
+	token  string             // http.token
 }
 
 func startStack(ctx context.Context, cfg Config, k databaseKind, t targetKind) (_ *stack, err error) {
-	s := &stack{kind: k}
+	s := &stack{kind: k, token: rand.Text()}
 	defer func() {
 		if err != nil {
 			err = errors.Join(s.addLogsToError(err), s.close())
@@ -159,7 +161,7 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
-		"http: {token: " + rand.Text() + "}   # the store process needs the token to report to the nodes",
+		"http: {token: " + s.token + "}   # the store process needs the token to report to the nodes",
 		"cluster:",
 		"  nodes:",
 	}
@@ -209,5 +211,8 @@ func loopbackHostPort(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 // isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
 func isNodeReady(ctx context.Context, ports []int) bool {
-	return getJSON(ctx, loopbackHostPort(ports[0]), "/readyz", nil) == nil
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	return sendJSONRequest(ctx, http.MethodGet, "http://"+loopbackHostPort(ports[0])+"/readyz", http.NoBody, nil) == nil
 }

@@ -2,8 +2,11 @@ package demo
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -43,10 +46,8 @@ func (s *status) role(node string) string {
 // status queries all nodes and returns the response with the newest epoch: a node that has just
 // lost leadership may still consider itself the leader.
 func (s *stack) status(ctx context.Context) (newest status, ok bool) {
-	answers := slicesx.MapConcurrently(s.nodes.All, func(n *devstack.Program) (answer status) {
-		if getJSON(ctx, n.Addr(), "/api/status", &answer) != nil {
-			return status{}
-		}
+	answers := slicesx.MapConcurrently(s.nodes.All, func(n *devstack.Program) status {
+		answer, _ := s.statusOf(ctx, n) // a node that is down knows no leader
 		return answer
 	})
 
@@ -56,6 +57,26 @@ func (s *stack) status(ctx context.Context) (newest status, ok bool) {
 		}
 	}
 	return newest, ok
+}
+
+// statusOf asks one node. Without the token, the node would hide its errors.
+func (s *stack) statusOf(ctx context.Context, n *devstack.Program) (answer status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	node, err := client.New(config.HTTP{ReadToken: s.token}, n.Addr())
+	if err != nil {
+		return answer, err
+	}
+	defer node.HTTP.CloseIdleConnections()
+
+	body, err := node.Get(ctx, "/api/status")
+	if err != nil {
+		return answer, err
+	}
+
+	err = json.Unmarshal(body, &answer)
+	return answer, err
 }
 
 // awaitLeader waits until the pipeline streams, and returns the leader and the epoch of its lease.

@@ -16,16 +16,12 @@ import (
 // stallTimeout is how long the demo waits without any progress before it gives up.
 const stallTimeout = 30 * time.Second
 
+// requestTimeout is how long the demo waits for a node's response.
+const requestTimeout = 2 * time.Second
+
 // errMissing skips the remaining steps of the demo. The final summary is still printed, and shows
 // which messages are missing.
 var errMissing = errors.New("some Kafka messages did not arrive")
-
-// getJSON sends a GET request to a node, and decodes the JSON into response unless that is nil.
-func getJSON(ctx context.Context, addr, path string, response any) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	return sendJSONRequest(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, response)
-}
 
 // sendJSONRequest sends a request with a JSON body, and decodes the result into response unless
 // that is nil.

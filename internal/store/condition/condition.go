@@ -106,7 +106,7 @@ func (s Set) OfKind(kind Kind) *Condition {
 	return s.First(func(c *Condition) bool { return c.Kind == kind })
 }
 
-// WithoutRowData returns a copy of the set that anyone may see.
+// WithoutRowData returns a copy of the set that an event may keep.
 func (s Set) WithoutRowData() Set {
 	public := slices.Clone(s)
 	for i := range public {

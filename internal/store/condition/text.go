@@ -94,7 +94,7 @@ func (t *Text) Cause() string {
 	return t.What
 }
 
-// WithoutRowData returns the text that anyone may see, and that an event may keep.
+// WithoutRowData returns the text that an event may keep.
 func (t *Text) WithoutRowData() Text {
 	if t.Opaque {
 		return Text{What: "an error whose text can quote row data", Risk: t.Risk, Fix: t.Fix, Redacted: true}

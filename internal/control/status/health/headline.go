@@ -12,6 +12,11 @@ func problemFromLastError(t api.LastError, component, headlinePrefix string) Pro
 }
 
 func problemFromText(t *condition.Text, component, headlinePrefix string) Problem {
+	cause := t.Cause()
+	if cause == api.Hidden { // two hidden errors need not have the same cause
+		cause += component
+	}
+
 	return Problem{
 		What:     headlinePrefix + t.Headline(),
 		Detail:   t.Details(),
@@ -19,6 +24,6 @@ func problemFromText(t *condition.Text, component, headlinePrefix string) Proble
 		Risk:     t.Risk,
 		Fix:      t.Fix,
 		who:      component,
-		cause:    t.Cause(),
+		cause:    cause,
 	}
 }

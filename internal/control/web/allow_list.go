@@ -1,0 +1,108 @@
+package web
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// allowList says what a request without a token may see: names, states, positions, counts, lags and
+// times. Never list a text that can be built from an error, a query or a row. Even our own sentence
+// may quote one, and nothing tells that afterwards.
+type allowList struct {
+	// fields has the public fields of each struct. A field that holds structs needs no entry,
+	// because their own fields decide.
+	fields map[reflect.Type][]string
+	// constants are public in any field. They are sentences that programs compare, like states.
+	constants []string
+	// The sentences of these kinds consist only of names, counts and times.
+	conditions []condition.Kind
+	events     []api.EventKind
+}
+
+func newAllowList() *allowList {
+	l := &allowList{
+		fields:    map[reflect.Type][]string{},
+		constants: []string{source.CauseInitialSnapshot, record.WhyRepair},
+		conditions: []condition.Kind{
+			condition.Paused, condition.NoProcess, condition.Removed, condition.InvalidConfig, condition.ConfigsDiffer,
+			condition.Rejected, condition.Damage, condition.Differs, condition.Drift, condition.HeldDeletes,
+			condition.Lag, condition.Throttled,
+		},
+		events: []api.EventKind{api.EventLeader, api.EventNode, api.EventBackfill, api.EventReload},
+	}
+
+	l.allowCluster()
+	l.allowPipelines()
+	l.allowStores()
+	return l
+}
+
+func (l *allowList) allow(owner any, fields string) {
+	l.fields[reflect.TypeOf(owner)] = strings.Fields(fields)
+}
+
+func (l *allowList) allows(owner reflect.Type, field string) bool {
+	return slices.Contains(l.fields[owner], field)
+}
+
+func (l *allowList) allowCluster() {
+	l.allow(api.Status{}, "ConsumersKnown")
+	l.allow(api.Cluster{}, "ID Leader")
+	l.allow(api.Node{}, "ID Role Lag Reachable")
+	l.allow(api.Problem{}, "ID Since")
+	l.allow(api.Event{}, "Time Kind Pipeline Store OtherStores")
+
+	l.allow(api.Consumer{}, "Group Running Lag IdleSeconds CatchUpSeconds")
+	l.allow(api.ConsumerTopic{}, "Topic Lag")
+	l.allow(api.ExpiredConsumer{}, "Group Since Returned Cause Topics")
+	l.allow(api.UncheckedConsumers{}, "Since Groups Denied Unremembered")
+}
+
+func (l *allowList) allowPipelines() {
+	l.allow(api.Pipeline{}, `Name State Holder Epoch Position Slot PausedSince Removed
+		LagBytes LagSeconds ReplicaLagSeconds CatchUpSeconds MessagesPerSecond ChangesPerSecond
+		Tables TableCounts Topics TouchesOnly`)
+	l.allow(api.UncapturedTable{}, "Table RulesOnly")
+	l.allow(api.Transaction{}, "Rows Committed")
+	l.allow(api.Cascades{}, "Followed Missed RowsRead Views OldestViewSeconds")
+	l.allow(api.Throttle{}, "Since")
+	l.allow(api.Delay{}, "Topic DelayMS Waiting NextDue LateSeconds Lost Deserted Acknowledged")
+
+	l.allow(api.Gap{}, "Pipeline Table From To Kind Closing Count")
+	l.allow(api.Notice{}, "Pipeline Table Since Count")
+	l.allow(api.Repair{}, "Pipeline Table From To Rows Began Ended State Count")
+	l.allow(api.Backfill{}, "ID Pipeline Table For Rate Why State Rows Total Began Ended FirstFill Count")
+	l.allow(api.RecentStage{}, "Rows Done")
+}
+
+func (l *allowList) allowStores() {
+	l.allow(api.Store{}, `Name Pipeline Table Kind Target Generation State Updates Removed WriteOnly
+		Processes Documents MoreRejected DroppedLogLines WritesPerSecond WaitingFor
+		LagSeconds StaleSeconds StaleBoundSeconds StaleStage UncheckedSeconds LoadedAt DamagedAt PausedSince`)
+	l.allow(condition.Condition{}, "Kind Subject Effect Generation Next Tenants Since")
+	l.allow(api.StoreLoadProgress{}, "Documents Total Since")
+	l.allow(api.CatchUp{}, "Done Total SecondsLeft Unsent")
+	l.allow(api.StoreTenants{}, "Count Failing Uncaptured")
+
+	l.allow(api.StoreTable{}, "Name Mode DelaySeconds Updates")
+	l.allow(source.Advice{}, "Kind")
+	l.allow(api.DeferredRows{}, "Rows Column StaleSeconds Large Unsent")
+
+	l.allow(api.Reconciliation{}, "AgeSeconds DurationSeconds WorkSeconds Checked Written Deleted Unstable HeldDeletes HeldTenants")
+	l.allow(api.Drift{}, "Documents AgeSeconds Recent Unrepaired")
+	l.allow(api.Damage{}, "Since Missing Sampled State RepairAt")
+	l.allow(api.SpotChecks{}, "AgeSeconds Sampled Inconclusive DamageFound")
+	l.allow(record.Verification{}, "ID Automatic Repair Began Ended Superseded Omitted")
+	l.allow(record.Counts{}, "Checked Missing Different Extra Repaired")
+
+	l.allow(api.StoreCost{}, "RecentSeconds")
+	l.allow(record.Cost{}, "Changes Lookups Loads Passes Target")
+	l.allow(api.Embeddings{}, "Pending")
+	l.allow(record.EmbedCounts{}, "Tokens Embedded Reused Cut")
+}
