@@ -41,7 +41,6 @@ func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.
 			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
 				withBackfill(p.pipeline(rules)))
 
-			sandbox.addToken(t)
 			n := sandbox.start(t)
 			n.awaitState(t, "streaming")
 

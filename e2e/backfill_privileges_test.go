@@ -23,7 +23,6 @@ func TestBackfill_WaitsForSelectPrivilege(t *testing.T) {
 	pipeline := p.pipeline(fmt.Sprintf("- {match: shop.items, topic: '%s-{table}', delay: 0}", topic))
 	pipeline = strings.ReplaceAll(pipeline, "root", "cdc")
 	sandbox := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), withBackfill(pipeline))
-	sandbox.addToken(t)
 
 	sandbox.start(t).awaitState(t, "streaming")
 	sandbox.awaitMetrics(t, `kafkasync_pipeline_backfills{pipeline="shop",state="waiting"} 1`,

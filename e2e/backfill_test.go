@@ -311,7 +311,6 @@ func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testin
 			rules := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 2s}", p.schema, topic)
 			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
 				withBackfill(p.pipeline(rules)))
-			sandbox.addToken(t)
 
 			n := sandbox.start(t)
 			items := startMirror(t, p, "items", topic)

@@ -165,7 +165,6 @@ func newCascadeFixture(t *testing.T, server *devstack.MySQL) *cascadeFixture {
 
 	brokers := devtest.Kafka(t).Brokers()
 	w.sandbox = newSandbox(t, hurriedBuild, kafkaSection(brokers, 1), pipeline)
-	w.sandbox.addToken(t)
 
 	text, err := os.ReadFile(w.sandbox.file)
 	must(t, err)

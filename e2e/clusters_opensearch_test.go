@@ -51,7 +51,6 @@ func TestClusters_OpenSearchRollingRestart(t *testing.T) {
 
 	s.sandbox = newSandbox(t, plainBuild, "embedded", fmt.Sprintf("- {name: shop%d, source: {postgres: {url: %q}}}",
 		lastID.Add(1), s.database))
-	s.addToken(t)
 
 	settings := filepath.Join(s.dir, "index.json")
 	must(t, os.WriteFile(settings, []byte(`{"settings": {"number_of_shards": 4, "number_of_replicas": 1}}`), 0o600))

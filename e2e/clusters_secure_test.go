@@ -58,7 +58,6 @@ func (ss securedStore) run(t *testing.T) {
 		const pipeline = "- {name: shop%d, source: {postgres: {url: %q}}, " +
 			"tables: [{match: public.products, delay: 1s}]}"
 		s.rewrite(t, kafka, fmt.Sprintf(pipeline, lastID.Add(1), database))
-		s.addToken(t)
 		s.write(t, s.text(t)+fmt.Sprintf("stores:\n- name: shop\n  table: public.products\n  query: |\n%s\n  %s\n",
 			indent(indent(shopQuery)), target))
 	}

@@ -28,7 +28,6 @@ func TestExpiredOffsets_AreReportedUntilRebuildOrForget(t *testing.T) {
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products SELECT generate_series(1, 10)")
 	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", kafka.Brokers()),
 		pipelineText("expiry", url, "- {match: public.products, topic: products, delay: 0}"))
-	s.addToken(t)
 	s.start(t).awaitState(t, "streaming")
 
 	awaitStatus := func(t *testing.T, parts ...string) {

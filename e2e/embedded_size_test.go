@@ -41,7 +41,6 @@ func newNarrowTableSandbox(t *testing.T, rows int, target string) (s *sandbox, u
 
 	pipeline := pipelineText(fmt.Sprint("narrow", lastID.Add(1)), url, "- {match: public.items, delay: 0}")
 	s = newSandbox(t, plainBuild, "embedded", pipeline+"\n  backfill_rate: max")
-	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: items, table: public.items, %s}\n", target))
 	return s, url
 }

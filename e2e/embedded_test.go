@@ -57,7 +57,6 @@ func newEmbeddedFixture(t *testing.T, f buildVariant) *embeddedFixture {
 
 	// The pipeline has backfill: off, which must not keep a restart from repairing the stores.
 	w.sandbox = newSandbox(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
-	w.sandbox.addToken(t)
 
 	var stores strings.Builder
 	for name, target := range map[string]string{

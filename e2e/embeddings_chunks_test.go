@@ -71,7 +71,6 @@ func newPagesFixture(t *testing.T, build buildVariant, dimensions int) *embedFix
 	pipeline := pipelineText("shop"+fmt.Sprint(lastID.Add(1)), e.database,
 		"- {match: 'public.*', topic: '{table}', delay: 0}")
 	e.sandbox = newSandbox(t, build, "embedded", withBackfill(pipeline))
-	e.addToken(t)
 
 	var embed string
 	e.provider, embed = startProvider(t, dimensions)

@@ -85,7 +85,6 @@ func newEmbedFixture(t *testing.T) *embedFixture {
 	rules := "- {match: public.products, topic: products, delay: 1s}"
 	pipeline := pipelineText("shop"+fmt.Sprint(lastID.Add(1)), e.database, rules)
 	e.sandbox = newSandbox(t, raceBuild, "embedded", withBackfill(pipeline))
-	e.addToken(t)
 
 	var embed, stores string
 	e.provider, embed = startProvider(t, embedDimensions)

@@ -33,7 +33,6 @@ func newEphemeralFixture(t *testing.T, db *sourceDB) *ephemeralFixture {
 	rules := fmt.Sprintf("- match: %s.products", db.schema)
 	// The pipeline has backfill: off, which an ephemeral run must override.
 	s.sandbox = newSandbox(t, raceBuild, "embedded", db.pipeline(rules))
-	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, "+
 		"query: %q, opensearch: {url: %q, index: %s}}\n",
 		db.schema, ephemeralQuery, s.search.url, s.search.alias))

@@ -29,7 +29,6 @@ func TestNode_ServesStatusMetricsAndCommands(t *testing.T) {
 		t.Errorf("status without a node: got exit status %d and %q, want 1 and a hint to start one", code, stderr)
 	}
 
-	s.addToken(t)
 	n := s.start(t)
 	n.awaitState(t, "streaming")
 	execute(t, url, "INSERT INTO products VALUES (1), (2)")

@@ -36,7 +36,6 @@ func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
 			topic := devtest.Topic(t)
 			sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, partitions),
 				mysqlPipeline(server, fmt.Sprintf("- {match: shop.items, topic: %s, delay: 0}", topic)))
-			sandbox.addToken(t)
 
 			if out, errs, code := sandbox.command(t, "check"); code != 0 || !strings.Contains(out, "M18") {
 				t.Errorf("check: got exit status %d, want 0 and the finding M18:\n%s%s", code, out, errs)

@@ -52,8 +52,8 @@ var lastID atomic.Int64
 // rewrite replaces the node's config file.
 func (s *sandbox) rewrite(t testing.TB, kafka, pipelines string) {
 	t.Helper()
-	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s\nhttp: {listen: %q}\nkafka:\n%s\npipelines:\n%s\n",
-		s.name, filepath.Join(s.dir, "data"), s.http, indent(kafka), indent(pipelines)))
+	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s\nhttp: {listen: %q, token: %s}\nkafka:\n%s\npipelines:\n%s\n",
+		s.name, filepath.Join(s.dir, "data"), s.http, operatorToken, indent(kafka), indent(pipelines)))
 }
 
 func (s *sandbox) write(t testing.TB, text string) {
@@ -61,17 +61,6 @@ func (s *sandbox) write(t testing.TB, text string) {
 	if err := os.WriteFile(s.file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// addToken adds the operator token, which admin commands need, to the config file.
-func (s *sandbox) addToken(t testing.TB) {
-	t.Helper()
-	text, err := os.ReadFile(s.file)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	s.write(t, strings.Replace(string(text), "http: {", "http: {token: "+operatorToken+", ", 1))
 }
 
 // kafkaSection returns the contents of the config section "kafka".

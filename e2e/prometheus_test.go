@@ -53,7 +53,6 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("scraped", database, fmt.Sprintf("- {match: public.products, topic: %s, delay: 1s}", topic)))
 
-	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	must(t, err)
 	_, target := startDedicatedCache(t)

@@ -31,7 +31,6 @@ func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	kafka := kafkaSection(devtest.Kafka(t).Brokers(), 2)
 	pipeline := withBackfill(pipelineText("shop"+fmt.Sprint(lastID.Add(1)), database, rules))
 	s := &searchFixture{t: t, sandbox: newSandbox(t, raceBuild, kafka, pipeline)}
-	s.addToken(t)
 
 	text, err := os.ReadFile(s.file)
 	if err != nil {

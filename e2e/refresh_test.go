@@ -34,7 +34,6 @@ func TestPeriodicBackfill_RepairsChangesMissingFromBinlog(t *testing.T) {
 			rules := fmt.Sprintf("- {match: shop.items, topic: '%s-{table}', delay: 0, refresh: 1m}", topic)
 			sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, 2), withBackfill(p.pipeline(rules)))
 
-			sandbox.addToken(t)
 			sandbox.start(t).awaitState(t, "streaming")
 			items := startMirror(t, p, "items", topic)
 			sandbox.awaitMirrors(t, items)

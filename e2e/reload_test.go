@@ -26,7 +26,6 @@ func TestReload_AppliesStoreConfigChanges(t *testing.T) {
 
 	pipeline := pipelineText(fmt.Sprint("reload", lastID.Add(1)), url, "- match: public.products")
 	s := newSandbox(t, raceBuild, "embedded", pipeline)
-	s.addToken(t)
 	withoutStore := s.text(t)
 
 	withStore := func(query string) string {

@@ -35,7 +35,6 @@ func TestAutoRepair_SendsMissedRowsBeforeWholeTable(t *testing.T) {
 		"- {match: public.notes, publish: false, touches: [{public.items: {id: item_id}}]}", topic)
 	s := newSandbox(t, hurriedBuild, kafkaSection(brokers, 1), withBackfill(db.pipeline(rules)))
 
-	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	must(t, err)
 	const documents = "SELECT i.id, b.name, (SELECT count(*) FROM tags t WHERE t.item_id = i.id) AS tags " +

@@ -22,7 +22,6 @@ func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
 	rules := fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 2s}", topic)
 	sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), withBackfill(p.pipeline(rules)))
 
-	sandbox.addToken(t)
 	n := sandbox.start(t)
 	items := startMirror(t, p, "items", topic)
 	n.awaitState(t, "streaming")
@@ -69,7 +68,6 @@ func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 			sandbox := newSandbox(t, hurriedBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
 				withBackfill(p.pipeline(rules)))
 
-			sandbox.addToken(t)
 			n := sandbox.start(t)
 			n.awaitState(t, "streaming")
 			items := startMirrorOfView(t, p, "items", 0, "items", topic)

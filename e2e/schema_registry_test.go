@@ -65,9 +65,9 @@ func newRegistryFixture(t *testing.T) *registryFixture {
 		"ALTER TABLE variants REPLICA IDENTITY FULL")
 
 	s.sandbox = newSandbox(t, plainBuild, "", "")
-	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\n"+
+	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q, token: %s}\n"+
 		"kafka: {brokers: [%s], topics: {partitions: 1}}\nregistry: {url: %s}\npipelines:\n%s\n",
-		s.name, s.dir, s.http, s.brokers, front.URL,
+		s.name, s.dir, s.http, operatorToken, s.brokers, front.URL,
 		indent(fmt.Sprintf(schemaRules, strings.ReplaceAll(s.name, "-", "_"), s.url, s.topic))))
 	return s
 }

@@ -232,7 +232,6 @@ func (f *ddlFixture) requireCanaries(after string) {
 // startNode starts a node with the embedded broker, and waits for the initial loads.
 func (f *ddlFixture) startNode() *sandbox {
 	s := newSandbox(f.t, raceBuild, "embedded", f.pipeline())
-	s.addToken(f.t)
 	s.write(f.t, s.text(f.t)+f.storesSection())
 
 	s.start(f.t)

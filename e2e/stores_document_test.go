@@ -61,7 +61,6 @@ func TestStore_CopiesDocumentsThatReceiverHasStaged(t *testing.T) {
 			t.Cleanup(func() { noError(t, cache.Close()) })
 
 			s := newSandbox(t, raceBuild, "embedded", db.pipeline("- match: "+db.schema+".*"))
-			s.addToken(t)
 			s.write(t, s.text(t)+fmt.Sprintf(`stores:
 - {name: render, table: %[1]s.products, query: "SELECT id, name FROM products WHERE name <> 'draft'", http: {url: %[2]q}}
 - {name: copy, table: %[1]s.staged, query: "SELECT * FROM staged WHERE doc IS NOT NULL", document: doc, redis: {url: %[3]q, prefix: %[4]q}}

@@ -41,7 +41,6 @@ func (st sharedTargets) install(name string) (*sandbox, *sourceDB) {
 	db := newPostgresDB(st.t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, '" + name + "')")
 	s := newSandbox(st.t, raceBuild, "embedded", db.pipeline("- match: public.products"))
-	s.addToken(st.t)
 	s.write(st.t, s.text(st.t)+fmt.Sprintf(`stores:
 - {name: search, table: public.products, opensearch: {url: %q, index: %s}}
 - {name: cache, table: public.products, redis: {url: %q, prefix: "%[2]s:"}}

@@ -22,7 +22,6 @@ func TestStoreProcess_ExitsWhenItsNodeIsKilled(t *testing.T) {
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("orphan", url, fmt.Sprintf("- {match: public.products, topic: %s}", devtest.Topic(t))))
-	s.addToken(t)
 	redis := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	s.write(t, s.text(t)+fmt.Sprintf("stores: [{name: s, table: public.products, redis: {url: %q, prefix: 'p:'}}]\n",
 		redis.URL()))

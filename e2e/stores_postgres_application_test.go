@@ -87,9 +87,9 @@ func newPricesFixture(t *testing.T, program string) *tableFixture {
 		CREATE TABLE prices (LIKE products INCLUDING ALL);
 		CREATE TABLE doubled (id int PRIMARY KEY, price numeric);
 		INSERT INTO products SELECT generate_series(1, 500), 1.5`)
-	s.write(t, fmt.Sprintf("kafka: embedded\nhttp: {listen: %q, token: 0123456789abcdef}\n"+
+	s.write(t, fmt.Sprintf("kafka: embedded\nhttp: {listen: %q, token: %s}\n"+
 		"pipelines:\n  - {name: shop, source: {postgres: {url: %q, slot: %s}}}\nstores:",
-		s.http, s.database, query[string](t, s.database, "SELECT current_database()")))
+		s.http, operatorToken, s.database, query[string](t, s.database, "SELECT current_database()")))
 	return s
 }
 

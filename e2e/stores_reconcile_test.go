@@ -36,7 +36,6 @@ func newStoreFixtureOn(t *testing.T, kafka string, db *sourceDB, rules string) *
 	s := &storeFixture{t: t, table: db.schema + ".products"}
 	s.sandbox = newSandbox(t, raceBuild, kafka,
 		withBackfill(db.pipeline(fmt.Sprintf(rules, db.schema, devtest.Topic(t)))))
-	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)

@@ -123,7 +123,6 @@ func (f *shapesFixture) run() {
 
 	text, _, _ := strings.Cut(withoutBackgroundPasses(f.db.pipeline("none")), "  tables:")
 	f.rewrite(f.t, kafkaSection(devtest.Kafka(f.t).Brokers(), 1), text)
-	f.addToken(f.t)
 
 	text = "stores:\n"
 	for _, name := range slices.Sorted(maps.Keys(f.shapes)) {

@@ -42,7 +42,6 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 
 			s := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2),
 				withBackfill(db.pipeline(fmt.Sprintf(storeRules, db.schema, devtest.Topic(t)))))
-			s.addToken(t)
 			text, err := os.ReadFile(s.file)
 			must(t, err)
 			s.write(t, string(text)+fmt.Sprintf("stores:\n- name: app\n  table: %s.products\n"+

@@ -68,7 +68,6 @@ func newSearchFixture(t *testing.T) *searchFixture {
   touches: [{public.products: {id: product_id}}]`, s.topic))
 	s.sandbox = newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 3), withBackfill(pipeline))
 
-	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)

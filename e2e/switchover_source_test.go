@@ -58,7 +58,6 @@ func newSourceLink(t *testing.T, flavour string) link {
 	l.hostName = newHostName(t, l.old)
 
 	s := l.db.sandbox(t, hurriedBuild, l.topic, "")
-	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	must(t, err)
 	var target string

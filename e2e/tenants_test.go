@@ -30,7 +30,6 @@ type tenantFixture struct {
 func newTenantFixture(t *testing.T, db *tenantDB, target tenantTarget) *tenantFixture {
 	s := &tenantFixture{t: t, db: db, target: target}
 	s.sandbox = newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 2), db.pipeline())
-	s.addToken(t)
 	s.baseConfig = s.text(t)
 	return s
 }
@@ -46,7 +45,6 @@ func (db *tenantDB) quietPipeline() string {
 func newQuietTenantFixture(t *testing.T, db *tenantDB, target tenantTarget) *tenantFixture {
 	s := &tenantFixture{t: t, db: db, target: target}
 	s.sandbox = newSandbox(t, raceBuild, "embedded", db.quietPipeline())
-	s.addToken(t)
 	s.baseConfig = s.text(t)
 	return s
 }
