@@ -79,8 +79,14 @@ func TestInit_SkipsCredentialsOnlyUnderWildcard(t *testing.T) {
 			t.Errorf("%s: got the first rule %+v, want that of the sessions, with skip: %t", patterns, first, wantSkip)
 		}
 
-		if text, _ := d.renderYAML(); strings.Contains(text, "session_key looks like a credential") != wantSkip {
+		text, _ := d.renderYAML()
+		if strings.Contains(text, "session_key looks like a credential") != wantSkip {
 			t.Errorf("%s: got %s, want the reason: %t", patterns, text, wantSkip)
+		}
+
+		cfg, err = config.Parse("", []byte(strings.Replace(text, "skip: true", "skip: false", 1)), os.LookupEnv)
+		if err != nil || cfg.Pipelines[0].Rules[0].Skip {
+			t.Errorf("%s: got %v after the comment's advice, want the sessions published", patterns, err)
 		}
 	}
 }

@@ -102,9 +102,10 @@ pipelines:
 {{- range .Rules}}{{range .Comments}}
       # {{.}}
 {{- end}}
-      - match: {{yaml .Match}}
 {{- if .Skip}}
-        skip: true
+      - {match: {{yaml .Match}}, skip: true}
+{{- else}}
+      - match: {{yaml .Match}}
 {{- end}}
 {{- if .Topic}}
         topic: {{yaml .Topic}}

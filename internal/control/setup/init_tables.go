@@ -198,7 +198,7 @@ func (c *catalog) whyLeftOut(table string) []string {
 	if column, found := c.credentials[table]; found {
 		return []string{
 			"left out: its key " + oneLine(column) + " looks like a credential, which every reader of the topic would get",
-			"to publish it: remove 'skip: true', if that key is no secret",
+			"to publish it: set skip to false, if that key is no secret",
 		}
 	}
 	if why, found := c.unpublishable[table]; found {
