@@ -1,6 +1,7 @@
 package staleness
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -130,5 +132,26 @@ func TestStaleness_PendingVectorsAreOverdueOnlyWithoutProgress(t *testing.T) {
 			t.Errorf("after %s: got %+v, want the age of the first vector, and overdue: %t",
 				step.after, got, step.overdue)
 		}
+	}
+}
+
+// A paused or dead process reports no offsets.
+func TestStaleness_TakesCommittedOffsetsWhereNoProcessReportsAny(t *testing.T) {
+	now := time.Now()
+	gen := &record.Generation{Name: "a", Definition: record.Definition{Topic: "items"}}
+	state := newGenerationStaleness("group", waitingSince("", now, 0), now)
+
+	meter := &Meter{}
+	meter.RecordGroups([]kafka.Group{{Name: "group", Topics: []kafka.GroupTopic{
+		{Topic: "items", Next: map[int32]int64{0: 5, 1: 7}},
+		{Topic: "other", Next: map[int32]int64{0: 99}},
+	}}})
+
+	report := record.Report{Generations: map[string]record.Progress{"a": {Done: map[int32]int64{1: 9}}}}
+	m := &measurement{Meter: meter, now: now, reports: map[string]record.Reports{"search": {report}}}
+	(&stageReader{m, state, "search", &record.Record{Live: gen}, gen}).readOffsets()
+
+	if want := map[int32]int64{0: 5, 1: 9}; !maps.Equal(state.done, want) {
+		t.Errorf("got the offsets %v, want %v", state.done, want)
 	}
 }
