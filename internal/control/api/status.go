@@ -4,10 +4,10 @@
 package api
 
 import (
-	"errors"
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 	"time"
 
