@@ -251,3 +251,17 @@ func partitionMigrations() []migrationCase {
 		},
 	}
 }
+
+// repackMigrations need Postgres 19. REPACK (CONCURRENTLY) gives each row a new xmin.
+func repackMigrations() []migrationCase {
+	return []migrationCase{
+		{"REPACK", plainTable, steps("REPACK t"), nothing},
+		{"a concurrent REPACK", plainTable, steps("REPACK (CONCURRENTLY) t"), nothing},
+		{
+			"a conversion before a concurrent REPACK", plainTable,
+			steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "REPACK (CONCURRENTLY) t"), gap,
+		},
+		{"REPACK of a partition", partitionedTable, steps("REPACK low"), nothing},
+		{"a concurrent REPACK of a partition", partitionedTable, steps("REPACK (CONCURRENTLY) low"), gap},
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -85,6 +86,10 @@ func TestMigration_HasSameOutcomeWhetherRunningOrDown(t *testing.T) {
 	t.Parallel()
 
 	cases := slices.Concat(columnMigrations(), partitionMigrations())
+	if devtest.DefaultPostgresVersion() >= "19" {
+		cases = append(cases, repackMigrations()...)
+	}
+
 	selector, err := route.New("shop", []route.Rule{{Match: "*.t", Topic: "{schema}"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
