@@ -37,7 +37,7 @@ func RefusalFault(other, self string, err error) *kafkasync.Fault {
 	case isMismatch:
 		fault.What = fmt.Sprintf("%s runs %v, and cannot work with node %s", other, mismatch, self)
 		fault.Fix = "upgrade node " + self
-		if mismatch.TheirsIsOlder() {
+		if format.IsOlder(mismatch) {
 			fault.Fix = "upgrade that node to the release of node " + self
 		}
 	case errors.Is(err, handshake.ErrWrongToken):
@@ -67,18 +67,13 @@ func (found pollResult) refusalFault(self string) *kafkasync.Fault {
 		reason := found.refusals[p]
 		switch {
 		case reason == nil:
-		case !isOlder(reason):
+		case !format.IsOlder(reason):
 			return RefusalFault("node "+p.ID, self, reason)
 		case first == nil:
 			first = RefusalFault("node "+p.ID, self, reason)
 		}
 	}
 	return first
-}
-
-func isOlder(refusal error) bool {
-	mismatch, ok := errors.AsType[format.MismatchError](refusal)
-	return ok && mismatch.TheirsIsOlder()
 }
 
 // awaitsUpgradeError means that this node has no leader only because too few members are upgraded.
@@ -92,7 +87,7 @@ func (e awaitsUpgradeError) Unwrap() error { return e.Fault }
 func checkAwaitsUpgrade(self string, members []raft.Server, found pollResult) error {
 	var older []string
 	for p, reason := range found.refusals {
-		if !isOlder(reason) {
+		if !format.IsOlder(reason) {
 			return nil
 		}
 		if isMember(members, p.ID) {

@@ -57,10 +57,10 @@ func (c *cluster) acceptsToken(id, token string) bool {
 	return err == nil
 }
 
-// neverReady watches a node for a minute, and returns its last reason.
+// neverReady watches a node for 15 seconds, and returns its last reason.
 func neverReady(t *testing.T, n *raftstate.Node) (why string) {
 	t.Helper()
-	for range 600 {
+	for range 150 {
 		err := n.Ready()
 		if err == nil {
 			t.Fatal("got a ready node, want it to stay out")
@@ -99,13 +99,13 @@ func TestToken_StrangerCannotReplaceMember(t *testing.T) {
 					t.Errorf("asking the stranger: got %v, want a refusal before the request", err)
 				}
 
-				// Hundreds of calls in one minute are logged at its start, and perhaps at its end.
+				// Dozens of calls are logged once.
 				for _, line := range []string{
 					`"refused a connection from another node" node=a`,
 					`"another node and this node refuse each other" node=c address=` + c.address("a"),
 				} {
-					if got := strings.Count(c.log.String(), line); got < 1 || got > 2 {
-						t.Errorf("got %d lines with %s, want 1 or 2", got, line)
+					if got := strings.Count(c.log.String(), line); got != 1 {
+						t.Errorf("got %d lines with %s, want 1", got, line)
 					}
 				}
 

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -116,7 +117,14 @@ func unhealthyStatus() api.Status {
 // serveNode starts a fake node, and returns its address.
 func serveNode(t *testing.T, handler http.HandlerFunc) string {
 	t.Helper()
-	server := httptest.NewServer(handler)
+	server := httptest.NewUnstartedServer(handler)
+	ln, err := handshake.AcceptOn(t.Context(), server.Config, server.Listener, []string{"s3cret", "other"}, func(string) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	server.Listener = ln
+	server.Start()
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
 }

@@ -231,7 +231,8 @@ func (s WaitForStore) TimeSinceFirstAttempt() time.Duration {
 // StoreHeartbeat is the heartbeat of a process that runs a store. It is sent like a command, but is
 // not part of the public contract.
 type StoreHeartbeat struct {
-	Store string `json:"store"`
+	Format int    `json:"format"` // the process's format.Number
+	Store  string `json:"store"`
 	// Report is a record.Report, which only the leader decodes.
 	Report json.RawMessage `json:"report"`
 }
@@ -242,9 +243,13 @@ type StoreHeartbeat struct {
 // second. The response is a record.LongPollResponse with the current revisions. This type is not
 // part of the public API.
 type AllStoresLongPoll struct {
+	Format  int              `json:"format"` // the process's format.Number
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store
 }
+
+// OtherFormat is the Refusal.Code for a store process whose format is not the node's.
+const OtherFormat = 412
 
 // MaxBenchmarkedStores is the largest number of stores with which kafkasync has been measured.
 const MaxBenchmarkedStores = 200

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/admin"
@@ -102,6 +103,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Logger:         log,
 		PendingConfig:  parts.PendingConfig,
 		KafkaClusterID: parts.KafkaClusterID,
+		RefusedProcess: func() *kafkasync.Fault { return n.web.RefusedProcess() },
 		Embedded:       cfg.Embedded,
 		Journal:        n.events,
 		OnGroups:       n.stores.Meter.RecordGroups,

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/dev/simnet"
+	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -62,16 +63,23 @@ func simulateScripted(t *testing.T, stores []string, scenario func(s *simCluster
 
 // newClient returns a client of node a, which is not safe for concurrent use.
 func (s *simCluster) newClient() *client.Client {
-	c, err := client.New(config.HTTP{Token: simToken}, "a:7480")
+	c, err := client.NewWithDialer(config.HTTP{Token: simToken}, simDialer{&s.network, ""}, "a:7480")
 	if err != nil {
 		s.t.Error(err)
 	}
 
-	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
-		return s.network.Dialer("")(ctx, address)
-	}
-	c.HTTP.Transport = &http.Transport{DialContext: dial, DisableKeepAlives: true}
+	s.t.Cleanup(c.HTTP.CloseIdleConnections)
 	return c
+}
+
+// simDialer connects a host's client to the simulated network.
+type simDialer struct {
+	network *simnet.Network
+	host    string
+}
+
+func (d simDialer) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
+	return d.network.Dialer(d.host)(ctx, address)
 }
 
 // startScripted starts a process for a store. The caller stops it.
@@ -128,7 +136,7 @@ func (s *scriptedStore) send(e *record.Event) {
 	var answer record.Answer
 	text, _ := json.Marshal(r) // a report always encodes
 	result, err := s.newClient().Execute(s.t.Context(),
-		"/api/stores/"+s.name+"/report", api.StoreHeartbeat{Report: text})
+		"/api/stores/"+s.name+"/report", api.StoreHeartbeat{Format: format.Number, Report: text})
 	if err != nil || json.Unmarshal(result.Answer, &answer) != nil {
 		s.t.Errorf("store %s: got %v, want an answer to the report", s.name, err)
 	}

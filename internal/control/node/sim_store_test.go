@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
-	"net/http"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -131,17 +129,15 @@ func (s *simStoreCluster) startProcess(query string) {
 		s.t.Fatal(err)
 	}
 
-	nodes, err := client.New(cfg.HTTP, "a:7480", "b:7480", "c:7480")
+	host := processHost(len(s.processes))
+	nodes, err := client.NewWithDialer(cfg.HTTP, simDialer{&s.network, host}, "a:7480", "b:7480", "c:7480")
 	if err != nil {
 		s.t.Fatal(err)
 	}
 
 	p := &storeProcess{}
-	host := processHost(len(s.processes))
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return s.network.Dialer(host)(ctx, address)
-	}}
-	nodes.HTTP.Transport = loggedTransport{transport, &s.requests}
+	direct := *nodes.HTTP
+	nodes.HTTP.Transport = loggedTransport{direct.Transport, &s.requests}
 	process, err := worker.NewProcess(cfg, nodes, slog.New(slog.NewTextHandler(&s.log, nil)).With("on", host))
 	if err != nil {
 		s.t.Fatal(err)
@@ -181,7 +177,7 @@ func (s *simStoreCluster) startProcess(query string) {
 	p.stop = func() {
 		cancel()
 		<-ended
-		transport.CloseIdleConnections()
+		direct.CloseIdleConnections()
 	}
 	s.processes = append(s.processes, p)
 }

@@ -44,6 +44,7 @@ type simCluster struct {
 	hosts   map[string]*simHost      // by node, since its last start
 	paths   map[string]*databasePath // by node; a node without one has a perfect path
 	config  string
+	token   string // of the config file, and of the operator's requests
 	dir     string
 	running map[string]func() error // by ID: stops the node, and returns the error of Run
 	log     lockedBuffer
@@ -71,6 +72,7 @@ func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
 func newSimCluster(t *testing.T, keys string) *simCluster {
 	s := &simCluster{
 		t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase(),
+		token: simToken,
 	}
 	s.hosts = map[string]*simHost{}
 	s.config = `
@@ -229,7 +231,7 @@ func (s *simCluster) rawRequest(id, method, path string, body any) []byte {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	req.Header.Set("Authorization", "Bearer "+simToken)
+	req.Header.Set("Authorization", "Bearer "+s.token)
 
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		return s.network.Dialer("")(ctx, address)

@@ -131,7 +131,7 @@ func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked 
 }
 
 func isNodeResponding(ctx context.Context, cfg config.HTTP) bool {
-	c, err := client.New(cfg)
+	c, err := client.New(config.HTTP{Listen: cfg.Listen, TLS: cfg.TLS}) // the node may still have an earlier token
 	if err != nil {
 		return false
 	}

@@ -51,6 +51,8 @@ type Config struct {
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
+	// RefusedProcess reports a store process that this node refuses. It may be nil.
+	RefusedProcess func() *kafkasync.Fault
 	// Journal may be nil. The status then does not say since when its problems have lasted.
 	Journal Journal
 }
@@ -169,6 +171,9 @@ func (c *Collector) SelfReport() cluster.SelfReport {
 		Lacks:     c.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
 	}
 	self.RefusedCaller = s.RefusedCaller
+	if c.RefusedProcess != nil {
+		self.Problem = cmp.Or(self.Problem, c.RefusedProcess())
+	}
 	if c.PendingConfig != nil {
 		self.PendingConfig = c.PendingConfig()
 	}

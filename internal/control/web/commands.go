@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,15 +67,8 @@ func addCommandRoute[O api.Command](h *handlers, mux *http.ServeMux, path string
 // serveCommand decodes a command, executes it, and writes the response.
 func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, setPathFields func(*O, *http.Request)) {
 	var command O
-	if err := readCommand(w, r, &command); err != nil {
-		code := http.StatusBadRequest
-		if errors.As(err, new(*http.MaxBytesError)) {
-			code = http.StatusRequestEntityTooLarge
-		}
-		h.writeJSON(w, code, api.Failure{
-			Error: "reading the request body: " + err.Error(),
-			Fix:   "send one JSON object; see docs/reference/http.md",
-		})
+	if err := h.readCommand(w, r, &command); err != nil {
+		h.writeJSON(w, httpStatusOf(err), errorResponseOf(err))
 		return
 	}
 
@@ -102,15 +96,41 @@ func isFromStoreProcess(command any) bool {
 	return false
 }
 
-// readCommand decodes a request body. It rejects unknown fields: ignoring one, such as a misspelled
-// dry_run, could do the opposite of what was intended.
-func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
+// readCommand reads a request body into command. Its error is an api.Refusal.
+func (h *handlers) readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
 	if isFromStoreProcess(command) {
 		limit = maxReportBytes
 	}
 
-	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	if err != nil {
+		return unreadableBody(err)
+	}
+	if isFromStoreProcess(command) {
+		if err := h.checkFormat(r, body); err != nil {
+			return err
+		}
+	}
+
+	if err := decodeCommand(body, command); err != nil {
+		return unreadableBody(err)
+	}
+	return nil
+}
+
+func unreadableBody(err error) error {
+	code := http.StatusBadRequest
+	if errors.As(err, new(*http.MaxBytesError)) {
+		code = http.StatusRequestEntityTooLarge
+	}
+	return api.Refuse(code, "reading the request body: "+err.Error(), "", "send one JSON object; see docs/reference/http.md")
+}
+
+// decodeCommand rejects unknown fields: ignoring one, such as a misspelled dry_run, could do the
+// opposite of what was intended.
+func decodeCommand(body []byte, command any) error {
+	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(command)
 	if errors.Is(err, io.EOF) {

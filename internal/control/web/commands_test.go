@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/format"
 )
 
 // post sends a command with the token that start was given.
@@ -66,12 +68,13 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 			api.ManageStore{Store: "search", Do: "rebuild"},
 		},
 		{
-			"/api/stores/listen", `{"process":"p","news":{"search":7}}`,
-			api.AllStoresLongPoll{Process: "p", News: map[string]int64{"search": 7}},
+			"/api/stores/listen", `{"format":` + strconv.Itoa(format.Number) + `,"process":"p","news":{"search":7}}`,
+			api.AllStoresLongPoll{Format: format.Number, Process: "p", News: map[string]int64{"search": 7}},
 		},
 		{
-			"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}",
-			api.StoreHeartbeat{Store: "search", Report: []byte("{}")},
+			"/api/stores/search/report",
+			`{"format":` + strconv.Itoa(format.Number) + `,"report":{}` + strings.Repeat(" ", 1<<17) + "}",
+			api.StoreHeartbeat{Format: format.Number, Store: "search", Report: []byte("{}")},
 		},
 		{"/api/transfer", `{}`, api.Transfer{}},
 		{"/api/transfer", `{"to": "b", "dry_run": true}`, api.Transfer{To: "b", DryRun: true}},

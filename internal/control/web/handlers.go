@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 )
 
 // handlers serves the HTTP requests.
@@ -23,6 +24,9 @@ type handlers struct {
 	page     *page
 	public   *allowList
 	log      *slog.Logger
+
+	wrongTokens      handshake.Refusals
+	refusedProcesses handshake.Refusals
 }
 
 // routes returns the root handler. /healthz and /readyz need no token, because probes usually have
@@ -47,7 +51,7 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelWarn),
 	}))
 	mux.Handle("/", h.requireReadToken(read))
-	return withCommonHeaders(h.requireWriteToken(mux))
+	return withCommonHeaders(h.slowWrongTokens(h.requireWriteToken(mux)))
 }
 
 // withCommonHeaders sets the headers that every response needs. It wraps all routes, because

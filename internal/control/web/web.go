@@ -4,7 +4,8 @@
 // If configured, http.token protects all commands, and http.read_token protects all cluster state.
 // Read requests have no side effects. The package makes no decisions about the cluster, never
 // reveals a token, and never blocks the components that it reports on. The node that receives a
-// request checks the token; nodes do not use HTTP among themselves.
+// request checks the token; nodes do not use HTTP among themselves. Without http.tls, our own
+// programs prove the token instead of sending it: see package handshake.
 package web
 
 import (
@@ -22,6 +23,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
@@ -61,9 +63,10 @@ type Reporter interface {
 
 // Server serves HTTP on one address.
 type Server struct {
-	cfg     Config
-	handler http.Handler
-	log     *slog.Logger
+	cfg      Config
+	handlers *handlers
+	handler  http.Handler
+	log      *slog.Logger
 }
 
 // New validates cfg and returns a Server that is not listening yet. The /metrics endpoint serves
@@ -80,8 +83,8 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	if err != nil {
 		return nil, err
 	}
-	h := handlers{cfg: cfg, report: report, operator: operator, page: page, public: newAllowList(), log: log}
-	return &Server{cfg: cfg, handler: h.routes(metrics), log: log}, nil
+	h := &handlers{cfg: cfg, report: report, operator: operator, page: page, public: newAllowList(), log: log}
+	return &Server{cfg: cfg, handlers: h, handler: h.routes(metrics), log: log}, nil
 }
 
 // Listen opens the configured address. It is separate from Serve so that a caller can know the
@@ -143,6 +146,14 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		// A failed TLS handshake or a malformed request is the client's error.
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
+	if s.cfg.CertFile == "" {
+		both, err := handshake.AcceptOn(ctx, srv, ln, []string{s.cfg.Token, s.cfg.ReadToken}, s.handlers.logWrongToken)
+		if err != nil {
+			return errors.Join(err, ln.Close())
+		}
+		ln = both
+	}
+
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(ln) }()
 

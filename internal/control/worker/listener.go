@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -68,7 +69,7 @@ func (l *leaderPoller) run(ctx context.Context) {
 }
 
 func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client.Client) (bulletin record.LongPollResponse, err error) {
-	request := api.AllStoresLongPoll{Process: l.process, News: map[string]int64{}}
+	request := api.AllStoresLongPoll{Format: format.Number, Process: l.process, News: map[string]int64{}}
 	l.mu.Lock()
 	for name, s := range l.stores {
 		request.News[name] = s.revision

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -202,7 +203,8 @@ func (s *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
 
-	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(s.Name)+"/report", api.StoreHeartbeat{Report: text})
+	heartbeat := api.StoreHeartbeat{Format: format.Number, Report: text}
+	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(s.Name)+"/report", heartbeat)
 	if err != nil {
 		return answer, err
 	}

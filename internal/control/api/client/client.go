@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
@@ -42,25 +43,34 @@ type Client struct {
 // New returns a client for the nodes at addresses or, if there are none, for the node at
 // http.listen. It uses the tokens and the certificate of cfg for all nodes.
 func New(cfg config.HTTP, addresses ...string) (*Client, error) {
+	return NewWithDialer(cfg, &net.Dialer{Timeout: responseTimeout}, addresses...)
+}
+
+// Dialer opens connections. It is implemented by *net.Dialer.
+type Dialer interface {
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// NewWithDialer is like New, on another network.
+func NewWithDialer(cfg config.HTTP, dialer Dialer, addresses ...string) (*Client, error) {
 	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: dialAddress(cfg.Listen)}
 	if len(addresses) > 0 {
 		c.address, c.others = addresses[0], addresses[1:]
 	}
 
-	dialer := &net.Dialer{Timeout: responseTimeout}
-	// No proxy: nodes are on the local network, and a proxy would see the token.
-	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: maxIdleConns}
+	// Neither transport uses a proxy: nodes are on the local network.
+	var transport http.RoundTripper = newTokenTransport(dialer, cfg.Token, cfg.ReadToken)
 	if cfg.TLS.Cert != "" {
 		c.scheme = "https"
 		t, err := loadCertTrust(cfg.TLS.Cert, len(addresses) == 0)
 		if err != nil {
 			return nil, err
 		}
-		transport.DialTLSContext = t.tlsDialer(dialer)
+		transport = redial.NewTransport(&http.Transport{DialTLSContext: t.tlsDialer(dialer), MaxIdleConnsPerHost: maxIdleConns})
 	}
 
 	c.HTTP = &http.Client{
-		Transport: redial.NewTransport(transport),
+		Transport: transport,
 		Timeout:   responseTimeout,
 		// Nodes do not redirect, and any other server must not get the token.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -84,31 +94,22 @@ func dialAddress(listen string) string {
 
 // Get requests path and returns the response body. Any status other than 200 is an error.
 func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
-	_, body, err := c.get(ctx, path)
-	return body, err
-}
-
-// get is Get, and also returns the status code, or 0 if the node has not responded.
-func (c *Client) get(ctx context.Context, path string) (code int, body []byte, err error) {
-	code, body, err = c.send(ctx, http.MethodGet, path, nil)
+	code, body, err := c.send(ctx, http.MethodGet, path, c.readToken, nil)
 	switch {
 	case err != nil:
-		return 0, nil, err
+		return nil, err
 	case code == http.StatusOK:
-		return code, body, nil
+		return body, nil
 	case code == http.StatusUnauthorized:
-		return code, nil, &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s rejected the read token (http.read_token)", c.address),
-			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
-		}
+		return nil, c.wrongTokenError(c.readToken)
 	default:
-		return code, nil, c.unexpectedStatusError(code, path, body)
+		return nil, c.unexpectedStatusError(code, path, body)
 	}
 }
 
 // send sends a request and returns the response. path is already escaped, and may end with a query.
 // body is JSON. If the node does not respond, the error is a Fault.
-func (c *Client) send(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
+func (c *Client) send(ctx context.Context, method, path, token string, body []byte) (code int, answer []byte, err error) {
 	path, query, _ := strings.Cut(path, "?")
 	plain, err := url.PathUnescape(path)
 	if err != nil {
@@ -121,10 +122,8 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
 
-	token := c.readToken
 	asking := *c.HTTP
 	if method != http.MethodGet {
-		token = c.writeToken
 		asking.Timeout = commandTimeout
 		req.Header.Set("Content-Type", "application/json")
 	}
@@ -133,7 +132,12 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	}
 
 	resp, err := asking.Do(req)
-	if err != nil {
+	switch {
+	case errors.Is(err, handshake.ErrWrongToken):
+		return 0, nil, c.wrongTokenError(token)
+	case errors.Is(err, handshake.ErrNoToken):
+		return 0, nil, c.noTokenError()
+	case err != nil:
 		return 0, nil, c.noResponseFault(err)
 	}
 
@@ -185,10 +189,11 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
 	}
 
-	if err := c.selectReadyNode(ctx); err != nil {
-		return api.Result{}, err
-	}
-	code, answer, err := c.send(ctx, http.MethodPost, path, body)
+	return onReadyNode(ctx, c, func(node *Client) (api.Result, error) { return node.post(ctx, path, body) })
+}
+
+func (c *Client) post(ctx context.Context, path string, body []byte) (api.Result, error) {
+	code, answer, err := c.send(ctx, http.MethodPost, path, c.writeToken, body)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -208,17 +213,15 @@ func (c *Client) refusalError(code int, path string, answer []byte) error {
 	var failure api.Failure
 	switch err := json.Unmarshal(answer, &failure); {
 	case err == nil && failure.Error != "":
-		return &api.Refusal{Code: code, Fault: kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}}
+		refusal := &api.Refusal{Code: code, Fault: kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}}
+		if code == api.OtherFormat {
+			return declinedError{refusal}
+		}
+		return refusal
 	case code == http.StatusForbidden:
-		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s was started without http.token, so it accepts no admin commands", c.address),
-			Fix:  "set http.token in the node's config file, and restart the node",
-		}
+		return c.noTokenError()
 	case code == http.StatusUnauthorized:
-		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s rejected the token (http.token)", c.address),
-			Fix:  "set http.token in the config file to the node's token, and pass that file with -c FILE",
-		}
+		return c.wrongTokenError(c.writeToken)
 	default:
 		return c.unexpectedStatusError(code, path, answer)
 	}

@@ -10,13 +10,8 @@ import (
 
 // Events returns the cluster's last events, the oldest first.
 func (c *Client) Events(ctx context.Context) ([]api.Event, error) {
-	// This selects a node that knows the leader, if there is one. The others lack the latest
-	// events.
-	if err := c.selectReadyNode(ctx); err != nil {
-		return nil, err
-	}
-
-	_, body, err := c.get(ctx, "/api/events")
+	// A node that knows no leader lacks the latest events.
+	body, err := onReadyNode(ctx, c, func(node *Client) ([]byte, error) { return node.Get(ctx, "/api/events") })
 	if err != nil {
 		return nil, err
 	}

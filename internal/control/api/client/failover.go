@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -82,16 +83,37 @@ func fetchNodeStatus(ctx context.Context, node *Client, path string) (StatusResp
 	return a, nil
 }
 
+// onReadyNode sends a request to the node that selectReadyNode chooses. If that node declines the
+// request, it chooses again among the others.
+func onReadyNode[T any](ctx context.Context, c *Client, request func(node *Client) (T, error)) (answer T, err error) {
+	var declined error
+	for left := *c; ; left.address, left.others = left.others[0], left.others[1:] {
+		if err = left.selectReadyNode(ctx); err == nil {
+			answer, err = request(&left)
+			c.setCurrentNode(left.address)
+		}
+
+		switch {
+		case isDeclined(err) && len(left.others) > 0:
+			declined = err
+		case declined != nil && errors.Is(err, syscall.ECONNREFUSED):
+			return answer, declined
+		default:
+			return answer, err
+		}
+	}
+}
+
 // selectReadyNode chooses the node that will receive a command. It prefers a ready node, because a
-// node without a leader has to wait for one, and falls back to any node that responds. The command
-// itself never fails over, because a second node could execute it again.
+// node without a leader has to wait for one, and falls back to any node that responds. A command
+// that was sent never fails over, because a second node could execute it again.
 func (c *Client) selectReadyNode(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil
 	}
 
 	_, err := queryWithFailover(ctx, c, hedgeDelay, func(ctx context.Context, node *Client) (ready bool, err error) {
-		code, _, err := node.send(ctx, http.MethodGet, "/readyz", nil)
+		code, _, err := node.send(ctx, http.MethodGet, "/readyz", "", nil)
 		return code == http.StatusOK, err
 	}, func(ready bool) rank {
 		if ready {
@@ -150,6 +172,7 @@ func queryWithFailover[T any](
 
 	var best *reply[T]
 	var failed *kafkasync.Fault // why a node was unreachable
+	var declined error
 	for waiting := 1; waiting > 0; {
 		select {
 		case l := <-replies:
@@ -162,6 +185,8 @@ func queryWithFailover[T any](
 				if best == nil || rankOf(l.answer) >= rankOf(best.answer) {
 					best = &l
 				}
+			case isDeclined(l.err):
+				declined = l.err
 			case !kafkasync.Unreachable(l.err):
 				return l.answer, l.err // the node is reachable, and the others would return the same error
 			case failed == nil || !isTLSError(failed): // a TLS error is more informative than a refused connection
@@ -191,6 +216,9 @@ func queryWithFailover[T any](
 	}
 
 	var none T
+	if declined != nil {
+		return none, declined
+	}
 	if !isTLSError(failed) {
 		failed.What = noResponsePrefix + strings.Join(asked, " or ")
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
@@ -42,28 +43,32 @@ func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 // tlsDialer returns a function that connects to a node over TLS. The local node is dialed at an
 // address such as 127.0.0.1, which its certificate rarely lists. For that node, the host name in
 // the http.tls.cert file is therefore accepted too.
-func (t certTrust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+func (t certTrust) tlsDialer(dialer Dialer) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+		defer cancel()
+
 		as := func(name string) (net.Conn, error) {
-			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}
-			return d.DialContext(ctx, network, address)
+			raw, err := dialer.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			conn := tls.Client(raw, &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12})
+			if err := conn.HandshakeContext(ctx); err != nil {
+				_ = raw.Close() // it has carried no request
+				return nil, err
+			}
+			return conn, nil
 		}
 
-		if t.name != "" && (t.dialsOwnNode || isLoopback(address)) {
+		if t.name != "" && (t.dialsOwnNode || handshake.IsLoopback(address)) {
 			conn, err := as(t.name)
 			if other := (x509.HostnameError{}); !errors.As(err, &other) {
 				return conn, err
 			}
 		}
-		return as("") // verify against the host of address
+		return as(handshake.HostOf(address))
 	}
-}
-
-// isLoopback reports whether address is a loopback address.
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
 // fixForTLSError returns the fix for a TLS error, or "" for any other error.
@@ -73,6 +78,9 @@ func fixForTLSError(err error) string {
 	var misnamed x509.HostnameError
 
 	switch {
+	case errors.Is(err, handshake.ErrOtherProtocol):
+		return "upgrade the node if it runs an older release; if it has http.tls, pass its own config file with -c FILE; " +
+			"if this is the address of an HTTP proxy, use the node's own address"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "restart the node if you added http.tls while it was running; or pass the node's own config file with -c FILE"
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
