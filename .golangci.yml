@@ -121,7 +121,7 @@ linters:
         linters: [errcheck]
         source: (defer .*|^\s*)\w[\w.()]*\.Close\(\)
       # main creates the root context.
-      - path: ^(cmd|bench|examples|deploy/lint|internal/dev/site|internal/dev/stall|internal/dev/devstack/servers)/
+      - path: ^(cmd|bench|examples|deploy/lint|internal/dev/fixtures|internal/dev/site|internal/dev/stall|internal/dev/devstack/servers)/
         linters: [forbidigo, contextcheck]
         text: context\.(Background|TODO)
       # Small command-line programs that print directly to stdout.
