@@ -159,8 +159,7 @@ func (m manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *sourc
 	return m.touchingRouter.Append(dst, buf, c)
 }
 
-// Each request would wait for an unresponsive node again.
-func TestTouch_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
+func TestTouch_RecordsGapOfEachTableWhoseBackfillIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
@@ -169,7 +168,7 @@ func TestTouch_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
 			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
 			QueueTouchQuery: func(context.Context, route.TouchQuery) error {
 				asked++
-				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
+				return errors.New("too many backfills")
 			},
 		})
 		if err != nil {
@@ -185,8 +184,8 @@ func TestTouch_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
 		sleep(pipelineTick)
 		synctest.Wait()
 
-		if asked != 1 || len(c.gaps) != 2 {
-			t.Errorf("got %d requests and the gaps %+v, want one request, and a gap of each table", asked, c.gaps)
+		if asked != 2 || len(c.gaps) != 2 {
+			t.Errorf("got %d requests and the gaps %+v, want a request and a gap for each table", asked, c.gaps)
 		}
 
 		if _, err := r.stop(); !errors.Is(err, errDone) {
