@@ -53,6 +53,35 @@ func TestDefinitions_AreDiscardedAfterSkippedLog(t *testing.T) {
 	checkDefinitions(t, n, "")
 }
 
+func TestMoveToServer_ForgetsThePreviousServerButKeepsGaps(t *testing.T) {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	open := []source.Gap{{Table: "t", To: "old:1", Cause: "late"}}
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, open),
+			l.SaveDefinitions(ctx, "tables"),
+			l.SaveDefinitionsHorizon(ctx, "7"),
+			n.SaveHorizons(ctx, "shop", l.LeaseEpoch(), []source.Horizon{"7@old:1"}),
+			l.Commit(ctx, "old:2"),
+			l.MoveToServer(ctx, "new:1"),
+		)
+	})
+
+	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+		if l.Position() != "new:1" || l.PositionMinutesAgo() != "new:1" {
+			t.Errorf("got the positions %s and %s, want both on the new server", l.Position(), l.PositionMinutesAgo())
+		}
+		if l.Definitions() != "" || l.DefinitionsHorizon() != "" || n.Horizons() != nil {
+			t.Errorf("got %q, %q and %q, want no definitions or horizons", l.Definitions(), l.DefinitionsHorizon(), n.Horizons())
+		}
+		return nil
+	})
+	if got := n.Status().Pipelines[0].Gaps; !slices.Equal(got, open) {
+		t.Errorf("got the gaps %+v, want %+v", got, open)
+	}
+}
+
 func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
 	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	now := time.Now()

@@ -274,6 +274,26 @@ func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, c
 	return nil
 }
 
+// MoveToServer commits a position on another server, without a gap. It first forgets what is valid
+// only on the previous one.
+func (l *Lease) MoveToServer(ctx context.Context, p source.Position) error {
+	for _, c := range []state.Put{
+		state.DefinitionsBucket().Put(l.pipeline, ""),
+		state.DefinitionsHorizonBucket().Put(l.pipeline, ""),
+		state.HorizonsBucket().Put(l.pipeline, nil),
+	} {
+		if err := l.put(ctx, c); err != nil {
+			return fmt.Errorf("forgetting the previous server of pipeline %q: %w", l.pipeline, err)
+		}
+	}
+
+	l.mu.Lock()
+	l.history = positionHistory{}
+	l.mu.Unlock()
+
+	return l.Commit(ctx, p)
+}
+
 // SetPipelinePausedSince pauses the pipeline by storing the start time of the pause, and waits for
 // a quorum. The zero time resumes the pipeline. The change takes effect with the next lease.
 func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {

@@ -34,6 +34,14 @@ type Warner interface {
 	Warnings() (problems []kafkasync.Fault, notes []string)
 }
 
+// SlotAdopter is a Server with replication slots.
+type SlotAdopter interface {
+	// AdoptSlotWithoutGap claims the configured slot, and binds the captured tables to the tables
+	// of the same names on its server. It returns the slot's position, which the caller commits. It
+	// proves nothing: an operator has vouched that the slot begins where the checkpoint ends.
+	AdoptSlotWithoutGap(ctx context.Context, memory PipelineState) (Position, error)
+}
+
 // slotManager holds the operations on replication slots and publications. They do nothing on a
 // server without slots.
 type slotManager interface {

@@ -218,7 +218,7 @@ func newRecoverCmd() *cobra.Command {
 	var request api.Recover
 
 	cmd := asAdminAPICommand(&cobra.Command{
-		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
+		Use:   "recover PIPELINE (--new-slot | --adopt-slot [--nothing-missed] | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
 		Long: `Restarts a pipeline that cannot resume automatically, because the WAL or binlog that it
 needs is missing or unreadable. The pipeline's error in 'kafkasync status' says which of
@@ -237,16 +237,25 @@ table; this command and 'kafkasync status' show the gaps. Once the pipeline stre
 backfills close the gaps, unless backfills are off. Postgres creates a new slot only
 after all open transactions have ended; changes made until then are also in the gap.
 
+With --adopt-slot, --nothing-missed records no gap, and resends no table. You vouch that
+the pipeline has read every change of the previous server, and that the slot is older
+than the first write on this one. kafkasync cannot check that. See
+docs/operations/database-upgrade.md for pg_upgrade and for a logical cutover.
+
 There is no dry run. The command is rejected if the pipeline is streaming. If the
 pipeline is waiting but has not lost its WAL or binlog, the command requires
 --accept-gap, because the pipeline may still resume without loss.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
+  kafkasync recover shop --adopt-slot --nothing-missed
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: requireArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
 			if !request.HasOneMode() {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
+			}
+			if request.NothingMissed && !request.AdoptSlot {
+				return usageErrorf("--nothing-missed needs --adopt-slot")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
 				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to confirm", request.SkipTo)
@@ -259,6 +268,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	flags.BoolVar(&request.NewSlot, "new-slot", false,
 		"start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
+	flags.BoolVar(&request.NothingMissed, "nothing-missed", false, "with --adopt-slot: vouch that no change was missed, and resend no table")
 	flags.StringVar(&request.SkipTo, "skip-to", "", "skip ahead to `POSITION` in the WAL or binlog; requires --accept-gap")
 	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "confirm that unpublished changes may be skipped")
 	return cmd

@@ -100,6 +100,26 @@ func TestRecover_ResumesPipelineOnNewSlotAndRecordsMissedChanges(t *testing.T) {
 	}
 }
 
+func TestRecover_NothingMissedNeedsAdoptedSlotAndPosition(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	// a slot that the pipeline did not create
+	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
+		t.Fatal(err)
+	}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Stopped)
+
+	for want, cmd := range map[string]api.Recover{
+		"requires adopt_slot": {Pipeline: "shop", NewSlot: true, NothingMissed: true},
+		"has no position":     {Pipeline: "shop", AdoptSlot: true, NothingMissed: true},
+	} {
+		if _, err := n.ExecuteCommand(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want a refusal with %q", cmd.CommandLine(), err, want)
+		}
+	}
+}
+
 func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)

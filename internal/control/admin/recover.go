@@ -51,6 +51,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		switch {
 		case cmd.NewSlot:
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
+		case cmd.NothingMissed:
+			result.Text, err = moveToVouchedSlot(ctx, m, l)
 		case cmd.AdoptSlot:
 			// Let the stores take over their targets, such as indexes, before the pipeline adopts
 			// the slot. If the takeover fails, the operator can then repeat the command. In the
@@ -85,6 +87,8 @@ func validateRecoverFlags(cmd api.Recover) error {
 	switch {
 	case !cmd.HasOneMode():
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
+	case cmd.NothingMissed && !cmd.AdoptSlot:
+		return api.Refuse(api.Invalid, "nothing_missed requires adopt_slot", "", "set adopt_slot, or omit nothing_missed")
 	case cmd.SkipTo != "" && !cmd.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to requires accept_gap, because it skips changes",
 			"unpublished changes before "+cmd.SkipTo+" would be skipped", "set accept_gap to true")
@@ -184,6 +188,33 @@ func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raft
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
 		m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), nil
+}
+
+// moveToVouchedSlot resumes at the position of the existing slot, without a gap. It commits that
+// position last: after a crash, the pipeline stops again, and the command can be repeated.
+func moveToVouchedSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease) (string, error) {
+	adopter, hasSlots := m.Source.(source.SlotAdopter)
+	if !hasSlots || l.Position() == "" {
+		return "", api.Refuse(api.Conflict,
+			fmt.Sprintf("pipeline %s has no position in a slot, so no other slot can continue from there", m.Name),
+			"the rows that were written before the slot's position would never be published", "omit --nothing-missed")
+	}
+
+	at, err := adopter.AdoptSlotWithoutGap(ctx, l)
+	if err != nil {
+		return "", fmt.Errorf("adopting the slot: %w", err)
+	}
+
+	// The rows are the same, but another version of the server may give other results for a query.
+	if err := m.Dependencies.ReconcileStores(ctx, "the pipeline has moved to another server"); err != nil {
+		return "", fmt.Errorf("requesting the passes of the stores: %w", err)
+	}
+	if err := l.MoveToServer(ctx, at); err != nil {
+		return "", err
+	}
+
+	return fmt.Sprintf("Pipeline %s resumes at %s, the position of the existing slot, without a gap. "+
+		"Its stores compare their documents with their queries.", m.Name, at), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {

@@ -21,6 +21,8 @@ type Recover struct {
 	AdoptSlot bool   `json:"adopt_slot"`
 	SkipTo    string `json:"skip_to"`
 	AcceptGap bool   `json:"accept_gap"`
+	// NothingMissed vouches that the slot of AdoptSlot begins where the pipeline has stopped.
+	NothingMissed bool `json:"nothing_missed"`
 }
 
 // HasOneMode reports whether exactly one of NewSlot, AdoptSlot and SkipTo is set.

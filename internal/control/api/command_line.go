@@ -42,7 +42,7 @@ func (c CommandLine) String() string {
 // CommandLine implements Command.
 func (r Recover) CommandLine() string {
 	return CommandLine{"recover", r.Pipeline}.WithFlagIf(r.NewSlot, "--new-slot").WithFlagIf(r.AdoptSlot, "--adopt-slot").
-		WithFlag("--skip-to", r.SkipTo).WithFlagIf(r.AcceptGap, "--accept-gap").String()
+		WithFlagIf(r.NothingMissed, "--nothing-missed").WithFlag("--skip-to", r.SkipTo).WithFlagIf(r.AcceptGap, "--accept-gap").String()
 }
 
 // CommandLine implements Command.

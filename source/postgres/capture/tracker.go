@@ -37,7 +37,7 @@ const publishRetryInterval = 30 * time.Second
 // Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
 const (
 	causeLate        = "capture of the table began later, and earlier changes were not published"
-	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
+	causeInterrupted = "the table was temporarily missing from the publication, or the publication omitted some operations or was created again"
 )
 
 // Tracker keeps the list of captured tables, which is stored in Raft, in sync with the

@@ -68,7 +68,8 @@ func systemIDMismatchFault(system string, slot *State, at server.Position) error
 func systemIDMismatchAdvice(slot *State) string {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
-		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
+		return before + "this server replaces it, as after pg_upgrade, run: " + fixAdoptSlot +
+			"; --nothing-missed avoids that, if you have followed docs/operations/database-upgrade.md"
 	}
 	return before + "this server replaces the previous one, run: " + faults.NewSlot
 }

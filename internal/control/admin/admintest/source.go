@@ -73,6 +73,11 @@ func (s *Source) RequireOwnSlot(context.Context, source.Position, source.Pipelin
 	return s.ForeignSlot
 }
 
+// AdoptSlotWithoutGap implements source.SlotAdopter. The slot is at the end of the log.
+func (s *Source) AdoptSlotWithoutGap(ctx context.Context, _ source.PipelineState) (source.Position, error) {
+	return s.Memory.PrepareFirstStart(ctx, sourcetest.NewState())
+}
+
 // DropOldSlotsSQL implements source.Server.
 func (s *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return s.OldSlots, nil }
 
