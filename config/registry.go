@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 const registryURLFix = "write the address, such as url: https://registry:8081"
@@ -96,7 +97,7 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 			"for KaufmannEx consumers, set format: avro and schema_id: none; otherwise remove either format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
 		r.reportConflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
-			fmt.Sprintf("list the key columns under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))
+			"list the key columns under payload, such as payload: "+quote.ConfigList(rule.Key))
 	}
 }
 

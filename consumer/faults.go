@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // isDuplicateGroupInstanceID reports whether another process has joined the group with the same
@@ -32,7 +33,7 @@ func (c Config) explainProducerError(topic string, err error) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic,
-			Fix: c.grantACLCommand("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
+			Fix: c.grantACLCommand(quote.Flag("--topic", topic)+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
 				"require: " + c.grantACLCommand("--cluster --operation IdempotentWrite"),
 			Err: err,
 		}
@@ -40,7 +41,7 @@ func (c Config) explainProducerError(topic string, err error) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  "Kafka does not allow this consumer to write to the topic " + topic,
-			Fix:   c.grantACLCommand("--topic " + topic + " --operation Describe --operation Write"),
+			Fix:   c.grantACLCommand(quote.Flag("--topic", topic) + " --operation Describe --operation Write"),
 			Err:   err,
 		}
 	default:
@@ -57,7 +58,7 @@ func (c Config) explainKafkaError(err error) error {
 		return err
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to use the group " + c.Name
-		fault.Fix = c.grantACLCommand("--group " + c.Name + " --operation Read")
+		fault.Fix = c.grantACLCommand(quote.Flag("--group", c.Name) + " --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
 		fault.Fix = c.grantACLCommand("--topic TOPIC --operation Describe --operation Read")

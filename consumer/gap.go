@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 const causeDeleted = "the messages were deleted by the topic's retention, or manually, before they were read"
@@ -48,7 +49,7 @@ func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) erro
 	for i := range found {
 		if one := detectGap(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
 			lost += one.To - one.From
-			topics = append(topics, "--topic "+one.Topic)
+			topics = append(topics, quote.Flag("--topic", one.Topic))
 		}
 	}
 	slices.Sort(topics)
@@ -58,10 +59,11 @@ func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) erro
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the position of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
-		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
-			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s. "+
-			"Alternatively, handle lost messages in Config.OnGap",
-			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
+		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s %s %s --reset-offsets --to-earliest --execute; "+
+			"then start the consumer and repair its copy of the rows: %s; "+
+			"or handle lost messages in Config.OnGap",
+			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Kafka), quote.Flag("--group", c.Name),
+			strings.Join(slices.Compact(topics), " "), quote.Kafkasync("consumer rebuild", c.Name)),
 	}
 }
 

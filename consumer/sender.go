@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // kafkaSender implements broker.Sender with librdkafka.
@@ -90,7 +91,7 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the destination topic %s does not exist", topic),
-			Fix:   rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
+			Fix:   rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Kafka) + " --create " + quote.Flag("--topic", topic),
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -19,7 +20,7 @@ func (c Config) explainKafkaError(err error) error {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + ConsumerGroupName(c.Name, c.Delay)
 		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties,
-			"--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
+			quote.Flag("--group", c.Name+"-delayer-")+" --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
@@ -55,7 +56,7 @@ func (c Config) notJoinedFault(cause error) error {
 		What:  "kafkasync cannot join the consumer group " + name,
 		Risk:  riskOfWaiting,
 		Fix: "stop any other program that uses the group, and check the brokers' group.max.size and their logs; to see the members: " +
-			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Properties) + " --describe --members --group " + name,
+			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Properties) + " --describe --members " + quote.Flag("--group", name),
 		Err: cause,
 	}
 }

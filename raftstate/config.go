@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // DefaultElectionTimeout suits a latency of up to about 50 ms between nodes.
@@ -44,7 +45,7 @@ type Peer struct {
 
 // CommandToAddMember returns the CLI command that adds the node to a cluster.
 func (p Peer) CommandToAddMember() string {
-	return "kafkasync member add " + p.ID + " " + p.Address + " --yes"
+	return quote.Kafkasync("member add", p.ID, p.Address).WithFlagIf(true, "--yes").String()
 }
 
 // Config holds a node's identity, data directory and network settings.

@@ -3,9 +3,9 @@ package source
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -59,12 +59,12 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 
 // rowsPredateKeyColumnFault returns the Fault for rows written before a key column was added.
 func rowsPredateKeyColumnFault(table, column string, logged, now Definition) *kafkasync.Fault {
-	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
-		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")
+	fix := "remove key: and payload: from the rule for " + quote.Name(table) + " until the pipeline has published these older changes; " +
+		"their messages will identify each row by the table's previous primary key: " + quote.Names(logged.PrimaryKey)
 	if len(logged.PrimaryKey) == 0 {
 		common := slicesx.Filter(logged.Columns, func(name string) bool { return slices.Contains(now.Columns, name) })
-		fix = "until the pipeline has published these older changes, set key: and payload: in the rule for " + table +
-			" to columns that exist in both the old and the current table definition: " + strings.Join(common, ", ")
+		fix = "until the pipeline has published these older changes, set key: and payload: in the rule for " + quote.Name(table) +
+			" to columns that exist in both the old and the current table definition: " + quote.Names(common)
 	}
 
 	return &kafkasync.Fault{

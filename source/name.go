@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/glob"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -25,6 +26,23 @@ func quoteIfNeeded(name string) string {
 	}
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
+
+// PatternOf returns the pattern that matches only this table, for a rule's match or for --table.
+func PatternOf(table string) string {
+	schema, name := SplitName(table)
+	if name == "" {
+		return glob.Escape(table)
+	}
+	return glob.Escape(quoteIfNeeded(schema) + "." + quoteIfNeeded(name))
+}
+
+// BackfillCommand returns the command that resends only this table.
+func BackfillCommand(pipeline, table string) string {
+	return quote.Kafkasync("backfill start", pipeline).WithFlag("--table", PatternOf(table)).String()
+}
+
+// MatchOf returns "match: ..." for a rule of only this table, as the config file needs it.
+func MatchOf(table string) string { return "match: " + quote.ConfigValue(PatternOf(table)) }
 
 // SplitName splits a FullName into schema and table. If the quotes are missing, as after a shell
 // has removed them, the first dot ends the schema.
@@ -59,17 +77,17 @@ func parseNamePart(text string) (name, rest string, ok bool) {
 		return text[:end], text[end:], end > 0
 	}
 
-	quote := text[:1]
+	mark := text[:1]
 	var b strings.Builder
 
 	// a doubled quote stands for one quote in the name
-	for rest = text; strings.HasPrefix(rest, quote); {
-		part, after, closed := strings.Cut(rest[1:], quote)
+	for rest = text; strings.HasPrefix(rest, mark); {
+		part, after, closed := strings.Cut(rest[1:], mark)
 		if !closed {
 			return "", "", false
 		}
 		if len(rest) < len(text) {
-			b.WriteString(quote)
+			b.WriteString(mark)
 		}
 		b.WriteString(part)
 		rest = after

@@ -18,8 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // groupTimeout limits the total time of one operation on a consumer group, such as fetching its
@@ -115,7 +117,7 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 		return nil, &kafkasync.Fault{
 			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name,
 			Err:  err,
-			Fix:  rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
+			Fix:  rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, quote.Flag("--group", c.Name)+" --operation Describe"),
 		}
 	case err != nil:
 		return nil, err
@@ -381,7 +383,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(
 		for _, t := range reached {
 			for _, table := range t.Tables {
 				if slices.Contains(topics, t.Name) && slices.Contains(tables, table) {
-					requests = append(requests, api.StartBackfill{Pipeline: p.Name, Table: table, For: name})
+					requests = append(requests, api.StartBackfill{Pipeline: p.Name, Table: source.PatternOf(table), For: name})
 				}
 			}
 		}

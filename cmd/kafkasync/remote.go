@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -154,11 +156,23 @@ func writeResult(w io.Writer, r api.Result) error {
 	return err
 }
 
-// wrapText breaks text into lines of at most width characters, unless a word is longer.
+// unbreakable matches a fix, a command up to the end of its sentence, or else a word. A line break
+// would turn a command into two others, and the rest of an SQL comment into a statement.
+var unbreakable = regexp.MustCompile(`(?s)to fix: .*|kafkasync (?:\S+ ){1,3}--\w.*?(?:\.\s|$)|\S+`)
+
+// splitIntoWords splits text at the places where a line may end.
+func splitIntoWords(text string) (words []string) {
+	for _, at := range unbreakable.FindAllStringIndex(quote.Mask(text), -1) {
+		words = append(words, strings.TrimSpace(text[at[0]:at[1]]))
+	}
+	return words
+}
+
+// wrapText breaks text into lines of at most width characters, unless a word or a command is longer.
 func wrapText(text string, width int) string {
 	var out strings.Builder
 	column := 0
-	for i, word := range strings.Fields(text) {
+	for i, word := range splitIntoWords(text) {
 		length := len([]rune(word))
 		switch {
 		case i == 0:

@@ -265,9 +265,14 @@ func TestCompletion_ListsPipelinesFromConfig(t *testing.T) {
 
 func TestWrapText_BreaksAtWidth(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                          "",
-		"one two":                   "one two",
-		"one two three":             "one two\nthree",
+		"":              "",
+		"one two":       "one two",
+		"one two three": "one two\nthree",
+
+		"so: kafkasync run --node b. Then wait":      "so:\nkafkasync run --node b.\nThen\nwait",
+		"kafkasync backfill start s --table 'a.  b'": "kafkasync backfill start s --table 'a.  b'",
+		"denied; to fix: GRANT x; -- or DROP y;":     "denied;\nto fix: GRANT x; -- or DROP y;",
+
 		"größe größe":               "größe\ngröße",
 		"averylongword two averys4": "averylongword\ntwo\naverys4",
 	} {

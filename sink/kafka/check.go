@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -185,7 +186,7 @@ func (a *topicAdmin) checkTopic(
 		return append(findings, finding.Warning(finding.TopicDurability,
 			fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			"the topic's durability and retention settings cannot be checked",
-			a.cfg.formatGrantACLCommand("--topic "+t.Name+" --operation DescribeConfigs")))
+			a.cfg.formatGrantACLCommand(quote.Flag("--topic", t.Name)+" --operation DescribeConfigs")))
 	}
 
 	findings = append(findings, a.checkUncleanElection(t, settings)...)

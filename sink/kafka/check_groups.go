@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // GroupFamily describes consumer groups that kafkasync will use, for Check to verify their ACLs.
@@ -86,5 +87,5 @@ func (s *Sink) checkJoin(ctx context.Context, g GroupFamily) []kafkasync.Finding
 }
 
 func (c Config) formatGrantGroupsCommand(g GroupFamily) string {
-	return c.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read")
+	return c.formatGrantACLCommand(quote.Flag("--group", g.Prefix) + " --resource-pattern-type prefixed --operation Read")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {
@@ -137,7 +138,7 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
 			"so a row's messages may briefly arrive out of order (the seq header gives the correct order)"
-		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), t.Name, wanted)
+		found.Fix = fmt.Sprintf("%s --alter %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), quote.Flag("--topic", t.Name), wanted)
 	}
 	return []kafkasync.Finding{found}
 }
@@ -157,7 +158,8 @@ func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []
 }
 
 func (a *topicAdmin) formatAlterTopicCommand(name, setting string) string {
-	return fmt.Sprintf("%s --alter --topic %s --add-config %s", a.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
+	return fmt.Sprintf("%s --alter %s %s", a.cfg.kafkaCLICommand("kafka-configs.sh"),
+		quote.Flag("--topic", name), quote.Flag("--add-config", setting))
 }
 
 // retentionMargin is how much longer than its delay a topic should retain messages, at

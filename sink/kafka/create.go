@@ -13,6 +13,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -159,12 +160,12 @@ func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[st
 // kafkasync would.
 func (a *topicAdmin) formatCreateTopicCommand(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), name, a.cfg.partitions())
+	fmt.Fprintf(&b, "%s --create %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), quote.Flag("--topic", name), a.cfg.partitions())
 	if r := a.cfg.replicationFactor(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}
 	for _, setting := range formatSettings(a.topicSpec(name, a.cfg.defaultTopicSettings()).Config) {
-		b.WriteString(" --config " + setting)
+		b.WriteString(" " + quote.Flag("--config", setting))
 	}
 	return b.String()
 }

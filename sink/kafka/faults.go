@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // explainKafkaError turns a librdkafka error into a Fault for the operator.
@@ -230,5 +231,5 @@ func (a *topicAdmin) adviceForTruncateOnCompactedTopic(topic string) string {
 }
 
 func (a *topicAdmin) commandToGrantTopicAccess(name string) string {
-	return a.cfg.formatGrantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
+	return a.cfg.formatGrantACLCommand(quote.Flag("--topic", name) + " --operation Describe --operation Write --operation Create --operation Read")
 }

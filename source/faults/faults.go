@@ -6,13 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
-// Pipeline is a placeholder for the pipeline's name in a Fault's suggested remedy (Fault.Fix).
-// WithPipelineName and InsertPipelineName replace it.
+// Pipeline is a placeholder for the pipeline's name as the first argument of a command in a Fault's
+// suggested remedy (Fault.Fix). WithPipelineName and InsertPipelineName replace it.
 const Pipeline = "PIPELINE"
 
 // Suggested remedies (Fault.Fix) that apply to all databases.
@@ -56,8 +58,13 @@ func InsertPipelineName(fix, pipeline string) string {
 	if pipeline == "" {
 		return fix
 	}
-	return strings.ReplaceAll(fix, Pipeline, pipeline)
+	return placeholder.ReplaceAllStringFunc(fix, func(command string) string {
+		return strings.TrimSuffix(command, Pipeline) + quote.Shell(pipeline)
+	})
 }
+
+// placeholder matches a command up to the placeholder. Elsewhere, the word is part of a name.
+var placeholder = regexp.MustCompile(`\bkafkasync(?: [a-z]+){1,2} ` + Pipeline + `\b`)
 
 // Classify converts a known error to a Fault, and prefixes the text with the name of the failed
 // operation (`doing`). The `explain` callback recognizes errors: it returns the Fault, or nil for

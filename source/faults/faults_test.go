@@ -84,3 +84,10 @@ func TestWithPipelineName_DoesNotWriteToSharedFault(t *testing.T) {
 	}
 	users.Wait()
 }
+
+func TestInsertPipelineName_SparesOtherNames(t *testing.T) {
+	got := faults.InsertPipelineName(`kafkasync table forget PIPELINE public.PIPELINE; or DROP TABLE "PIPELINE"`, "shop")
+	if want := `kafkasync table forget shop public.PIPELINE; or DROP TABLE "PIPELINE"`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -11,7 +11,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -100,7 +102,7 @@ func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 // result is fallbackAdvice.
 func MissingTableAdvice(name string, existingTables []string, fallbackAdvice string) string {
 	if near := NearestName(name, existingTables); near != "" {
-		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
+		return fmt.Sprintf("set %s in the table rule, or create the table %s", source.MatchOf(near), quote.Name(name))
 	}
 	return fallbackAdvice
 }

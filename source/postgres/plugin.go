@@ -97,7 +97,7 @@ func (p *plugin) pluginArguments(binary bool) []string {
 	arguments := []string{
 		"proto_version '2'",
 		// The name is quoted as an identifier, and then again as a string literal.
-		"publication_names " + server.QuoteText(server.QuoteName(p.publication)),
+		server.PublicationOption(p.publication),
 		// Heartbeats are logical messages (pg_logical_emit_message). Without this option, a
 		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -120,8 +121,8 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 // patroniRecreatesSlotSQL returns the advice for a dropped slot, which may be a permanent slot of
 // Patroni. The server does not show that.
 func patroniRecreatesSlotSQL(name string) string {
-	return "-- if Patroni's slots setting names " + name + ", Patroni creates the slot again, and it retains all WAL. " +
-		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + server.QuoteText(name) + ");"
+	return quote.SQLComment("if Patroni's slots setting names " + name + ", Patroni creates the slot again, and it retains all WAL. " +
+		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + server.QuoteText(name) + ");")
 }
 
 // CleanupStatements returns a query that lists the slots that a pipeline may have left, and the
@@ -219,8 +220,8 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 
 	names, err := s.slot.InactiveOthers(ctx, conn)
 	for _, name := range names {
-		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it%s: "+
-			"SELECT pg_drop_replication_slot(%s);", s.pipeline, facts.PatroniReminder(), server.QuoteText(name)))
+		statements = append(statements, quote.SQLComment(fmt.Sprintf("if pipeline %s used this slot before, and no other client reads it%s: "+
+			"SELECT pg_drop_replication_slot(%s);", s.pipeline, facts.PatroniReminder(), server.QuoteText(name))))
 	}
 	return statements, err
 }

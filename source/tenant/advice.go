@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -55,7 +56,7 @@ func forEach(tenants []string, fix string, limit int) string {
 	}
 
 	var lines []string
-	for line := range strings.SplitSeq(fix, "\n") {
+	for _, line := range quote.Lines(fix) {
 		if !strings.Contains(line, anyTenant) {
 			lines = append(lines, line)
 			continue

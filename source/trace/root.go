@@ -3,6 +3,7 @@ package trace
 import (
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -38,7 +39,7 @@ func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
 		Kind: source.AdviceNamesake,
 		What: "the query never reads the store's table " + root.Name + ", but " + namesake.Name,
 		Fix: "in the query, write " + root.SQL + ", and check the schemas of the other tables too; " +
-			"or, if the query is right, set the store's table to " + namesake.Name,
+			"or, if the query is right, set the store's table to " + quote.ConfigValue(namesake.Name),
 	}}
 }
 

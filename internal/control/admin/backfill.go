@@ -30,7 +30,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	view := m.Backfills.View()
 	var names []string
 	for _, c := range view.Covered {
-		if cmd.Table == c.Table || route.PatternIncludes(cmd.Table, c.Table) {
+		if cmd.Table == c.Table || route.PatternMatches(cmd.Table, c.Table) {
 			names = append(names, c.Table)
 		}
 	}
@@ -162,8 +162,8 @@ func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result
 
 	if cmd.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+
-			"The missed changes will not be resent. To resend the rows instead: "+
-			"kafkasync backfill start %s --table %s", cmd.Table, m.Name, cmd.Table)}, nil
+			"The missed changes will not be resent. To resend the rows instead: %s",
+			cmd.Table, source.BackfillCommand(m.Name, cmd.Table))}, nil
 	}
 
 	if err := cluster.RequireLeader(op.Peers); err != nil {

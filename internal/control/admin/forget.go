@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -64,15 +65,15 @@ func (op *Operator) checkCanForgetTable(m *supervisor.Pipeline, table string) er
 	if !slices.Contains(names, table) {
 		fix := "the pipeline captures no tables"
 		if len(names) > 0 {
-			fix = typo.DidYouMean(table, names, "the pipeline captures: "+strings.Join(names, ", "))
+			fix = typo.DidYouMean(table, names, "the pipeline captures: "+quote.Names(names))
 		}
 		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
 
 	if m.Captures(table) {
 		return api.Refuse(api.Conflict, fmt.Sprintf("a table rule of pipeline %s still captures %s", m.Name, table), "",
-			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; "+
-				"then restart the node and repeat the command", table))
+			fmt.Sprintf("remove the rule from the config file, or add {%s, skip: true} as the first rule; "+
+				"then restart the node and repeat the command", source.MatchOf(table)))
 	}
 	return nil
 }

@@ -1,10 +1,6 @@
 package api
 
-import (
-	"fmt"
-	"strings"
-	"time"
-)
+import "time"
 
 // Notice says that consumers may hold rows which a table has lost in a routine operation. It is no
 // problem, and starts no backfill.
@@ -30,7 +26,7 @@ func summarizeNotices(notices []Notice) []Notice {
 		sum := *group[0]
 		sum.Table = pattern
 		sum.Count = len(group)
-		sum.Fix = fmt.Sprintf("kafkasync backfill start %s --table '%s'", sum.Pipeline, strings.ReplaceAll(pattern, "'", `'\''`))
+		sum.Fix = StartBackfill{Pipeline: sum.Pipeline, Table: pattern}.CommandLine()
 		return sum
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/systemd"
 )
@@ -123,7 +124,7 @@ func whyUnitCannotRead(unit systemd.Unit, path string) (why, fix string) {
 	return "its user has no access to " + obstacle.Path,
 		fmt.Sprintf("unless the file holds a secret: chmod o+rX %s\n"+
 			"otherwise give access to a group, and add that group to the unit's SupplementaryGroups: "+
-			"see deploy/README.md#files-with-secrets", obstacle.Path)
+			"see deploy/README.md#files-with-secrets", quote.Shell(obstacle.Path))
 }
 
 // checkUnitVariables compares the environment of the service with that of this process. It never

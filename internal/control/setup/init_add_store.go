@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -99,7 +100,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 // config file, or "" if no rule excludes the table.
 func overrideExcludingRule(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
-	how := "add this as the first rule under tables:\n      - match: " + table
+	how := "add this as the first rule under tables:\n      - match: " + quote.ConfigValue(table)
 	switch {
 	case at >= 0 && p.Rules[at].Unpublished: // edit the rule in place, to keep its touches
 		p.Rules = slices.Clone(p.Rules)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -146,7 +147,7 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 func formatRerunInstruction(file string) string {
 	command := "kafkasync init"
 	if file != LocalFile {
-		command += " -c " + shellQuote(file)
+		command += " " + quote.Flag("-c", file)
 	}
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }

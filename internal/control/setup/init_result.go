@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // Result is the output of init.
@@ -50,7 +51,7 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	}
 
 	if d.literalPassword != "" {
-		result.Next += fmt.Sprintf("  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
+		result.Next += fmt.Sprintf("  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", quote.Shell(d.passwordEnvVar))
 	}
 	if d.store == nil {
 		result.Next += formatNextCommands(file)
@@ -84,5 +85,5 @@ func formatNextCommands(file string) string {
 		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
 			environmentFile + "\n"
 	}
-	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
+	return fmt.Sprintf("  kafkasync check %s\n  kafkasync run %[1]s\n", quote.Flag("-c", file))
 }

@@ -3,11 +3,11 @@ package setup
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // addRerunCommandToError wraps err with a command line that reruns init with the user's answers as
@@ -77,23 +77,12 @@ func (i *Init) commandLine() string {
 			flags = append(flags, [2]string{"kafka-config", p})
 		}
 	}
-	words := []string{"kafkasync", "init"}
+
+	command := quote.Kafkasync("init")
 	for _, f := range flags {
-		if f[1] != "" && !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
-			words = append(words, "--"+f[0], shellQuote(f[1]))
+		if !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
+			command = command.WithFlag("--"+f[0], f[1])
 		}
 	}
-	if i.EmbedChunks {
-		words = append(words, "--embed-chunks")
-	}
-	return strings.Join(words, " ")
-}
-
-var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@=,+%-]+$`)
-
-func shellQuote(text string) string {
-	if shellSafe.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return command.WithFlagIf(i.EmbedChunks, "--embed-chunks").String()
 }

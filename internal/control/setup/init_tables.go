@@ -156,7 +156,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	var rules []draftRule
 
 	for _, table := range c.tables {
-		at := slices.IndexFunc(patterns, func(p string) bool { return route.PatternIncludes(p, table) })
+		at := slices.IndexFunc(patterns, func(p string) bool { return route.PatternMatches(p, table) })
 		if at < 0 {
 			continue
 		}
@@ -164,7 +164,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		// Skip a table only if a wildcard matched it. If the user named the table, keep it:
 		// 'kafkasync check' reports if it cannot be published.
 		if comments := c.whyLeftOut(table); comments != nil && hasWildcard(patterns[at]) {
-			rules = append(rules, draftRule{Match: table, Skip: true, Comments: comments})
+			rules = append(rules, draftRule{Match: escapeReferences(source.PatternOf(table)), Skip: true, Comments: comments})
 			d.skippedTables = append(d.skippedTables, table)
 			continue
 		}
@@ -183,7 +183,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		if names := matched[p]; len(names) > 0 {
 			comment = human.Pluralize(len(names), "table") + ": " + oneLine(joinFirstFewNames(names))
 		}
-		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
+		rules = append(rules, draftRule{Match: escapeReferences(p), Topic: topic, Comments: []string{comment}})
 	}
 	d.Rules = rules
 

@@ -138,11 +138,11 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	case g.To == "":
 		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
 		if mode == backfill.Off {
-			fix = "once the pipeline captures the table's changes again: " + backfillStartCommand(pipeline, g.Table)
+			fix = "once the pipeline captures the table's changes again: " + source.BackfillCommand(pipeline, g.Table)
 			closing = false
 		}
 	case !mode.ShouldStartBackfillFor(g):
-		fix = backfillStartCommand(pipeline, g.Table)
+		fix = source.BackfillCommand(pipeline, g.Table)
 		closing = false
 	}
 
@@ -158,16 +158,12 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	}
 }
 
-func backfillStartCommand(pipeline, table string) string {
-	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
-}
-
 // remedyForBackfillState returns the advice to show for the gaps that a backfill is meant to
 // repair. The advice depends on the backfill's state, and is "" if there is none.
 func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically
-		return backfillStartCommand(pipeline, one.Table)
+		return source.BackfillCommand(pipeline, one.Table)
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && one.Recent.IsUnfinished():

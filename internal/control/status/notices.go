@@ -33,7 +33,7 @@ func (c *Collector) addNotices(status *api.Status, state raftstate.Status) {
 				Table:    notice.Table,
 				Cause:    notice.Cause,
 				Since:    notice.Since.UTC().Truncate(time.Millisecond),
-				Fix:      backfillStartCommand(p.Name, notice.Table),
+				Fix:      source.BackfillCommand(p.Name, notice.Table),
 			})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -72,7 +73,7 @@ func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer
 		}
 		r.log.WarnContext(ctx, "a consumer group may miss changes, because Kafka no longer has its offsets or its unread messages",
 			"consumer", c.Group, "cause", c.Cause, "topics", len(c.Topics),
-			"fix", "start the consumer, and run: "+api.CommandLine{"consumer", "rebuild", c.Group}.String())
+			"fix", "start the consumer, and run: "+quote.Kafkasync("consumer rebuild", c.Group).String())
 	}
 }
 

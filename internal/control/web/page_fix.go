@@ -3,6 +3,8 @@ package web
 import (
 	"regexp"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // step is one part of an error's suggested fix on the status page: a line of prose, or a code block
@@ -19,7 +21,7 @@ type span struct {
 }
 
 // These patterns find the commands and SQL statements in an error's suggested remedy (fix), which
-// is plain text for a terminal, without markup.
+// is plain text for a terminal, without markup. Those that cut the text search its quote.Mask.
 var (
 	// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
 	// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
@@ -48,7 +50,7 @@ func splitIntoSteps(fix string) (all []step) {
 		}
 	}
 
-	for line := range strings.SplitSeq(fix, "\n") {
+	for _, line := range quote.Lines(fix) {
 		// The line is YAML, whose indentation matters, or an SQL comment.
 		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") {
 			paste(line)
@@ -56,13 +58,14 @@ func splitIntoSteps(fix string) (all []step) {
 		}
 
 		statement := ""
-		if at := sqlStatement.FindStringSubmatchIndex(line); at != nil {
+		if at := sqlStatement.FindStringSubmatchIndex(quote.Mask(line)); at != nil {
 			line, statement = line[:at[3]], line[at[4]:]
 		}
 
-		for clause := range strings.SplitSeq(nextCase.ReplaceAllString(line, "\n$1"), "\n") {
-			at := shellCommand.FindStringSubmatchIndex(clause)
-			if at == nil || isProse(clause[at[4]:at[5]]) {
+		for _, clause := range splitIntoClauses(line) {
+			masked := quote.Mask(clause)
+			at := shellCommand.FindStringSubmatchIndex(masked)
+			if at == nil || isProse(masked[at[4]:at[5]]) {
 				say(clause)
 				continue
 			}
@@ -76,6 +79,16 @@ func splitIntoSteps(fix string) (all []step) {
 		}
 	}
 	return all
+}
+
+// splitIntoClauses splits a line before each further case.
+func splitIntoClauses(line string) (all []string) {
+	from := 0
+	for _, at := range nextCase.FindAllStringSubmatchIndex(quote.Mask(line), -1) {
+		all = append(all, line[from:at[0]])
+		from = at[2]
+	}
+	return append(all, line[from:])
 }
 
 // splitAtCommands splits a sentence at the commands that it quotes.

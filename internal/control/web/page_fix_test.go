@@ -28,6 +28,9 @@ func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 		{"start Kafka, or correct kafka.brokers", "start Kafka, or correct kafka.brokers|"},
 		{"kafkasync recover shop --new-slot", "«kafkasync recover shop --new-slot»"},
 		{"kafkasync check # says the cause", "«kafkasync check # says the cause»"},
+		{"kafkasync gap close shop 'a.b; or: c (d) # the e'", "«kafkasync gap close shop 'a.b; or: c (d) # the e'»"},
+		{"ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;", "«ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;»"},
+		{"correct the rule for 'a: DROP TABLE b; -- c'", "correct the rule for 'a: DROP TABLE b; -- c'|"},
 		{"kafkasync check names the tables", "kafkasync check names the tables|"},
 		{"put it back; or: kafkasync store drop a", "put it back|or:|«kafkasync store drop a»"},
 		{

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -119,7 +120,7 @@ func (s *Store) checkColumns(ctx context.Context) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("%s the column %q, which the query does not return", reader, column),
-			Fix:   "set " + key + " to one of the query's columns: " + strings.Join(names, ", "),
+			Fix:   "set " + key + " to one of the query's columns: " + quote.Names(names),
 		}
 	}
 
@@ -180,6 +181,6 @@ func (s *Store) topic() (string, error) {
 
 	return "", errors.Join(err, &kafkasync.Fault{
 		What: "no table rule publishes " + table,
-		Fix:  "remove skip: true or publish: false from the table's rule, or add this rule above the other table rules: - match: " + table,
+		Fix:  "remove skip: true or publish: false from the table's rule, or add this rule above the other table rules: - match: " + quote.ConfigValue(table),
 	})
 }

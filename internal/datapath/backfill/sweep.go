@@ -238,8 +238,8 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 			What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
 				b.Table, human.WithCommas(before.Rows), human.WithCommas(b.Rows)),
-			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
-				"if not, restore the rows", w.Pipeline, b.Table),
+			Fix: "if the rows were deleted on purpose: " + source.BackfillCommand(w.Pipeline, b.Table) +
+				"; if not, restore the rows",
 		}
 	// The table may have been emptied by mistake. That is possible even if the previous backfill
 	// also found it empty, because any number of rows may have been inserted in between.

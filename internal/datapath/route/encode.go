@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -236,7 +237,7 @@ func (l *tableMessageLayout) unusableKeyError(column int, what, want string) err
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, l.table.Columns[column], l.table.Name),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, l.table.Name),
+		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, quote.Name(l.table.Name)),
 	}}
 }
 
@@ -247,6 +248,6 @@ func (l *tableMessageLayout) unencodableValueError(column int, problem string) e
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", l.table.Columns[column], l.table.Name, problem),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", l.table.Name),
+		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", quote.Name(l.table.Name)),
 	}}
 }

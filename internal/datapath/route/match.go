@@ -83,6 +83,9 @@ func UnquoteTableName(userInput string) string {
 	return source.FullName(schema, table)
 }
 
+// PatternMatches reports whether a pattern matches a table's full name.
+func PatternMatches(pattern, table string) bool { return newTablePattern(pattern).matches(table) }
+
 // PatternIncludes reports whether the pattern wide matches every table that narrow matches. If both
 // have wildcards, it may return a false negative. Both patterns must be valid.
 func PatternIncludes(wide, narrow string) bool {

@@ -280,9 +280,9 @@ func (r *Router) topicName(table string, rule *rule) (string, error) {
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the topic of %s would be %q, which is not a valid Kafka topic name", table, topic),
-		Fix: fmt.Sprintf("add a table rule (match: %s) above the rule that now matches the table. In the new rule, set skip: true, "+
+		Fix: fmt.Sprintf("add a table rule (%s) above the rule that now matches the table. In the new rule, set skip: true, "+
 			"or set a valid topic name (at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
-			table),
+			source.MatchOf(table)),
 	}
 }
 

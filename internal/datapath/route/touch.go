@@ -78,7 +78,7 @@ func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 	touched := r.findRule(t.Table)
 	switch {
 	case touched == nil:
-		return fmt.Sprintf("no table rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
+		return fmt.Sprintf("no table rule captures %s", t.Table), "add a rule for the table, such as - " + source.MatchOf(t.Table)
 	case touched.Unpublished:
 		return fmt.Sprintf("%s has publish: false, so no messages are published for it", t.Table),
 			"remove publish: false from that table's rule, or remove the table from touches"

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -207,9 +208,9 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 		What:  fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject),
 		Err:   why,
 		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
-			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
+			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s `+
 			"(restore the compatibility level when 'kafkasync check' reports that the new schema is registered); "+
-			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
+			"or set a different topic or subject in the table rule", quote.Shell(r.client.url+"/config/"+url.PathEscape(subject))),
 	}
 
 	if changes != "" {
@@ -222,9 +223,10 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 		// switching: after its restart, the pipeline may replay old rows, which would register the
 		// old schema first and so recreate the conflict.
 		f.Fix = fmt.Sprintf("register the new schema under another name: "+
-			"curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
-			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
-			toCompactJSON(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
+			"curl -H 'Content-Type: application/json' -d %s %s; "+
+			"then use %s as the event name in key_format (the part before the #), and make the consumers handle both event names",
+			quote.Shell(string(toCompactJSON(map[string]string{"schema": wanted.Text()}))),
+			quote.Shell(r.client.url+"/subjects/"+url.PathEscape(subject)+"_v2/versions"), quote.Name(subject+"_v2"))
 	}
 	return f
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -53,7 +54,7 @@ func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 				What: fmt.Sprintf("the columns %q and %q of %s would both map to the field %s, "+
 					"because a name in %s may contain only A-Z, a-z, 0-9 and _", other, column, p.Table, name, s.format),
 				Fix: fmt.Sprintf("rename one of the columns under payload: in the table rule for %s, "+
-					"for example {new_name: %q}", p.Table, column),
+					"for example {new_name: %q}", quote.Name(p.Table), column),
 			}
 		}
 		columns[name] = column

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -118,7 +119,7 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("field %q of a changed row of %s contains text that is not UTF-8", failed.name, w.table),
 			Risk:  "the row's change cannot be published",
-			Fix:   "remove the column from the payload setting of the table rule for " + w.table,
+			Fix:   "remove the column from the payload setting of the table rule for " + quote.Name(w.table),
 		}}
 	}
 	return dst, &valueSchemaMismatchError{failed.name}

@@ -7,6 +7,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // ClientSettings describes a client's settings, so that connection errors can name the setting to
@@ -43,7 +44,7 @@ func DefaultProperties(clientID string) map[string]string {
 // kafka-topics.sh. With TLS or SASL it adds --command-config, without which the tool hangs for a
 // minute and fails.
 func CLICommandPrefix(tool string, brokers []string, properties map[string]string) string {
-	line := tool + " --bootstrap-server " + strings.Join(brokers, ",")
+	line := tool + " " + quote.Flag("--bootstrap-server", strings.Join(brokers, ","))
 	if protocol := properties["security.protocol"]; protocol != "" && !strings.EqualFold(protocol, "plaintext") {
 		line += " --command-config client.properties"
 	}
@@ -74,7 +75,7 @@ func FormatACLGrantCommand(brokers []string, properties map[string]string, right
 		return "in the IAM policy, allow the kafka-cluster actions that correspond to " + rights
 	}
 	user := cmp.Or(properties["sasl.username"], "PRINCIPAL")
-	return CLICommandPrefix("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
+	return CLICommandPrefix("kafka-acls.sh", brokers, properties) + " --add --allow-principal " + quote.ShellString("User:"+user) + " " + rights
 }
 
 // ExplainConnectionError returns a retryable error (class Wait) with a suggested remedy for a

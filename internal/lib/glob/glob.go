@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// Match reports whether text matches the pattern: * stands for any text, ? for one character. It
-// backtracks only to the last *, so no pattern takes exponential time.
+// Match reports whether text matches the pattern: * stands for any text, ? for one character, and
+// \* and \? for these characters themselves. It backtracks only to the last *, so no pattern takes
+// exponential time.
 func Match(pattern, text string) bool {
 	star, retry := -1, 0
 	i, j := 0, 0
@@ -16,11 +17,16 @@ func Match(pattern, text string) bool {
 		want, wantSize := utf8.DecodeRuneInString(pattern[i:])
 		got, gotSize := utf8.DecodeRuneInString(text[j:])
 
+		escaped := strings.HasPrefix(pattern[i:], `\*`) || strings.HasPrefix(pattern[i:], `\?`)
+		if escaped {
+			want, wantSize = rune(pattern[i+1]), 2
+		}
+
 		switch {
-		case want == '*':
+		case want == '*' && !escaped:
 			star, retry = i, j
 			i++
-		case wantSize > 0 && (want == '?' || want == got):
+		case wantSize > 0 && (want == '?' && !escaped || want == got):
 			i += wantSize
 			j += gotSize
 		case star >= 0:
@@ -33,3 +39,6 @@ func Match(pattern, text string) bool {
 	}
 	return strings.Trim(pattern[i:], "*") == ""
 }
+
+// Escape returns the pattern that matches only text.
+func Escape(text string) string { return strings.NewReplacer("*", `\*`, "?", `\?`).Replace(text) }

@@ -25,6 +25,11 @@ func TestMatch_MatchesWholeText(t *testing.T) {
 		{"*a*b", "xaybaz", false},
 		{"p?", "pé", true},
 		{"p?", "p", false},
+		{`a\*`, "a*", true},
+		{`a\*`, "ab", false},
+		{`a\*`, "a", false},
+		{`a\?`, "ab", false},
+		{`a\b*`, `a\bc`, true},
 		{"*", "", true},
 		{"", "", true},
 		{"", "x", false},
@@ -62,10 +67,13 @@ func FuzzGlob(f *testing.F) {
 			return
 		}
 
-		quoted := strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(pattern))
+		quoted := strings.NewReplacer(`\\\*`, `\*`, `\\\?`, `\?`, `\\`, `\\`, `\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(pattern))
 		want := regexp.MustCompile(`(?s)^` + quoted + `$`).MatchString(text)
 		if got := Match(pattern, text); got != want {
 			t.Errorf("%q against %q: got %t, want %t", pattern, text, got, want)
+		}
+		if got := Match(Escape(pattern), text); got != (pattern == text) {
+			t.Errorf("%q against %q: got %t, want a match of only the same text", Escape(pattern), text, got)
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -153,7 +154,7 @@ func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) strin
 		condition = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
 
-	fix := "add WHERE " + condition + " to the part of the query that reads " + d.Table +
+	fix := "add WHERE " + condition + " to the part of the query that reads " + quote.Name(d.Table) +
 		"; 42 is a sample key, which kafkasync replaces with the keys of the documents to load"
 	if strings.Contains(q.SQL, "/*ids*/") {
 		fix += "; if the query already has that clause, ANALYZE the table"

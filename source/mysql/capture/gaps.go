@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -111,7 +112,7 @@ func (t *Tracker) SkipUnreadableEvent(ctx context.Context, decodeErr error, tabl
 		return err
 	case refused != "":
 		_, fault := kafkasync.FaultOf(decodeErr)
-		fault.Fix = "grant the database user SELECT on " + refused + ", so that a backfill can resend the table; or " + fault.Fix
+		fault.Fix = "grant the database user SELECT on " + quote.Name(refused) + ", so that a backfill can resend the table; or " + fault.Fix
 		return &fault
 	}
 

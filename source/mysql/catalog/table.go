@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -267,7 +268,7 @@ func Where(table string) string {
 // InvalidRuleFault returns the fault for a rule in the config file that does not fit its
 // table.
 func InvalidRuleFault(table string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + quote.Name(table)}
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok && known.Fix != "" {
 		fault.What += ": " + known.What
 		fault.Err = known.Err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -52,7 +53,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 		case schema == "":
 			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
 		case table == "":
-			grants = append(grants, "GRANT SELECT ON "+server.QuoteName(schema)+".* TO "+user+";")
+			grants = append(grants, "GRANT SELECT ON "+quote.MySQLAllTables(schema)+" TO "+user+";")
 		default:
 			grants = append(grants, server.GrantSelectSQL(schema, table, user))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -185,7 +186,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 	case keyless:
 		fix = adviceToAddPrimaryKey(t)
 	case fix == "":
-		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName, strings.Join(t.ColumnNames(), ", "))
+		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", quote.Name(t.FullName), quote.Names(t.ColumnNames()))
 	}
 
 	c.Errorf(finding.RuleColumns, c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
@@ -209,7 +210,7 @@ func adviceToAddPrimaryKey(t *catalog.Table) string {
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
-	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
+	if column != nil && !column.IsEnumOrSet() && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf(finding.CompressedColumns, c.consequenceOfUnpublishableTable(t, true),
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 				t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),

@@ -13,6 +13,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -49,7 +50,7 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if d.address.iam != nil {
 			return faults.NewRetryableFault("the server rejects the IAM token of user "+d.address.user,
-				"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+				"ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
 		if strings.HasSuffix(d.address.currentPassword(), "\n") {
@@ -64,10 +65,10 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 			d.adviceToSwitchAuthPlugin())
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
-			"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
+			"ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.NewRetryableFault("the server has no user account that is allowed to connect from this host",
-			"CREATE USER '"+d.address.user+"'@'%' IDENTIFIED BY '...';")
+			"CREATE USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
@@ -83,7 +84,7 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 // adviceToSwitchAuthPlugin returns the statement that switches the user to a supported
 // authentication plugin.
 func (d *Dialer) adviceToSwitchAuthPlugin() string {
-	user := quoteForDisplay(d.address.user) + "@'%'"
+	user := quote.MySQLAccount(d.address.user, "%")
 	if d.MariaDB {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"

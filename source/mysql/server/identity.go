@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -91,7 +92,7 @@ func (d *Dialer) identify(ctx context.Context, c *Session, needsBinlog bool) err
 // the host that the user was created with.
 func quoteUser(user string) string {
 	at := strings.LastIndexByte(user, '@')
-	return quoteForDisplay(user[:at]) + "@" + quoteForDisplay(user[at+1:])
+	return quote.MySQLAccount(user[:at], user[at+1:])
 }
 
 // IsReadOnly parses read_only. The value is a boolean or, in MariaDB 12 and later, one of OFF, ON,

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -72,7 +73,7 @@ func (f Facts) AdviceToSetVariables(remark string, settings ...string) faults.Fi
 		remark = "also set this in the server's option file, so that it survives a restart; " + remark
 	}
 
-	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+HostedHint)
+	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " "+quote.SQLComment(remark+HostedHint))
 }
 
 // AdviceToSetAndRestart returns the advice for setting variables that cannot be changed while the

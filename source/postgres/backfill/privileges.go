@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -155,7 +156,7 @@ func (p *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("role %s is not allowed to read %s", role, page.Table), Err: refused,
-		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", role),
+		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", quote.Name(role)),
 	}
 	if page.Where != "" {
 		fault.What = fmt.Sprintf("role %s lacks a privilege on a table or column that the WHERE condition for %s uses", role, page.Table)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -50,8 +51,8 @@ func adviseMissingPrimaryKey(sel source.Selector, t *catalog.Table) string {
 func addPrimaryKeySQL(t *catalog.Table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
-			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.QuotedName(), server.QuoteNames(x.Columns), strings.Join(x.Columns, ", "))
+			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); %s", t.QuotedName(), server.QuoteNames(x.Columns),
+				quote.SQLComment("or set key: "+quote.ConfigList(x.Columns)+" in the table's rule"))
 		}
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -61,7 +62,7 @@ func rowsInChildTablesFault(table, where string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("%s %s, and no rule captures these child tables", table, where),
 		Risk: "Postgres logs the changes under the names of the child tables, so no change is published",
-		Fix: "add a rule that matches the child tables; or set skip: true for " + table +
+		Fix: "add a rule that matches the child tables; or set skip: true for " + quote.Name(table) +
 			"; or, if a store reads the table, let no rule match it",
 	}
 }

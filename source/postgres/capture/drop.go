@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -35,7 +36,8 @@ func (pb *Publisher) Drop(ctx context.Context, conn *pgx.Conn) (left []string, e
 	case err != nil:
 		return nil, server.Classify(err, "checking which slots may use the publication")
 	case len(slots) > 0: // for example, another installation has a pipeline of the same name
-		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
+		return []string{quote.SQLComment("run this only if the publication is not needed by the reader of slot " +
+			strings.Join(slots, " or ") + ": " + statement)}, nil
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}

@@ -80,7 +80,7 @@ func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.
 		case root != "":
 			fault := faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, root),
-				"change the rule to match: "+root)
+				"change the rule to "+source.MatchOf(root))
 			found = append(found, Problem{finding.CapturedTables, fault})
 		case kind != "":
 			fault := faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -20,9 +21,9 @@ func (r *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 	if r.UnsentIfFull {
 		with := "a primary key"
 		if len(columns) > 0 {
-			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
+			with = "a unique index over " + quote.Names(columns) + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
-		return faults.Fix{Text: "give " + r.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
+		return faults.Fix{Text: "give " + quote.Name(r.Name) + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
 
 	if r.PrimaryKey() != nil {
@@ -102,8 +103,5 @@ func (t *Table) AdviseIndexInsteadOfFull(columns []string) string {
 			name, t.QuotedName(), server.QuoteNames(columns))
 	}
 
-	if strings.ContainsAny(statements, "\r\n") { // a line break in a name would end the SQL comment
-		return ""
-	}
 	return ", and prevents REPACK (CONCURRENTLY) on Postgres 19; an index avoids both: " + statements
 }

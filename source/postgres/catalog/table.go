@@ -9,8 +9,7 @@ package catalog
 import (
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -74,7 +73,7 @@ type Column struct {
 }
 
 // QuotedName returns the schema-qualified name, quoted for SQL.
-func (r *Relation) QuotedName() string { return pgx.Identifier{r.Schema, r.Rel}.Sanitize() }
+func (r *Relation) QuotedName() string { return quote.PostgresName(r.Schema, r.Rel) }
 
 // PrimaryKey returns the primary key columns in key order, or nil.
 func (r *Relation) PrimaryKey() []string {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -80,8 +81,10 @@ func checkOtherHosts(ctx context.Context, c *checker) {
 // reportSlotWithoutFailover reports a slot without the failover option. The fix uses psql, because
 // only a replication protocol command can set the option.
 func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
-	fix := fmt.Sprintf(`psql "%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
-		conninfoOfPrimary(c.settings, primary), c.settings.User, c.settings.Database, c.slot.Name)
+	conninfo := fmt.Sprintf("%s user=%s dbname=%s replication=database",
+		conninfoOfPrimary(c.settings, primary), quote.Conninfo(c.settings.User), quote.Conninfo(c.settings.Database))
+	alter := "ALTER_REPLICATION_SLOT " + server.QuoteName(c.slot.Name) + " (FAILOVER true)"
+	fix := "psql " + quote.Shell(conninfo) + " " + quote.Flag("-c", alter) + " # stop kafkasync first"
 
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
@@ -197,13 +200,16 @@ func checkStandby(c *checker, s standby) {
 	}
 	if s.SlotName == "" {
 		c.Warnf(finding.SlotFailover, why,
-			"SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then set primary_slot_name = 'standby_1' on "+s.Address,
+			"SELECT pg_create_physical_replication_slot('standby_1'); "+
+				quote.SQLComment("on the primary; then set primary_slot_name = 'standby_1' on "+s.Address),
 			"primary_slot_name is not set on the standby %s", s.Address)
 	}
 	if s.Shown && !s.HasDatabase {
 		c.Warnf(finding.SlotFailover, why,
-			`SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-				`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+server.ManagedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
+			`SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || `+
+				server.QuoteText(" dbname="+quote.Conninfo(c.server.Database))+`) \gexec`+
+				"\nSELECT pg_reload_conf(); "+quote.SQLComment("run this in psql on "+s.Address+"; "+server.ManagedServerNote),
+			"primary_conninfo has no dbname on the standby %s", s.Address)
 	}
 }
 
@@ -238,8 +244,8 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 	}
 
 	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
-		fmt.Sprintf("-- on %s, unless another program reads the slot there: SELECT pg_drop_replication_slot(%s);",
-			s.Address, server.QuoteText(s.Slot.Name)),
+		quote.SQLComment(fmt.Sprintf("on %s, unless another program reads the slot there: SELECT pg_drop_replication_slot(%s);",
+			s.Address, server.QuoteText(s.Slot.Name))),
 		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
 	return true
 }

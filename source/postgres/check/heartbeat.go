@@ -210,7 +210,7 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 	err := pglogrepl.StartReplication(ctx, conn, server.QuoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication,
 		PluginArgs: []string{
-			"proto_version '1'", "publication_names " + server.QuoteText(server.QuoteName(c.publisher.Name)), "messages 'true'",
+			"proto_version '1'", server.PublicationOption(c.publisher.Name), "messages 'true'",
 		},
 	})
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -253,8 +254,8 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 
 		c.Warnf(finding.InactiveSlots, why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
-				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
-				pipeline, c.server.PatroniReminder()),
+				"then run %s%s; if the slot belongs to another kafkasync instance: start that instance",
+				quote.Kafkasync("pipeline drop", pipeline).WithFlagIf(true, "--yes"), c.server.PatroniReminder()),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 

@@ -32,8 +32,8 @@ func TestCheck_FailoverFixLeadsToPrimaryEvenIfItDidNotAnswer(t *testing.T) {
 	}
 
 	for primary, want := range map[string]string{
-		"db2:5433": `"host=db2 port=5433 user=cdc `,
-		"":         `"host=db1,db2 port=5432,5433 target_session_attrs=primary user=cdc `,
+		"db2:5433": `'host=db2 port=5433 user=cdc `,
+		"":         `'host=db1,db2 port=5432,5433 target_session_attrs=primary user=cdc `,
 	} {
 		c := &checker{settings: settings, slot: &slot.State{Name: "shop"}}
 		reportSlotWithoutFailover(c, primary, true)

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -309,8 +310,8 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {
-			remark = "-- a superuser owns some of the tables: transfer those to a non-superuser role, and make " + role + " a member of that role; " +
-				"members can alter and drop the tables"
+			remark = quote.SQLComment("a superuser owns some of the tables: transfer those to a non-superuser role, " +
+				"and make " + role + " a member of that role; members can alter and drop the tables")
 		} else {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", server.QuoteName(owner), role))
 		}

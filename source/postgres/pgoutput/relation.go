@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pglogrepl"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -346,7 +347,7 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 				Class: kafkasync.Stop, What: fmt.Sprintf("the replica identity of %s lacks column %q", name, c.name),
 				Risk: "when a row is deleted or its key changes, the old key cannot be published",
 				Fix: fmt.Sprintf("in the rule for %s, remove the column from key and payload, or set skip: true; "+
-					"keep that edit until the pipeline has read the changes already in the WAL", name),
+					"keep that edit until the pipeline has read the changes already in the WAL", quote.Name(name)),
 			}
 		}
 	}
@@ -387,7 +388,7 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 			What: fmt.Sprintf("the WAL contains changes of %s that were written under an earlier primary key (columns %s), "+
 				"whose column order is no longer known",
 				m.tableName, strings.Join(identity, ", ")),
-			Fix: fmt.Sprintf("list the key and payload columns explicitly in the rule for %s until these changes are published", m.tableName),
+			Fix: fmt.Sprintf("list the key and payload columns explicitly in the rule for %s until these changes are published", quote.Name(m.tableName)),
 		}
 	}
 	return key, nil

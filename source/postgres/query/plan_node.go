@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -31,7 +29,7 @@ func (n planNode) text(property string) string {
 func (n planNode) is(types ...string) bool { return slices.Contains(types, n.text("Node Type")) }
 
 func (n planNode) table() string {
-	return pgx.Identifier{n.text("Schema"), n.text("Relation Name")}.Sanitize()
+	return quoteName(n.text("Schema"), n.text("Relation Name"))
 }
 
 // passesRowsOn reports whether the node only reads, filters, joins or sorts rows.

@@ -42,8 +42,8 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 
 	plan, err := (&traceCatalog{conn: s.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
-	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.QuotedName()); ok && !s.scope.Children {
-		s.scope.KeysSQL = list + "ONLY " + t.QuotedName()
+	if list, ok := strings.CutSuffix(s.scope.KeysSQL, quoteName(t.Schema, t.Rel)); ok && !s.scope.Children {
+		s.scope.KeysSQL = list + "ONLY " + quoteName(t.Schema, t.Rel)
 	}
 	return err
 }

@@ -95,7 +95,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 
-	from := t.QuotedName()
+	from := quoteName(t.Schema, t.Rel)
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (s *documentStatement) bindKeyColumns(ctx context.Context, table string, co
 		return nil, err
 	}
 
-	s.scope.KeyListSQL = server.QuoteNames(s.key)
+	s.scope.KeyListSQL = strings.Join(slicesx.Map(s.key, func(name string) string { return quoteName(name) }), ", ")
 	s.scope.KeysSQL = "SELECT " + s.scope.KeyListSQL + " FROM " + table
 	own, err := s.conn.PgConn().Prepare(ctx, "", s.scope.KeysSQL, nil)
 	if err != nil {
@@ -237,7 +237,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 	for i, at := range keyIndexes {
 		part := "k" + strconv.Itoa(i)
-		column := server.QuoteName(s.key[i])
+		column := quoteName(s.key[i])
 		arrays = append(arrays, fmt.Sprintf("$%d::text[]", i+1))
 		parts = append(parts, part)
 		asked = append(asked, "kafkasync_keys."+part+"::"+types[at].Name)
@@ -253,7 +253,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 	}
 
 	for i, f := range columns {
-		column := "d." + server.QuoteName(f.Name)
+		column := "d." + quoteName(f.Name)
 		field := source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
@@ -294,3 +294,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
+
+// quoteName quotes an identifier in a query. Unlike server.QuoteName, it writes no Unicode escapes,
+// which the tracer cannot parse.
+func quoteName(parts ...string) string { return pgx.Identifier(parts).Sanitize() }

@@ -232,7 +232,7 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 	}
 
 	var plans []struct{ Plan planStep }
-	from := pgx.Identifier{s.Schema, s.Relation}.Sanitize() + " " + pgx.Identifier{s.Alias}.Sanitize()
+	from := quoteName(s.Schema, s.Relation) + " " + quoteName(s.Alias)
 	switch err := c.conn.QueryRow(ctx, "EXPLAIN (FORMAT JSON) SELECT FROM "+from+" WHERE "+condition, pgx.QueryExecModeExec).Scan(&plans); {
 	case errors.Is(classifyLookupError(err), source.ErrLookupFailed): // the role may read the table only through a view
 		return int64(s.Rows), nil

@@ -70,7 +70,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 	}
 
 	r.Name = source.FullName(rootSchema, root)
-	r.SQL = pgx.Identifier{schema, name}.Sanitize()
+	r.SQL = quoteName(schema, name)
 	r.Partitioned = kind == "p"
 	r.Schema = schema
 

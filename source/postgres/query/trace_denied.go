@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
@@ -57,7 +58,7 @@ func (db *Database) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.C
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 
-	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.QuotedName())
+	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+quoteName(t.Schema, t.Rel))
 	text, err := documents.ParseQueryTemplate(q, sqltree.Syntax{})
 	in.SQL = text.SQL
 	return in, err
@@ -121,7 +122,7 @@ func (c *catalogForDeniedQuery) Relation(ctx context.Context, path []string) (*t
 	}
 
 	if !usable {
-		c.schemas = append(c.schemas, server.QuoteName(schema))
+		c.schemas = append(c.schemas, quoteName(schema))
 	}
 	if !readable {
 		c.tables = append(c.tables, r.SQL)
@@ -152,7 +153,7 @@ func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	add("SELECT ON", c.tables)
 
 	if len(fixes) == 0 {
-		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)}
+		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", quote.Name(role))}
 	}
 	return faults.SQLFix(strings.Join(fixes, "\n"), "")
 }

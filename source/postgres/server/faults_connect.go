@@ -47,7 +47,7 @@ func urlFault(err error) *kafkasync.Fault {
 // loginFault returns the Fault for a server error during connection startup, or nil if the error is
 // unknown. The Fault names the role and the database.
 func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
-	role := pgx.Identifier{cfg.User}.Sanitize()
+	role := QuoteName(cfg.User)
 	if fault := cmp.Or(rejectedURLParameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
 		return fault
 	}
@@ -76,7 +76,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		return faults.NewRetryableFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
-			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
+			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", QuoteName(cfg.Database), role), "").
 				ToRetryableFault(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
 		}
 		return providerForHost(cfg.Host).GrantReplicationFix(cfg.User).ToRetryableFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -136,7 +137,7 @@ func (f *Facts) adviseSettingChange(to setting) faults.Fix {
 			"to the slots of the other members (on the primary: " +
 			QuoteText(to.value) + "), then run patronictl reload"))}
 	case p.Name == patroni:
-		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", QuoteText(to.name+"="+to.value), join("see "+HostedDocsPath))}
+		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quote.ShellString(to.name+"="+to.value), join("see "+HostedDocsPath))}
 	case to.name == "wal_level" && p.enableLogicalAdvice != "":
 		return faults.Fix{Text: p.FormatAdvice(p.enableLogicalAdvice)}
 	case p.Name != "":
@@ -178,5 +179,5 @@ func (p Provider) createRoleSQL(role string) string {
 	if p.grantsReplicationByRole() {
 		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", QuoteName(role), p.GrantReplicationFix(role).Text)
 	}
-	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; -- %s", QuoteName(role), ManagedServerNote)
+	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; %s", QuoteName(role), quote.SQLComment(ManagedServerNote))
 }

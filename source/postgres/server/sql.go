@@ -10,24 +10,28 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// QuoteName quotes an identifier for the replication grammar and for SQL.
-func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+// QuoteName quotes an identifier.
+func QuoteName(name string) string { return quote.PostgresName(name) }
 
 // QuoteNames quotes identifiers, and joins them with commas.
 func QuoteNames(names []string) string { return strings.Join(slicesx.Map(names, QuoteName), ", ") }
 
 // QuoteTable quotes the name of a captured table, schema.table.
-func QuoteTable(name string) string {
-	schema, table := source.SplitName(name)
-	return QuoteName(schema) + "." + QuoteName(table)
-}
+func QuoteTable(name string) string { return quote.PostgresName(source.SplitName(name)) }
 
 // QuoteText quotes a string literal.
-func QuoteText(text string) string { return `'` + strings.ReplaceAll(text, `'`, `''`) + `'` }
+func QuoteText(text string) string { return quote.PostgresText(text) }
+
+// PublicationOption returns the option of START_REPLICATION that names a publication. The
+// replication grammar knows no escapes.
+func PublicationOption(name string) string {
+	return "publication_names '" + strings.ReplaceAll(pgx.Identifier{name}.Sanitize(), "'", "''") + "'"
+}
 
 // JoinStatements puts SQL statements on separate lines, for the suggested remedy in an error.
 func JoinStatements(statements []string) string { return strings.Join(statements, "\n") }

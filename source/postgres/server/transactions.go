@@ -3,9 +3,10 @@ package server
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // Transaction is an open transaction that has a transaction ID. The server retains WAL from the
@@ -54,9 +55,8 @@ func DescribeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder stri
 // because the transaction is another program's, and operators paste fixes.
 func (t Transaction) EndSQL() string {
 	if t.PID == 0 {
-		name := strings.NewReplacer("\n", " ", "\r", " ").Replace(t.Prepared) // a line break would end the comment
-		return "-- wait for its transaction manager; or, if that has abandoned it, run COMMIT PREPARED or this in its database: " +
-			"ROLLBACK PREPARED " + QuoteText(name) + ";"
+		return quote.SQLComment("wait for its transaction manager; or, if that has abandoned it, run COMMIT PREPARED or this in its database: " +
+			"ROLLBACK PREPARED " + QuoteText(t.Prepared) + ";")
 	}
 	return fmt.Sprintf("-- wait until the transaction ends; or, if its changes may be lost: SELECT pg_terminate_backend(%d);", t.PID)
 }

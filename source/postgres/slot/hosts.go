@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -133,7 +134,7 @@ func (w *HostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*State, 
 }
 
 func staleSlotFault(slot *State, host string, dropErr error) kafkasync.Fault {
-	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(slot.Name), host)
+	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); %s", server.QuoteText(slot.Name), quote.SQLComment("on "+host))
 	f := kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the standby %s still has the slot %s from before the last promotion", host, slot.Name),
 		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", FormatBytes(slot.Retained)),

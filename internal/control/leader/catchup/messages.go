@@ -212,7 +212,7 @@ func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tabl
 			case owner != "" && isStuckTenant(known.Live, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
 				return false, cl.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",
-					"kafkasync backfill start "+m.Name+" --table "+g.Table)
+					source.BackfillCommand(m.Name, g.Table))
 			default:
 				closed = false
 			}

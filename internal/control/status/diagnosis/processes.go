@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -56,7 +57,7 @@ func (f *Facts) fixForConfigFile(fix string) string {
 	}
 
 	// Each reindex has a group of its own, so an ACL must cover them all.
-	groups := "--group " + f.Cluster + "-store-"
+	groups := quote.Flag("--group", f.Cluster+"-store-")
 	if command, _, isACL := strings.Cut(fix, groups); isACL {
 		fix = command + groups + " --resource-pattern-type prefixed --operation Read --operation Delete"
 	}

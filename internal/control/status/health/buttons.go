@@ -7,6 +7,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/glob"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // StatusPageButton sends an admin command from the status page, to the same endpoint as the CLI.
@@ -83,7 +85,7 @@ const maxRebuildButtonTables = 20
 func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 	b := StatusPageButton{
 		Label:   "Rebuild",
-		Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(),
+		Command: quote.Kafkasync("consumer rebuild", c.Group).String(),
 		Path:    "api/backfills",
 		Effect:  "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
 	}
@@ -101,7 +103,7 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 				return nil
 			}
 			if read[p.Topics[table]] {
-				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: table, For: c.Group})
+				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: source.PatternOf(table), For: c.Group})
 			}
 		}
 	}

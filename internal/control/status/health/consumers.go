@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 func idleConsumerProblems(s *api.Status) (found []Problem) {
@@ -21,7 +22,7 @@ func idleConsumerProblems(s *api.Status) (found []Problem) {
 			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
 				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Lag), "message")),
 			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
-				"to see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+				"to see the partitions: " + quote.Kafkasync("consumer lag", c.Group).String(),
 		}
 		if !c.Running {
 			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Lag), "message"))
@@ -35,7 +36,7 @@ func idleConsumerProblems(s *api.Status) (found []Problem) {
 
 func expiredConsumerProblems(s *api.Status) (found []Problem) {
 	for _, c := range s.ExpiredConsumers {
-		rebuild := api.CommandLine{"consumer", "rebuild", c.Group}.String()
+		rebuild := quote.Kafkasync("consumer rebuild", c.Group).String()
 		forget := newButton("Forget", "Ends this report. No rows are resent.", "consumers/forget", api.ForgetConsumer{Group: c.Group})
 		at := slices.IndexFunc(s.Consumers, func(other api.Consumer) bool { return other.Group == c.Group })
 
@@ -70,7 +71,8 @@ func describeLoss(c *api.ExpiredConsumer, hasOffsets bool) Problem {
 	}
 
 	missed := "Consumer " + c.Group + " may have missed changes: "
-	reset := "stop the consumer, run '" + api.CommandLine{"consumer", "reset", c.Group, "--to", "earliest", "--yes"}.String() + "', start it again"
+	command := quote.Kafkasync("consumer reset", c.Group).WithFlag("--to", "earliest").WithFlagIf(true, "--yes")
+	reset := "stop the consumer, and run: " + command.String() + "\nstart it again"
 	one := Problem{
 		Detail: "they expire after offsets.retention.minutes",
 		Risk:   "the consumer will start as a new one, and may skip changes",

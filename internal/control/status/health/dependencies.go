@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
 // maxShownAdvice is how many SQL statements a status line shows in full.
@@ -67,13 +68,13 @@ func adviceToReduceStoreLag(group []api.StoreTable) string {
 				remarks = append(remarks, "; "+a.What)
 			}
 
-			for line := range strings.Lines(a.Fix) {
+			for _, line := range quote.Lines(a.Fix) {
 				// Strip a trailing SQL comment. The statements are joined into one line, where the
 				// comment would swallow the next statement.
-				if end := strings.LastIndex(line, "; -- "); end >= 0 {
+				if end := strings.Index(quote.Mask(line), "; -- "); end >= 0 {
 					line = line[:end+1]
 				}
-				if line = strings.TrimSpace(line); !slices.Contains(statements, line) {
+				if line = strings.TrimSpace(line); line != "" && !slices.Contains(statements, line) {
 					statements = append(statements, line)
 				}
 			}

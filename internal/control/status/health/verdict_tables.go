@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -79,7 +80,7 @@ func joinFixes(fixes []string) string {
 	before := listed[:len(listed)-1]
 	last := listed[len(before)]
 	ending := remark
-	if at := strings.LastIndex(last, remark); at >= 0 {
+	if at := strings.LastIndex(quote.Mask(last), remark); at >= 0 {
 		ending = last[at:]
 	}
 	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, ending) }) {
