@@ -247,7 +247,7 @@ versions-elasticsearch-%:
 		-run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'
 
 # The random tests, on servers with their default settings. Two seeds in a row include an even one,
-# with which the migrations have cascades.
+# with which the migrations have cascades. Only for cascades, MySQL gets GTIDs.
 RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 \
 	go test -count=1 -timeout 45m
 RANDOM_MIGRATIONS := ^Test(Migrations_ConsumerEqualsItsTablesThroughEveryOutage|Stores_MatchQueryUnderRandomDDL)$$

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
@@ -99,6 +100,10 @@ func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, rounds int) 
 func startRandomMigrations(t *testing.T, setup migrationSetup) *migrationFixture {
 	setup.rules = drawnRules
 	setup.mark = oneStatement(toggleTimeZone)
+	if setup.followsCascades && setup.db.flavour == "mysql" && devstack.UsesDefaultSettings() {
+		_, err := setup.db.connect()(devstack.EnableGTIDsSQL)
+		must(t, err)
+	}
 	if setup.followsCascades {
 		setup.kinds = withCascades(setup.kinds)
 	}

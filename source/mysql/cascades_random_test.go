@@ -79,6 +79,9 @@ func TestCascades_RandomWorkloadEndsEqualWithoutGap(t *testing.T) {
 	t.Run("MariaDB", func(t *testing.T) { wantWorkloadFollowed(t, devtest.MariaDB(t), true) })
 	t.Run("MySQL", func(t *testing.T) {
 		db := newDatabase(t, devtest.MySQL(t))
+		if devstack.UsesDefaultSettings() {
+			db.run(t, strings.Split(devstack.EnableGTIDsSQL, "; ")...)
+		}
 		wantWorkloadFollowed(t, db.server, !db.logsCascades(t))
 	})
 }

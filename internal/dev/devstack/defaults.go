@@ -17,6 +17,10 @@ const defaultSettingsVariable = "DEVTEST_DEFAULT_SETTINGS"
 // no binlog has column names, and Postgres 19 has wal_level = replica.
 func UsesDefaultSettings() bool { return os.Getenv(defaultSettingsVariable) != "" }
 
+// EnableGTIDsSQL gives GTIDs to a running MySQL with default settings, as following cascades needs.
+const EnableGTIDsSQL = "SET GLOBAL enforce_gtid_consistency = ON; SET GLOBAL gtid_mode = OFF_PERMISSIVE; " +
+	"SET GLOBAL gtid_mode = ON_PERMISSIVE; SET GLOBAL gtid_mode = ON"
+
 // dropOptionalMySQLSettings removes the settings that change what kafkasync reads, but that it does
 // not require, if UsesDefaultSettings.
 func dropOptionalMySQLSettings(settings map[string]string) {
