@@ -64,13 +64,6 @@ func (n *Node) TakeSnapshot() error {
 // MemberID returns the ID of this node's incarnation. The node must have opened its directory.
 func (n *Node) MemberID() string { return string(n.memberID()) }
 
-// EncodedState returns the snapshot of this node's state.
-func (n *Node) EncodedState() []byte {
-	n.machine.mu.RLock()
-	defer n.machine.mu.RUnlock()
-	return state.EncodeSnapshot(n.machine.state)
-}
-
 // Propose stores a command.
 func (n *Node) Propose(ctx context.Context, c state.Command) error {
 	_, err := n.propose(ctx, c)

@@ -132,6 +132,14 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 	return nil
 }
 
+// EncodedState returns a snapshot of the state, as far as this node has applied the log. Nodes with
+// equal states return equal bytes.
+func (n *Node) EncodedState() []byte {
+	n.machine.mu.RLock()
+	defer n.machine.mu.RUnlock()
+	return state.EncodeSnapshot(n.machine.state)
+}
+
 func (m *stateMachine) clusterID() string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

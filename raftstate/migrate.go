@@ -15,6 +15,9 @@ import (
 // be one for each table.
 const maxConcurrentRewrites = 256
 
+// maxMigrationSteps keeps a faulty Migration from filling the disks with commands.
+const maxMigrationSteps = 10
+
 // Migration returns commands that bring the contents of a state closer to today's format, or none
 // once they have it. The commands are applied in any order, and then it is called again. It must
 // neither change nor keep the state.
@@ -34,7 +37,10 @@ func (n *Node) migrate(ctx context.Context) error {
 		return fmt.Errorf("waiting for the migration of the cluster's state: %w", context.Cause(ctx))
 	}
 
-	for !n.machine.isMigrated() {
+	for step := 0; !n.machine.isMigrated(); step++ {
+		if step == maxMigrationSteps {
+			return fmt.Errorf("the migration of the cluster's state to format %d has not ended after %d steps", format.Number, step)
+		}
 		if err := n.runMigrationStep(ctx); err != nil {
 			return fmt.Errorf("migrating the cluster's state to format %d: %w", format.Number, err)
 		}

@@ -66,6 +66,16 @@ func TestMigration_PrecedesEveryOtherWriteAndTheEvents(t *testing.T) {
 	}
 }
 
+func TestMigration_FailsIfItDoesNotEnd(t *testing.T) {
+	again := state.EventsBucket().Put(state.EventsKey, "again")
+	endless := func(*state.State) ([]state.Command, error) { return []state.Command{again}, nil }
+	n := storeUnmigrated(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Migration: endless}, again)
+
+	if err := n.Barrier(t.Context()); err == nil || !strings.Contains(err.Error(), "has not ended") {
+		t.Errorf("got %v, want an error that names the migration", err)
+	}
+}
+
 func TestFormat_HigherNumberHaltsTheNode(t *testing.T) {
 	cfg := raftstate.Config{ID: "a", Dir: t.TempDir()}
 	n, err := raftstate.New(cfg)

@@ -226,14 +226,6 @@ func (c *cluster) barrier(leader string) {
 	}
 }
 
-// awaitSnapshots makes each node write its state as a snapshot. The Raft library does that every
-// two to four minutes, unless the last entry has changed the members.
-func (c *cluster) awaitSnapshots(leader string) {
-	c.t.Helper()
-	c.barrier(leader)
-	c.pass(4 * time.Minute)
-}
-
 // snapshot returns the newest snapshot in a node's directory.
 func (c *cluster) snapshot(id string) []byte {
 	c.t.Helper()

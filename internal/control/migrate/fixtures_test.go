@@ -100,10 +100,11 @@ func (c *cluster) checkState(leader string) {
 	t.Helper()
 	old := decodeSnapshot(t, c.snapshot(leader))
 
-	c.awaitSnapshots(leader)
-	encoded := c.snapshot(leader)
-	for id := range c.nodes {
-		if got := c.snapshot(id); !bytes.Equal(got, encoded) {
+	c.barrier(leader)
+	c.pass(time.Second) // the followers learn of the last commit
+	encoded := c.nodes[leader].EncodedState()
+	for id, n := range c.nodes {
+		if got := n.EncodedState(); !bytes.Equal(got, encoded) {
 			t.Errorf("the states differ:\nnode %s: %q\nnode %s: %q", id, got, leader, encoded)
 		}
 	}
