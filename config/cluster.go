@@ -123,7 +123,8 @@ func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node 
 // recorded a node's handshake.
 const minClusterToken = 16
 
-// checkClusterToken fails if this node's Raft port listens beyond loopback without enough protection.
+// checkClusterToken fails if this node's Raft port listens beyond loopback without enough
+// protection.
 func (c *Config) checkClusterToken() error {
 	listen := cmp.Or(c.RaftListen, c.RaftAddress)
 	length := utf8.RuneCountInString(c.HTTP.Token)
@@ -140,7 +141,8 @@ func (c *Config) checkClusterToken() error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %s listens for other nodes at %s, but http.token, which keeps strangers out, %s", c.NodeID, listen, problem),
+		What: fmt.Sprintf("node %s listens for other nodes at %s, but http.token, which keeps strangers out, %s",
+			c.NodeID, listen, problem),
 		Fix: fmt.Sprintf("set http.token to the same random secret of at least %d characters on all nodes and store processes; "+
 			"'openssl rand -hex 16' prints one", minClusterToken),
 	}

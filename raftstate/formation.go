@@ -91,7 +91,8 @@ func (f *clusterFormation) checkForConflictingPeers(found pollResult, now time.T
 	return requireMajorityHasData(known.members, append(nodeInfos(found), f.self))
 }
 
-// waitReason returns why the node cannot form or join a cluster yet. err is from its attempt to join.
+// waitReason returns why the node cannot form or join a cluster yet. err is from its attempt to
+// join.
 func (f *clusterFormation) waitReason(found pollResult, err error) error {
 	if fault := found.refusalFault(f.self.id); fault != nil && err == nil {
 		return fmt.Errorf("waiting to form or join the cluster: %w", fault)

@@ -96,9 +96,10 @@ func (g *gate) checkFormat(conn *handshake.Conn, err error) (*handshake.Conn, er
 	return conn, err
 }
 
-// recordUnnumberedCaller returns why a caller without the handshake is refused. Up to v0.11.0, a node
-// began with the connection type and the byte 1, and on a Raft connection, with a raftHandshake.
-// Such a node hangs up when it is called, so this greeting is the only evidence of its release.
+// recordUnnumberedCaller returns why a caller without the handshake is refused. Up to v0.11.0, a
+// node began with the connection type and the byte 1, and on a Raft connection, with a
+// raftHandshake. Such a node hangs up when it is called, so this greeting is the only evidence of
+// its release.
 func (g *gate) recordUnnumberedCaller(conn net.Conn) error {
 	connType, err := readConnType(conn)
 	if err != nil {

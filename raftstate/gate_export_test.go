@@ -15,7 +15,8 @@ func DialRaft(ctx context.Context, from, to *Node) (net.Conn, error) {
 	return conn, err
 }
 
-// UnnumberedGreeting returns the bytes with which v0.11.0 began a Raft connection between two nodes.
+// UnnumberedGreeting returns the bytes with which v0.11.0 began a Raft connection between two
+// nodes.
 func UnnumberedGreeting(from, to *Node) []byte {
 	return appendFrame([]byte{'R', 1}, raftHandshakeOf(from, to).encode())
 }

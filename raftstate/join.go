@@ -188,8 +188,8 @@ func (d *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			d.node.setNotParticipatingReason(nil)
 			clear(d.seen)
 
-			// Refresh the members' addresses, even though there is a leader. The next election needs
-			// the current addresses, and those in the Raft configuration may be stale.
+			// Refresh the members' addresses, even though there is a leader. The next election
+			// needs the current addresses, and those in the Raft configuration may be stale.
 			if !d.node.addressOverrides.current.Swap(true) {
 				d.refreshMemberAddresses(ctx, r)
 			}

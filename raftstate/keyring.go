@@ -130,8 +130,8 @@ func (k *keyring) unfinishedChangeFault() *kafkasync.Fault {
 // retireEarlierKeys forgets the earlier keys once every member has this node's token. It returns
 // then, or when ctx ends.
 //
-// That a member can prove the key is not enough. After a change is taken back, each of two nodes can
-// have the other's token as its earlier one, and they would forget both common keys.
+// That a member can prove the key is not enough. After a change is taken back, each of two nodes
+// can have the other's token as its earlier one, and they would forget both common keys.
 func (n *Node) retireEarlierKeys(ctx context.Context, r *raft.Raft, s *storage) error {
 	ring := &n.gate.keyring
 	for len(ring.all()) > 1 && wait.For(ctx, n.cfg.ElectionTimeout) {

@@ -117,9 +117,15 @@ type hangUpError struct {
 	sent bool // the node may have received a request
 }
 
-func (e *hangUpError) Error() string        { return e.err.Error() }
-func (e *hangUpError) Unwrap() error        { return e.err }
-func (e *hangUpError) Is(target error) bool { return e.sent && target == ErrNoResponse }
+func (e *hangUpError) Error() string { return e.err.Error() }
+func (e *hangUpError) Unwrap() error { return e.err }
+
+func (e *hangUpError) Is(target error) bool {
+	if e.sent {
+		return target == ErrNoResponse
+	}
+	return target == ErrHungUp
+}
 
 // newHangUpError strips from err the details that vary between attempts. Nodes log every change of
 // the error text, so one cause must always produce the same text.
@@ -206,7 +212,8 @@ type pollResult struct {
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
 	// refusals holds the missing nodes that have another token or format: see refusalIn.
 	refusals map[Peer]error
-	// standIns holds the missing nodes at whose address another node responded, with that node's ID.
+	// standIns holds the missing nodes at whose address another node responded, with that node's
+	// ID.
 	standIns map[Peer]string
 }
 

@@ -59,8 +59,8 @@ func (n *Node) refusedCallerFault() *kafkasync.Fault {
 	return RefusalFault("a node that calls from "+caller.Who, n.cfg.ID, caller.Reason)
 }
 
-// refusalFault explains the first refusal in a poll, or returns nil. A wrong token or a newer release
-// comes first, because upgrading the other nodes would not cure it.
+// refusalFault explains the first refusal in a poll, or returns nil. A wrong token or a newer
+// release comes first, because upgrading the other nodes would not cure it.
 func (found pollResult) refusalFault(self string) *kafkasync.Fault {
 	var first *kafkasync.Fault
 	for _, p := range found.missing {
@@ -82,8 +82,8 @@ type awaitsUpgradeError struct{ *kafkasync.Fault }
 
 func (e awaitsUpgradeError) Unwrap() error { return e.Fault }
 
-// checkAwaitsUpgrade returns an awaitsUpgradeError if a poll without a leader shows that, or else nil.
-// members is empty on a node that lacks the cluster's data.
+// checkAwaitsUpgrade returns an awaitsUpgradeError if a poll without a leader shows that, or else
+// nil. members is empty on a node that lacks the cluster's data.
 func checkAwaitsUpgrade(self string, members []raft.Server, found pollResult) error {
 	var older []string
 	for p, reason := range found.refusals {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -126,6 +127,9 @@ func TestFormat_NodeIsReadyWhileUnnumberedMemberGreetsIt(t *testing.T) {
 				stopGreeting()
 				eventually(t, "hang-ups alone to prove nothing", func() bool { return a.Ready() != nil })
 				neverReady(t, a)
+				if _, err := a.AskNode(t.Context(), "b", nil); !errors.Is(err, raftstate.ErrHungUp) || raftstate.IsRefusal(err) {
+					t.Errorf("asking the silent node: got %v, want only a hang-up", err)
+				}
 			})
 		})
 	}

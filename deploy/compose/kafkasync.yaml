@@ -2,7 +2,7 @@
 data_dir: /var/lib/kafkasync
 
 cluster:
-  nodes: # the container network is private, so no cluster.tls
+  nodes: # they recognize each other by http.token
     - {id: a, raft: "kafkasync-a:7400", http: "kafkasync-a:7480", raft_listen: ":7400", http_listen: ":7480"}
     - {id: b, raft: "kafkasync-b:7400", http: "kafkasync-b:7480", raft_listen: ":7400", http_listen: ":7480"}
     - {id: c, raft: "kafkasync-c:7400", http: "kafkasync-c:7480", raft_listen: ":7400", http_listen: ":7480"}

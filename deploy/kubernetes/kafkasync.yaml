@@ -16,7 +16,7 @@ data:
     data_dir: /var/lib/kafkasync
 
     cluster:
-      nodes: # the NetworkPolicy below protects the Raft port; if your network does not enforce policies, set cluster.tls
+      nodes: # they recognize each other by http.token, which needs at least 16 characters
         - {id: kafkasync-0, raft: "kafkasync-0.kafkasync:7400", http: "kafkasync-0.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
         - {id: kafkasync-1, raft: "kafkasync-1.kafkasync:7400", http: "kafkasync-1.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
         - {id: kafkasync-2, raft: "kafkasync-2.kafkasync:7400", http: "kafkasync-2.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
@@ -51,7 +51,7 @@ spec:
     - {name: raft, port: 7400, targetPort: raft}
     - {name: http, port: 7480, targetPort: http}
 ---
-# Any client that reaches a Raft address can change the cluster.
+# Only the nodes have any use for the Raft port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

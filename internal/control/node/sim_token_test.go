@@ -111,7 +111,9 @@ func TestToken_StoreProcessMayRestartLast(t *testing.T) {
 			s.restartUntilReady(id)
 		}
 		s.changeRows(10)
-		s.waitUntil(time.Minute, "the process to log its token", func() bool { return strings.Contains(s.log.String(), "rejected the token") })
+		s.waitUntil(time.Minute, "the process to log its token", func() bool {
+			return strings.Contains(s.log.String(), "rejected the token")
+		})
 
 		s.deploy(allItems)
 		s.awaitFollowing(time.Minute, allItems)

@@ -304,6 +304,8 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 			"a restart is safe: %s", m.Address, start)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		fault.Err = fmt.Errorf("nothing is listening at %s", m.Address)
+	case errors.Is(err, raftstate.ErrHungUp):
+		fault.Fix = "upgrade the node if it runs an older release; otherwise check its cluster.tls, or start it: " + start
 	case errors.As(err, new(*raftstate.OtherNodeError)):
 		fault.Fix = fmt.Sprintf("start the node: %s; if the node is running, correct its address in cluster.nodes or in DNS", start)
 	}

@@ -14,11 +14,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// refusedProcessFor is how long the status reports a refused store process, which calls every second.
+// refusedProcessFor is how long the status reports a refused store process, which calls every
+// second.
 const refusedProcessFor = 10 * time.Second
 
-// slowWrongTokens logs a request with a wrong token, and holds it back. It also covers the reads that
-// need no token, because their responses show whether a token was right.
+// slowWrongTokens logs a request with a wrong token, and holds it back. It also covers the reads
+// that need no token, because their responses show whether a token was right.
 func (h *handlers) slowWrongTokens(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasTokens := h.cfg.Token != "" || h.cfg.ReadToken != ""

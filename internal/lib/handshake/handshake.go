@@ -1,8 +1,8 @@
 // Package handshake lets two of our programs prove to each other that they have the same token,
 // without sending it, and encrypts their connection.
 //
-//  1. They open a TLS 1.3 session. Unless they have certificates of their own, the listener presents
-//     a throwaway one, which the caller does not verify.
+//  1. They open a TLS 1.3 session. Unless they have certificates of their own, the listener
+//     presents a throwaway one, which the caller does not verify.
 //  2. The caller sends, for each of its keys, an HMAC of its role and of keying material that is
 //     exported from the session. Its format number follows.
 //  3. If the listener has one of those keys, it sends its own HMAC, and its format number.

@@ -13,8 +13,8 @@ import (
 )
 
 // AcceptOn makes a plain HTTP server accept the handshake as well, with any of the tokens that is
-// not "". The handlers see a proved token as the request's bearer token. refused gets the address of
-// each caller with another token.
+// not "". The handlers see a proved token as the request's bearer token. refused gets the address
+// of each caller with another token.
 //
 // The server must have its Handler, and must serve the returned listener. Callers of any format
 // pass, because the HTTP API is the same for all.

@@ -17,9 +17,9 @@ import (
 // dialFunc is the DialContext of an http.Transport.
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// tokenTransport is the transport to nodes without http.tls. It never sends a bearer token. It sends
-// the request over a connection whose handshake has proved that token instead, or not at all. The
-// map has one pool of connections for each token, and a plain one for "".
+// tokenTransport is the transport to nodes without http.tls. It never sends a bearer token. It
+// sends the request over a connection whose handshake has proved that token instead, or not at all.
+// The map has one pool of connections for each token, and a plain one for "".
 type tokenTransport map[string]*redial.Transport
 
 func newTokenTransport(dialer Dialer, tokens ...string) tokenTransport {
