@@ -121,7 +121,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 		}
 	}()
 
-	if d, ok := h.(interface{ dispatcher() dispatcher }); ok && c.cfg.LoadOffset != nil {
+	if d, ok := h.(dispatching); ok && c.cfg.LoadOffset != nil {
 		return d.dispatcher().loadOffsetError()
 	}
 	if err := validateHandler(h); err != nil {

@@ -35,8 +35,24 @@ func (d dispatcher) validate() error {
 	return errors.Join(errs...)
 }
 
+// The optional interfaces of a Handler.
+type (
+	validator    interface{ Validate() error }
+	dispatching  interface{ dispatcher() dispatcher }
+	tableHandler interface{ table() string }
+)
+
+var (
+	_ validator    = Tables(nil)
+	_ dispatching  = Tables(nil)
+	_ validator    = Pipelines(nil)
+	_ dispatching  = Pipelines(nil)
+	_ validator    = Sync[int, int]{}
+	_ tableHandler = Sync[int, int]{}
+)
+
 func validateHandler(h Handler) error {
-	if v, ok := h.(interface{ Validate() error }); ok {
+	if v, ok := h.(validator); ok {
 		return v.Validate()
 	}
 	return nil

@@ -63,7 +63,7 @@ func newGroupMember(r *run, joined group.Client) *groupMember {
 	}
 
 	var staticID func() string
-	if client, ok := joined.(interface{ MemberID() string }); ok && r.cfg.Instance != "" {
+	if client, ok := joined.(group.Identified); ok && r.cfg.Instance != "" {
 		staticID = client.MemberID
 	}
 

@@ -22,7 +22,7 @@ type Tables map[string]Handler
 func (t Tables) Validate() error {
 	errs := []error{t.dispatcher().validate()}
 	for _, name := range slices.Sorted(maps.Keys(t)) {
-		if s, ok := t[name].(interface{ table() string }); ok && s.table() != name && s.table() != "" {
+		if s, ok := t[name].(tableHandler); ok && s.table() != name && s.table() != "" {
 			errs = append(errs, fmt.Errorf("consumer: the handler of table %s has the Sync.Table %s", name, s.table()))
 		}
 	}

@@ -300,7 +300,7 @@ func newReplicaLink(t *testing.T) link {
 
 	loader := db.NewLoader(func() source.Position { return "" })
 	t.Cleanup(func() { loader.Close(t.Context()) })
-	l.reconnect = loader.NewDocumentReader(source.Query{}).(source.Reconnector).Reconnect
+	l.reconnect = loader.NewDocumentReader(source.Query{}).Reconnect
 
 	l.use = func(ctx context.Context) error {
 		reader := loader.NewDocumentReader(source.Query{Table: "public.products"})

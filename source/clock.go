@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ClockReporter is a stream that measures the clock from which its commit times come.
+// ClockReporter is the part of a Stream that measures the clock from which its commit times come.
 type ClockReporter interface {
 	// ClockOffset returns how far the server's clock is ahead of the local clock, or 0 before the
 	// first measurement. It does not block, and may be called from any goroutine.

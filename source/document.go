@@ -138,6 +138,9 @@ type KeyCodec interface {
 
 // Loader loads documents. All readers that it creates share three database connections.
 type Loader interface {
+	Pool
+	TenantCatalog
+
 	// NewDocumentReader returns an object that reads the documents of a query. It does not connect.
 	NewDocumentReader(q Query) Documents
 	// ResultColumns returns the names and types of the columns that a query returns.
@@ -146,6 +149,9 @@ type Loader interface {
 	// between the Loader's connections and an ordinary client such as psql. It loads the documents
 	// of keys to test whether each difference changes the query's result.
 	DiffSessionFromDefaults(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
+	// FollowServer keeps the Loader off the clones of the server with the given StreamServerID. ""
+	// lifts the restriction.
+	FollowServer(id string)
 	// Close closes the connections.
 	Close(ctx context.Context)
 }
@@ -153,6 +159,8 @@ type Loader interface {
 // Documents loads the results of a query for rows of one table. Keys have the format of that
 // table's message keys. The methods may be called concurrently.
 type Documents interface {
+	Guard[Documents]
+
 	// AwaitVisible waits until the given transactions are visible to other sessions. This is needed
 	// because a change's Kafka message can arrive before the changed row is visible. No connection
 	// is held during the wait.
@@ -176,16 +184,8 @@ type Documents interface {
 	// KeysOnly returns a copy whose Load does not run the query. It reads only the table's key
 	// columns, and so finds exactly the keys that Keys would list.
 	KeysOnly() Documents
-}
-
-// Reconnector is an optional interface of Documents.
-type Reconnector interface {
 	// Reconnect makes later calls use new connections.
 	Reconnect()
-}
-
-// CostEstimator is an optional interface of Documents.
-type CostEstimator interface {
 	// DocumentCost returns the database time that one of many documents takes to load; 0 if
 	// unknown.
 	DocumentCost() time.Duration
@@ -201,7 +201,7 @@ type Replicated interface {
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
 }
 
-// TenantCatalog is an optional interface of a Loader, whose Documents are then Rebinders.
+// TenantCatalog is the part of a Loader that finds the tables of tenants.
 type TenantCatalog interface {
 	// ListTables returns the tables and views that have one of the names, in one schema or, for "",
 	// in all schemas. It may return more.
@@ -249,7 +249,8 @@ const (
 	NoSchema
 )
 
-// Rebinder is an optional interface of Documents.
+// Rebinder is an optional interface of Documents. Those of a database have it, and those of all
+// tenants do not.
 type Rebinder interface {
 	// WithQuery returns a copy that runs another query on the same server, with the same checks.
 	WithQuery(q Query) Documents

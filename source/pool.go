@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// Pool is an optional interface of a Loader, for limiting the load on the database.
+// Pool is the part of a Loader that limits the load on the database.
 type Pool interface {
 	// SetMaxConns sets the number of connections to each server, which is at least 2. It must be
 	// called before the Loader is used.
@@ -31,11 +31,4 @@ type ServerIdentifier interface {
 	// StreamServerID identifies the server of the latest stream; "" before the first. Unlike a
 	// position, it differs between a disk clone and its original. It may change at a restart.
 	StreamServerID() string
-}
-
-// ServerFollower is an optional interface of a Loader.
-type ServerFollower interface {
-	// FollowServer keeps the Loader off the clones of the server with the given StreamServerID. ""
-	// lifts the restriction.
-	FollowServer(id string)
 }

@@ -36,24 +36,16 @@ type Reader interface {
 	// empty table. Its key columns have zero values of the right types (0, "", the nil UUID); the
 	// others may be NULL.
 	BuildRowWithZeroKey(ctx context.Context, table string, b *Batch) error
-	// Close closes the connection.
-	Close() error
-}
-
-// EndReader is a Reader that can limit a scan to the table's current last row.
-type EndReader interface {
 	// WhereUpToCurrentLastRow returns a condition for Page.Where that excludes the rows after the
 	// table's current last row, or "" if the table is empty. The result `shape` identifies the
 	// table's key and columns. If a page has a different Progress.Shape, the table was altered and
 	// the condition is no longer valid.
 	WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error)
-}
-
-// Planner is a Reader that looks up many tables in the catalog faster than one by one.
-type Planner interface {
-	// PlanTables looks up tables that are about to be read. Next uses the results for a second. It
-	// also reports the errors, which PlanTables ignores.
+	// PlanTables looks up tables that are about to be read, faster than one by one. Next uses the
+	// results for a second. It also reports the errors, which PlanTables ignores.
 	PlanTables(ctx context.Context, tables []string)
+	// Close closes the connection.
+	Close() error
 }
 
 // Page specifies the rows to read.

@@ -191,6 +191,10 @@ type Repairable interface {
 // Stream reads the WAL or binlog. Next and Close must be called by one goroutine; Confirm may be
 // called concurrently with Next.
 type Stream interface {
+	LagReporter
+	ClockReporter
+	SilenceReporter
+
 	// Next resets b and fills it with the changes that have arrived, up to the stream's
 	// limit. It blocks only while there are none, or for b.Busy. b belongs to the caller.
 	Next(ctx context.Context, b *Batch) error
@@ -201,10 +205,17 @@ type Stream interface {
 	Close() error
 }
 
-// LagReporter is a stream that knows its own lag.
+// LagReporter is the part of a Stream that knows its lag.
 type LagReporter interface {
 	// Behind returns how many bytes of WAL or binlog are known to follow the last batch of Next, or
 	// -1 if that is unknown. since is when the stream was last seen to be caught up, or zero if it
 	// never was. Both stay current while Next is not being called. Behind does not block.
 	Behind() (bytes int64, since time.Time)
+}
+
+// BlockNotifier is a Source whose first start can wait for other sessions of the database.
+type BlockNotifier interface {
+	// NotifyBlocked sets a function that is called with the cause while another session blocks the
+	// source, and with nil afterwards. Call it before the source is used.
+	NotifyBlocked(notify func(error))
 }

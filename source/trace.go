@@ -20,18 +20,14 @@ type Tracer interface {
 	// as in a Loader. Valid SQL that the analysis does not understand is no error: its tables are
 	// marked with Dependency.Untraced.
 	AnalyzeDependencies(ctx context.Context, q Query) (*Trace, error)
+	// NewTraceSession returns a session for several analyses, without connecting.
+	NewTraceSession() TraceSession
 	// NewAffectedDocumentFinder returns a Finder, which queries the database for the documents that
 	// changed rows affect. The Finder opens its own connections on first use.
 	//
 	// The function `checkpoint` returns the pipeline's committed position. The Finder connects only
 	// to the primary that this position belongs to, or to any primary if the position is "".
 	NewAffectedDocumentFinder(checkpoint func() Position) Finder
-}
-
-// SessionTracer is a Tracer that can keep its connection between two analyses.
-type SessionTracer interface {
-	// NewTraceSession returns a session without connecting.
-	NewTraceSession() TraceSession
 }
 
 // TraceSession analyzes queries like a Tracer, but on one connection, which avoids reconnecting and
@@ -299,6 +295,8 @@ var ErrLookupLarge = errors.New("the change affects too many documents for one q
 // Finder runs lookups, the queries that find the documents affected by changed rows, over read-only
 // connections with a statement timeout. Its methods may be called concurrently.
 type Finder interface {
+	Guard[Finder]
+
 	// AwaitVisible returns once these transactions are visible to other sessions. Call it before
 	// Find, which could otherwise miss affected documents.
 	AwaitVisible(ctx context.Context, commits []Commit) error

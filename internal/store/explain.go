@@ -243,12 +243,7 @@ func (gen *generation) compareStored(ctx context.Context, found *record.Explanat
 	}
 	found.Compared = true
 
-	getter, ok := gen.target.Reader.(target.Getter)
-	if !ok {
-		return edited, nil
-	}
-
-	docs, err := getter.Get(ctx, gen.name, []string{found.ID})
+	docs, err := gen.target.Reader.Get(ctx, gen.name, []string{found.ID})
 	if err != nil || len(docs) == 0 || docs[0].Body == nil {
 		return edited || len(docs) > 0, err
 	}

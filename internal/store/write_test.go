@@ -25,11 +25,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // writeFixture is an in-memory table, target and leader. Special row values inject failures: see
 // Load and Write.
 type writeFixture struct {
+	sourcetest.PlainDocuments
+
 	rows       map[string]string
 	docs       map[string]target.Document
 	record     record.Record

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// FollowServer implements source.ServerFollower.
+// FollowServer implements source.Loader.
 func (l *Loader[C]) FollowServer(id string) { l.FollowStream(func() string { return id }) }
 
 // FollowStream is FollowServer for a loader in the pipeline's own process.

@@ -36,7 +36,7 @@ func (c *costSamples) add(keys int, took time.Duration) {
 	c.count++
 }
 
-// DocumentCost implements source.CostEstimator. It is the lower quartile of the samples, because
+// DocumentCost implements source.Documents. It is the lower quartile of the samples, because
 // the slower statements have also waited for a core or a lock.
 func (d *documents[C]) DocumentCost() time.Duration {
 	d.cost.mu.Lock()

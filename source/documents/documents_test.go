@@ -395,7 +395,7 @@ func (db database) handlerCalls(t *testing.T, l source.Loader, pattern string) i
 	}
 
 	schema := map[string]string{mysql.MySQL: "performance_schema", mysql.MariaDB: "information_schema"}[db.kind]
-	text, err := l.(source.Pool).QueryValue(t.Context(),
+	text, err := l.QueryValue(t.Context(),
 		"SELECT CAST(sum(variable_value) AS CHAR) FROM "+schema+".session_status "+
 			"WHERE variable_name LIKE '"+pattern+"'")
 	must(t, err)

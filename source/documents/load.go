@@ -46,6 +46,10 @@ type Statement interface {
 	// Renew replaces the plan, with far fewer round trips than Conn.Prepare. It returns ErrOutdated
 	// if the table's key or the query's columns may have changed.
 	Renew(ctx context.Context) error
+	// Lend returns a statement for another query of the same source.Query.Shape, without a round
+	// trip or state on the server. That statement fails if its columns turn out to differ, and the
+	// load is retried on a new connection. ErrOutdated means that q needs a statement of its own.
+	Lend(q source.Query) (Statement, error)
 }
 
 // ErrOutdated means that a statement must be prepared again.
@@ -379,8 +383,8 @@ func (c *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 	if fresh && known.query == q {
 		return known.Statement, nil
 	}
-	if lender, lends := known.Statement.(Lender); fresh && lends {
-		if lent, err := lender.Lend(q); !errors.Is(err, ErrOutdated) {
+	if fresh {
+		if lent, err := known.Lend(q); !errors.Is(err, ErrOutdated) {
 			return lent, err
 		}
 	}

@@ -36,6 +36,8 @@ const (
 type Conn interface {
 	// Reader returns rows that contain only the key columns; see KeyColumns.
 	source.Reader
+	source.TenantCatalog
+
 	// IsPrimaryFor reports whether the server is still the primary that the checkpoint refers to.
 	IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error)
 	// IsCloneOf reports, without a query, whether the server only looks like the one with the given
@@ -125,7 +127,7 @@ func (l *Loader[C]) Close(ctx context.Context) {
 	l.idle.Clear()
 }
 
-// Reconnect implements source.Reconnector.
+// Reconnect implements source.Documents.
 func (l *Loader[C]) Reconnect() {
 	if l.replica != nil {
 		l.replica.Reconnect()

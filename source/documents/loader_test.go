@@ -22,6 +22,7 @@ import (
 // server minutes.
 type fakeDatabase struct {
 	source.Reader
+	source.TenantCatalog
 
 	run    func(ctx context.Context, keys []Key) error // if it returns nil, each key has a row
 	answer func([]source.Commit) Visibility
@@ -33,6 +34,8 @@ func (d *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)
 func (d *fakeDatabase) Renew(context.Context) error                                 { return nil }
 func (d *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
 func (d *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
+
+func (*fakeDatabase) Lend(source.Query) (Statement, error) { return nil, ErrOutdated }
 
 func (d *fakeDatabase) Close() error {
 	d.open.Add(-1)

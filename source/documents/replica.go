@@ -79,6 +79,8 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 // implements source.Replicated.
 type replicated[C Conn] struct{ *documents[C] }
 
+var _ source.Replicated = replicated[Conn]{}
+
 // ReaderOnReplica implements source.Replicated.
 func (r replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
 	mark, err := Ask(ctx, r.Loader, func(ctx context.Context, primary C) (source.Position, error) {

@@ -2,7 +2,6 @@ package documents
 
 import (
 	"context"
-	"errors"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -10,14 +9,6 @@ import (
 // maxShapes limits the statements that a connection keeps on the server, if tenants can make them
 // differ. Postgres has up to three for each shape. A connection that reaches the limit is closed.
 const maxShapes = 32
-
-// Lender is a Statement that can serve other queries of the same source.Query.Shape.
-type Lender interface {
-	// Lend returns a statement for q without a round trip, and without state on the server. That
-	// statement fails if its columns turn out to differ, and the load is retried on a new
-	// connection. ErrOutdated means that q needs a statement of its own.
-	Lend(q source.Query) (Statement, error)
-}
 
 // cacheKey returns the key of a query's statement in pooledConn.statements.
 func cacheKey(q source.Query) source.Query {
@@ -41,6 +32,8 @@ func (c *pooledConn[C]) hasTooManyShapes() bool {
 	return shapes >= maxShapes
 }
 
+var _ source.Rebinder = (*documents[Conn])(nil)
+
 // WithQuery implements source.Rebinder.
 func (d *documents[C]) WithQuery(q source.Query) source.Documents {
 	other := *d
@@ -50,7 +43,7 @@ func (d *documents[C]) WithQuery(q source.Query) source.Documents {
 
 // ListTables implements source.TenantCatalog.
 func (l *Loader[C]) ListTables(ctx context.Context, schema string, names []string) (tables []source.TableState, err error) {
-	err = l.withCatalog(ctx, func(ctx context.Context, c source.TenantCatalog) (err error) {
+	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
 		tables, err = c.ListTables(ctx, schema, names)
 		return err
 	})
@@ -59,21 +52,11 @@ func (l *Loader[C]) ListTables(ctx context.Context, schema string, names []strin
 
 // ExplainAbsence implements source.TenantCatalog.
 func (l *Loader[C]) ExplainAbsence(ctx context.Context, table string) (absence source.Absence, err error) {
-	err = l.withCatalog(ctx, func(ctx context.Context, c source.TenantCatalog) (err error) {
+	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
 		absence, err = c.ExplainAbsence(ctx, table)
 		return err
 	})
 	return absence, err
-}
-
-func (l *Loader[C]) withCatalog(ctx context.Context, do func(context.Context, source.TenantCatalog) error) error {
-	return l.WithConn(ctx, func(ctx context.Context, c C) error {
-		catalog, ok := any(c).(source.TenantCatalog)
-		if !ok {
-			return errors.ErrUnsupported
-		}
-		return do(ctx, catalog)
-	})
 }
 
 // keysQuery returns the query that runs MainTableFilter.KeysSQL for q.

@@ -47,7 +47,7 @@ func (db database) listPosts(t *testing.T, l source.Loader) source.TableState {
 	t.Helper()
 	schema, name := source.SplitName(db.table("posts"))
 
-	tables, err := l.(source.TenantCatalog).ListTables(t.Context(), schema, []string{name})
+	tables, err := l.ListTables(t.Context(), schema, []string{name})
 	if err != nil || len(tables) != 1 {
 		t.Fatalf("got %v and %v, want one table", tables, err)
 	}
@@ -61,7 +61,7 @@ func (db database) awaitCacheableVersion(t *testing.T, l source.Loader) {
 	}
 
 	devtest.Eventually(t, time.Minute, func() string {
-		problem, err := l.(source.Pool).QueryValue(t.Context(),
+		problem, err := l.QueryValue(t.Context(),
 			"SELECT IF(CREATE_TIME < NOW() - INTERVAL 1 SECOND, '', 'the table is new') "+
 				"FROM information_schema.TABLES WHERE TABLE_NAME = 'posts' AND TABLE_SCHEMA = '"+db.name+"'")
 		must(t, err)

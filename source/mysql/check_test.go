@@ -879,7 +879,7 @@ func TestCheck_ReportsClockSkew(t *testing.T) {
 
 		reader := p.cfg
 		reader.ServerID++
-		clock := newDatabase(t, server).startStreamOf(t, newSource(t, reader, p.rules)).stream.(source.ClockReporter)
+		clock := newDatabase(t, server).startStreamOf(t, newSource(t, reader, p.rules)).stream
 		eventually(t, func() bool { return clock.ClockOffset() < -99*time.Second && clock.ClockOffset() > -time.Hour })
 
 		p.execAsRoot(t, "SET GLOBAL init_connect = ''")

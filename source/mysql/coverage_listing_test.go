@@ -22,7 +22,7 @@ func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T)
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.startStream(t, columns{"t": nil})
 	lastPoll := func() time.Time {
-		_, at := p.stream.(source.LagReporter).Behind()
+		_, at := p.stream.Behind()
 		return at
 	}
 

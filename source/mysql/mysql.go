@@ -73,7 +73,6 @@ var _ interface {
 	source.Readable
 	source.Describer
 	source.Tracer
-	source.SessionTracer
 	source.ServerIdentifier
 	source.CatchUpChecker
 	source.EarlyLoader

@@ -18,7 +18,7 @@ func TestReader_ExcludesNewRowsBeyondUpperBound(t *testing.T) {
 			"INSERT INTO t VALUES (1, 'x', '2020-01-01 09:00'), (4, 'b)', '2020-01-01 02:00'), (3, 'b)', '2020-01-01 01:00')")
 		r := db.openReader(t, columns{"t": {"n"}, "blank": nil})
 
-		where, _, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"blank")
+		where, _, err := r.WhereUpToCurrentLastRow(t.Context(), db.prefix()+"blank")
 		if where != "" || err != nil {
 			t.Errorf("got %q and %v of an empty table, want neither", where, err)
 		}
@@ -28,7 +28,7 @@ func TestReader_ExcludesNewRowsBeyondUpperBound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		where, shape, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"t")
+		where, shape, err := r.WhereUpToCurrentLastRow(t.Context(), db.prefix()+"t")
 		if err != nil {
 			t.Fatal(err)
 		}

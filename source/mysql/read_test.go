@@ -66,11 +66,7 @@ func TestReader_KeepsTablesApartThatItHasPlannedTogether(t *testing.T) {
 			wanted := columns{"t": {"a"}, "T": {"b", "c"}}
 
 			together := db.openReader(t, wanted)
-			planner, ok := together.(source.Planner)
-			if !ok {
-				t.Fatalf("got %T, want a source.Planner", together)
-			}
-			planner.PlanTables(t.Context(), []string{db.prefix() + "t", db.prefix() + "T", db.prefix() + "gone"})
+			together.PlanTables(t.Context(), []string{db.prefix() + "t", db.prefix() + "T", db.prefix() + "gone"})
 
 			for table := range wanted {
 				page := source.Page{Table: table}
@@ -166,7 +162,7 @@ func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
 			"ticks r at=2026-01-02T01:30:00.5Z",
 			"ticks r at=2026-01-02T02:30:00Z")
 
-		end, _, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"ticks")
+		end, _, err := r.WhereUpToCurrentLastRow(t.Context(), db.prefix()+"ticks")
 		if got := db.readRows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
 			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
 		}

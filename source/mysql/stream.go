@@ -53,6 +53,8 @@ type stream struct {
 	closing    sync.Once
 }
 
+var _ source.ReplicaLagReporter = (*stream)(nil)
+
 var _ interface {
 	source.LagReporter
 	source.SilenceReporter

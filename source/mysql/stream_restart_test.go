@@ -300,7 +300,7 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := streamOneRow(t, server)
-		watched := p.stream.(source.LagReporter)
+		watched := p.stream
 
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -344,7 +344,7 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 
 	var first time.Time
 	p.readUntil(t, func() bool { // The end of the binlog was polled twice.
-		left, since := p.stream.(source.LagReporter).Behind()
+		left, since := p.stream.Behind()
 		if first.IsZero() {
 			first = since
 		}

@@ -351,7 +351,7 @@ func TestStream_DatesSlowStatementByItsCommit(t *testing.T) {
 		p.wantLines(t, "t c id=0")
 
 		p.readUntil(t, func() bool {
-			_, polled := p.stream.(source.LagReporter).Behind()
+			_, polled := p.stream.Behind()
 			return !polled.IsZero()
 		})
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestStream_MeasuresClockOffset(t *testing.T) {
@@ -14,7 +13,7 @@ func TestStream_MeasuresClockOffset(t *testing.T) {
 	db.run(t,
 		"CREATE FUNCTION clock_timestamp() RETURNS timestamptz RETURN pg_catalog.clock_timestamp() - interval '90 s'",
 		"ALTER DATABASE "+quoted(db.conn.Config().Database)+" SET search_path = public, pg_catalog")
-	clock := db.startStream(t, columns{"public.t": nil}).stream.(source.ClockReporter)
+	clock := db.startStream(t, columns{"public.t": nil}).stream
 
 	eventually(t, func() bool { return clock.ClockOffset() == -90*time.Second })
 }

@@ -149,6 +149,5 @@ func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts 
 	return server.FirstFault(s.slot.RequireCompatible(slotState), slot.ForeignFault(slotState, ""))
 }
 
-// NotifyBlocked sets a function that is called with the cause while another session blocks the
-// creation of the slot, and with nil afterwards. Call it before the source is used.
+// NotifyBlocked implements source.BlockNotifier. Other sessions can block the creation of the slot.
 func (s *Source) NotifyBlocked(notify func(error)) { s.slot.Blocked = notify }

@@ -143,10 +143,7 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 
 	db.run(t, "INSERT INTO t VALUES (-1)")
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-	stream, ok := p.stream.(source.LagReporter)
-	if !ok {
-		t.Fatal("got a stream without Behind, want a source.LagReporter")
-	}
+	stream := p.stream
 
 	db.run(t, "INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 2000) n")
 	var since time.Time

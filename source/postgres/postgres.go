@@ -66,9 +66,8 @@ var _ interface {
 	source.CatalogPoller
 	source.HorizonTracker
 	source.ServerIdentifier
-	source.SessionTracer
 	source.Describer
-	NotifyBlocked(func(error))
+	source.BlockNotifier
 } = (*Source)(nil)
 
 // New validates the settings. It does not connect.

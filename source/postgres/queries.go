@@ -59,7 +59,7 @@ func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*sour
 	return session.AnalyzeDependencies(ctx, q)
 }
 
-// NewTraceSession implements source.SessionTracer.
+// NewTraceSession implements source.Tracer.
 func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTraceSession() }
 
 // NewAffectedDocumentFinder implements source.Tracer.

@@ -16,12 +16,12 @@ func TestReader_CanStopAtRowThatWasLastWhenScanBegan(t *testing.T) {
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
 	reader := openPages(t, r.source(t, pgtest.Select(pgtest.Columns{"public.lines": {"label"}, "public.empty": {"id"}})))
 
-	where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty")
+	where, _, err := reader.WhereUpToCurrentLastRow(t.Context(), "public.empty")
 	if where != "" || err != nil {
 		t.Errorf("got %q and %v of an empty table, want neither", where, err)
 	}
 
-	where, shape, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.lines")
+	where, shape, err := reader.WhereUpToCurrentLastRow(t.Context(), "public.lines")
 	if err != nil {
 		t.Fatal(err)
 	}

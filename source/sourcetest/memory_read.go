@@ -22,6 +22,13 @@ type memoryReader struct{ m *Memory }
 func (memoryReader) AwaitOpenTransactions(context.Context) error { return nil }
 func (memoryReader) Close() error                                { return nil }
 
+func (memoryReader) PlanTables(context.Context, []string) {}
+
+// WhereUpToCurrentLastRow limits no scan, because a database in memory evaluates no condition.
+func (memoryReader) WhereUpToCurrentLastRow(context.Context, string) (where, shape string, err error) {
+	return "", "", nil
+}
+
 func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
 	progress := source.Progress{Last: page.After, Shape: "memory"}

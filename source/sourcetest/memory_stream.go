@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -154,3 +155,9 @@ func (s *memoryStream) Close() error {
 	}
 	return nil
 }
+
+// Behind leaves the lag to Batch.Behind.
+func (*memoryStream) Behind() (bytes int64, since time.Time) { return -1, time.Time{} }
+
+func (*memoryStream) ClockOffset() time.Duration { return 0 }
+func (*memoryStream) Silence() time.Duration     { return 0 }

@@ -30,7 +30,6 @@ const (
 // Database is what a Directory needs of a pipeline's database.
 type Database struct {
 	Loader  source.Loader
-	Catalog source.TenantCatalog
 	Analyze func(context.Context, source.Query) (*source.Trace, error)
 
 	Syntax         sqltree.Syntax
@@ -123,7 +122,7 @@ func (d *Directory) refresh(ctx context.Context, maxAge time.Duration) error {
 
 // list reads one tenant from the catalog, or all tenants for "".
 func (d *Directory) list(ctx context.Context, schema string) (map[string]*member, error) {
-	tables, err := d.db.Catalog.ListTables(ctx, schema, d.template.own)
+	tables, err := d.db.Loader.ListTables(ctx, schema, d.template.own)
 	if err != nil {
 		return nil, fmt.Errorf("listing the tenants: %w", err)
 	}
@@ -262,7 +261,7 @@ func (d *Directory) replace(name string, m *member) {
 // explainAbsence returns nil if the schema of a tenant that is not listed does not exist either.
 func (d *Directory) explainAbsence(ctx context.Context, name string) error {
 	table := source.FullName(name, d.template.root)
-	absence, err := d.db.Catalog.ExplainAbsence(ctx, table)
+	absence, err := d.db.Loader.ExplainAbsence(ctx, table)
 	if err != nil {
 		return fmt.Errorf("looking for the tenant %s: %w", name, err)
 	}

@@ -169,7 +169,7 @@ func (l *tenantLoad) run(ctx context.Context, r *Reader, a *access) error {
 }
 
 func (r *Reader) documentsOf(a *access) source.Documents {
-	return r.base.(source.Rebinder).WithQuery(a.query) //nolint:forcetypeassert // see source.TenantCatalog
+	return r.base.(source.Rebinder).WithQuery(a.query) //nolint:forcetypeassert // see source.Rebinder
 }
 
 // run calls do for a tenant. ran is false if the tenant does not exist. The error is a *FailedError
@@ -279,29 +279,20 @@ func (r *Reader) Guarded(commits []source.Commit) (_ source.Documents, ok bool) 
 	guarded := *r
 	guarded.guarded = true
 
-	if g, isGuard := r.base.(source.Guard[source.Documents]); isGuard {
-		guarded.base, ok = g.Guarded(commits)
-	}
+	guarded.base, ok = r.base.Guarded(commits)
 	return &guarded, ok
 }
 
-// Reconnect implements source.Reconnector.
-func (r *Reader) Reconnect() {
-	if pool, ok := r.base.(source.Reconnector); ok {
-		pool.Reconnect()
-	}
-}
+// Reconnect implements source.Documents.
+func (r *Reader) Reconnect() { r.base.Reconnect() }
 
-// DocumentCost implements source.CostEstimator.
-func (r *Reader) DocumentCost() time.Duration {
-	if estimator, ok := r.base.(source.CostEstimator); ok {
-		return estimator.DocumentCost()
-	}
-	return 0
-}
+// DocumentCost implements source.Documents.
+func (r *Reader) DocumentCost() time.Duration { return r.base.DocumentCost() }
 
 // replicated is a Reader whose database has a read replica.
 type replicated struct{ *Reader }
+
+var _ source.Replicated = replicated{}
 
 // ReaderOnReplica implements source.Replicated. The tenants are still listed on the primary.
 func (r replicated) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {

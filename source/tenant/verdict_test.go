@@ -16,7 +16,6 @@ import (
 // "indexed".
 type fakeTenants struct {
 	source.Loader
-	source.TenantCatalog
 
 	tables    []source.TableState
 	view      string // the definition of a shared view
@@ -53,7 +52,7 @@ func (f *fakeTenants) analyze(_ context.Context, q source.Query) (*source.Trace,
 }
 
 func (f *fakeTenants) directory() *Directory {
-	return NewDirectory(Database{Loader: f, Catalog: f, Analyze: f.analyze}, queryOf(""))
+	return NewDirectory(Database{Loader: f, Analyze: f.analyze}, queryOf(""))
 }
 
 // failing returns the tenants for which the query may not run.

@@ -102,8 +102,8 @@ func NewLoader(
 	}
 
 	loader := db.NewLoader(checkpoint)
-	if pool, ok := loader.(source.Pool); ok && p.StoreConnections > 0 {
-		pool.SetMaxConns(p.StoreConnections)
+	if p.StoreConnections > 0 {
+		loader.SetMaxConns(p.StoreConnections)
 	}
 	return LoaderOf(p, loader, db), nil
 }

@@ -44,10 +44,8 @@ func (l Loader) Tenants(q source.Query) *tenant.Directory {
 		clear(all.byQuery)
 	}
 
-	catalog, _ := l.Loader.(source.TenantCatalog) // the loaders of all databases have one
 	db := tenant.Database{
 		Loader:         l.Loader,
-		Catalog:        catalog,
 		Analyze:        l.Tracer.AnalyzeDependencies,
 		Syntax:         all.syntax,
 		BigintAsString: all.bigintAsString,

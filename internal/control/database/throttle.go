@@ -70,12 +70,7 @@ func replicaLagCheck(replica source.Replicated, limit time.Duration) ThrottleChe
 }
 
 func runThrottleQuery(ctx context.Context, loader source.Loader, sql string) (holds bool, err error) {
-	pool, ok := loader.(source.Pool)
-	if !ok {
-		return false, errors.ErrUnsupported
-	}
-
-	value, err := pool.QueryValue(ctx, sql)
+	value, err := loader.QueryValue(ctx, sql)
 	if err != nil || value == "" {
 		return false, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // runFunc runs a pipeline under a lease, and backfillsFunc runs its backfills beside it. The node
@@ -134,7 +135,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 
 // showBlockersInStatus lets a source say which session of the database it is waiting for.
 func showBlockersInStatus(db database.Source, status *pipeline.Status) {
-	if db, ok := db.(interface{ NotifyBlocked(func(error)) }); ok {
+	if db, ok := db.(source.BlockNotifier); ok {
 		db.NotifyBlocked(status.SetStallError)
 	}
 }

@@ -82,7 +82,7 @@ func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error) { return 
 func (*simDatabase) Close(context.Context)                             {}
 func (d *simDatabase) Read(ctx context.Context) (source.Reader, error) { return d.tables.Read(ctx) }
 func (d *simDatabase) NewDocumentReader(q source.Query) source.Documents {
-	return simDocuments{d, q.SQL}
+	return simDocuments{db: d, query: q.SQL}
 }
 
 func (d *simDatabase) NewLoader(func() source.Position) source.Loader { return d }
@@ -275,6 +275,11 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 	return trace, nil
 }
 
+func (d *simDatabase) NewTraceSession() source.TraceSession { return d }
+
+func (*simDatabase) StreamServerID() string { return "" }
+func (*simDatabase) FollowServer(string)    {}
+
 func (d *simDatabase) NewCaughtUpCheck(context.Context, source.Position) (func(source.Position) bool, error) {
 	committed, err := d.CountChangesBefore(d.EndPosition())
 	return func(p source.Position) bool {
@@ -284,6 +289,8 @@ func (d *simDatabase) NewCaughtUpCheck(context.Context, source.Position) (func(s
 }
 
 type simDocuments struct {
+	sourcetest.PlainDocuments
+
 	db    *simDatabase
 	query string
 }
@@ -353,6 +360,8 @@ type simFinder struct{ db *simDatabase }
 
 func (simFinder) AwaitVisible(context.Context, []source.Commit) error { return nil }
 func (simFinder) Close(context.Context)                               {}
+
+func (simFinder) Guarded([]source.Commit) (_ source.Finder, ok bool) { return nil, false }
 
 func (f simFinder) Find(
 	ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error,

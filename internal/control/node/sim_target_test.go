@@ -274,6 +274,22 @@ func (c *targetClient) DocumentHashes(_ context.Context, generation string, ids 
 	})
 }
 
+func (c *targetClient) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
+	hashes, err := c.DocumentHashes(ctx, generation, ids)
+	return len(hashes), err
+}
+
+func (c *targetClient) Get(_ context.Context, generation string, ids []string) (docs []target.Document, _ error) {
+	err := c.withIndex(generation, func(p *simIndex) {
+		for _, id := range ids {
+			if doc := p.docs[id]; doc.Body != nil {
+				docs = append(docs, doc)
+			}
+		}
+	})
+	return docs, err
+}
+
 func (c *targetClient) List(
 	_ context.Context, generation string, below int64, after string,
 ) (ids []string, next string, err error) {

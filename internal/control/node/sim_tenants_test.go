@@ -208,6 +208,8 @@ func (*simSchemas) ResultColumns(context.Context, source.Query) ([]source.Result
 	return []source.ResultColumn{{Name: "id", Type: source.TypeInt, Key: true}, {Name: "name"}}, nil
 }
 
+func (s *simSchemas) NewTraceSession() source.TraceSession { return s }
+
 func (*simSchemas) AnalyzeDependencies(_ context.Context, q source.Query) (*source.Trace, error) {
 	schema, _ := source.SplitName(q.Table)
 	all := source.Reads{All: true}
@@ -224,6 +226,8 @@ func (s *simSchemas) NewDocumentReader(q source.Query) source.Documents {
 
 // schemaDocuments are the documents of one tenant.
 type schemaDocuments struct {
+	sourcetest.PlainDocuments
+
 	db       *simSchemas
 	name     string
 	keysOnly bool

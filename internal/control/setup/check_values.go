@@ -19,12 +19,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fractionChecker is a target that can tell which numbers in sample documents would lose their
-// fractional part when stored.
-type fractionChecker interface {
-	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
-}
-
 // checkValuesAreSearchable reports values in sample documents that searches would miss: text in
 // binary columns, and numbers that would lose their fractional part.
 func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasync.Finding {
@@ -50,9 +44,9 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 		found = append(found, textInBinaryColumnFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
 
-	if target, ok := one.Target.Mapper.(fractionChecker); ok {
+	if mapper := one.Target.Mapper; mapper != nil {
 		documents, _ := loadSampleDocuments(ctx, one, keys)
-		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // the target check (S03) reports this error
+		truncated, _ := mapper.CheckTruncatedDecimals(ctx, documents) // the target check (S03) reports this error
 		found = append(found, truncated...)
 	}
 	return found

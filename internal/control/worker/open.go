@@ -58,9 +58,7 @@ func (s *Source) followPipeline(checkpoint source.Position, server string) {
 		return
 	}
 	s.checkpoint.Store(&checkpoint)
-	if loader, ok := s.Loader.Loader.(source.ServerFollower); ok {
-		loader.FollowServer(server)
-	}
+	s.Loader.FollowServer(server)
 }
 
 // Set holds the stores of a config file.

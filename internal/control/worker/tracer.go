@@ -36,13 +36,8 @@ func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.
 		return nil, context.Cause(ctx)
 	}
 
-	opener, ok := s.Tracer.(source.SessionTracer)
-	if !ok {
-		return s.Tracer.AnalyzeDependencies(ctx, q)
-	}
-
 	if s.session == nil {
-		s.session = opener.NewTraceSession()
+		s.session = s.NewTraceSession()
 		s.idle = time.AfterFunc(sessionIdleTimeout, func() { s.closeDatabaseSession(ctx) })
 	}
 	defer s.idle.Reset(sessionIdleTimeout)

@@ -20,6 +20,10 @@ type blockingTracer struct {
 	release chan struct{}
 }
 
+func (b *blockingTracer) NewTraceSession() source.TraceSession { return b }
+
+func (*blockingTracer) Close(context.Context) {}
+
 func (b *blockingTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
 	b.started.Add(1)
 	<-b.release
@@ -31,6 +35,7 @@ func TestQueryAnalyzer_AnalyzesOneQueryAtATime(t *testing.T) {
 		const stores = 3
 		held := &blockingTracer{release: make(chan struct{})}
 		serial := newSerialQueryAnalyzer(held)
+		defer serial.closeDatabaseSession(t.Context())
 
 		for range stores {
 			go func() { _, _ = serial.AnalyzeDependencies(t.Context(), source.Query{}) }()

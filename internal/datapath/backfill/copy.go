@@ -59,8 +59,8 @@ func (c *copier) planAhead(ctx context.Context, table string, upcoming func(n in
 	}
 	tables := append(upcoming(max(0, count-1)), table)
 
-	if planner, ok := c.reader.(source.Planner); ok && len(tables) >= minPlannedTables {
-		planner.PlanTables(ctx, tables)
+	if len(tables) >= minPlannedTables {
+		c.reader.PlanTables(ctx, tables)
 	}
 	c.planned = plannedTables{tables: tables, at: time.Now(), used: 1}
 }
@@ -179,9 +179,8 @@ type tableEnd struct {
 //
 // After an error the result is false, and reading the next page reports the problem.
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
-	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.isTouchWithWhereClause() || b.Tenants != nil || began.Before(b.end.notBefore) {
+	if b.isTouchWithWhereClause() || b.Tenants != nil || began.Before(b.end.notBefore) {
 		return false
 	}
 
@@ -189,7 +188,7 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 	var next source.Progress
 	met := &c.pages[0].batch
 	if b.end.where == "" || b.end.shape != b.Shape {
-		b.end.where, b.end.shape, err = reader.WhereUpToCurrentLastRow(ctx, b.Table)
+		b.end.where, b.end.shape, err = c.reader.WhereUpToCurrentLastRow(ctx, b.Table)
 	} else {
 		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
 	}

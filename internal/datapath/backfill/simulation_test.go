@@ -218,6 +218,8 @@ func number(text string) int64 {
 	return n
 }
 
+func (reader) PlanTables(context.Context, []string) {}
+
 func (r reader) WhereUpToCurrentLastRow(_ context.Context, table string) (where, shape string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

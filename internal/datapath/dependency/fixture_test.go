@@ -200,6 +200,8 @@ func (f *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) er
 	return context.Cause(ctx)
 }
 
+func (*trackerFixture) Guarded([]source.Commit) (_ source.Finder, ok bool) { return nil, false }
+
 func (f *trackerFixture) Find(
 	ctx context.Context, root string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error,
 ) (err error) {

@@ -30,6 +30,12 @@ func (e *endlessSource) Open(context.Context, source.Position, source.PipelineSt
 func (e *endlessSource) Confirm(context.Context, source.Position) error { return nil }
 func (e *endlessSource) Close() error                                   { return nil }
 
+// Behind leaves the lag to Batch.Behind.
+func (*endlessSource) Behind() (bytes int64, since time.Time) { return -1, time.Time{} }
+
+func (*endlessSource) ClockOffset() time.Duration { return 0 }
+func (*endlessSource) Silence() time.Duration     { return 0 }
+
 func (e *endlessSource) Next(ctx context.Context, b *source.Batch) error {
 	b.Reset()
 	if e.left == 0 {

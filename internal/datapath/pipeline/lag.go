@@ -21,8 +21,8 @@ type lagTracker struct {
 	caughtUp   bool
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
 	// the first batch.
-	lagBytes    int64
-	lagReporter source.LagReporter
+	lagBytes int64
+	stream   source.Stream // nil if none is open
 }
 
 type unpublishedBatch struct {
@@ -46,10 +46,10 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 	l.lagBytes = -1
 }
 
-// setStream sets the stream that reports how much WAL or binlog is still unread. w is nil if no
-// stream is open.
-func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
-	if l.lagReporter != nil {
+// setStream sets the stream that reports how much WAL or binlog is still unread. It is nil if
+// none is open.
+func (l *lagTracker) setStream(stream source.Stream, now time.Time) {
+	if l.stream != nil {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
 			l.caughtUpAt = now
 			l.caughtUp = true
@@ -58,8 +58,8 @@ func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 		}
 	}
 
-	l.lagReporter = w
-	if w == nil {
+	l.stream = stream
+	if stream == nil {
 		l.lagBytes = -1
 	}
 }
@@ -88,8 +88,8 @@ func (l *lagTracker) recordPublishedBatch(now time.Time) {
 // unreadLogBytes returns how many bytes of WAL or binlog are known to follow the last batch read,
 // or -1 if that is unknown. since is the earliest time at which those bytes may have been written.
 func (l *lagTracker) unreadLogBytes() (bytes int64, since time.Time) {
-	if l.lagReporter != nil {
-		if bytes, since = l.lagReporter.Behind(); bytes >= 0 {
+	if l.stream != nil {
+		if bytes, since = l.stream.Behind(); bytes >= 0 {
 			return bytes, since
 		}
 	}
@@ -133,7 +133,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 
 // replicaLag returns how far the open stream's server is behind its own primary.
 func (l *lagTracker) replicaLag() time.Duration {
-	if stream, ok := l.lagReporter.(source.ReplicaLagReporter); ok {
+	if stream, ok := l.stream.(source.ReplicaLagReporter); ok {
 		return stream.ReplicaLag()
 	}
 	return 0

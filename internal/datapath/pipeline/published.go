@@ -64,7 +64,7 @@ func (s *Status) oldestUnread(now time.Time) time.Time {
 	}
 
 	// A server that is cut off cannot say that it has more.
-	if stream, ok := s.lag.lagReporter.(source.SilenceReporter); ok && stream.Silence() > maxUsualSilence {
+	if stream := s.lag.stream; stream != nil && stream.Silence() > maxUsualSilence {
 		return now.Add(-stream.Silence())
 	}
 	return now

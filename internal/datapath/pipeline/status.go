@@ -193,8 +193,8 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 	}
 
 	var silence time.Duration
-	if stream, ok := s.lag.lagReporter.(source.SilenceReporter); ok {
-		silence = stream.Silence()
+	if s.lag.stream != nil {
+		silence = s.lag.stream.Silence()
 	}
 
 	return Snapshot{
@@ -268,15 +268,14 @@ func (s *Status) PublishedUntil(now time.Time) time.Time {
 	return now.Add(-time.Duration(s.lag.lagSeconds(now) * float64(time.Second)))
 }
 
-// setStream makes stream the source of lag measurements, if it is a source.LagReporter. stream is
-// nil if none is open.
+// setStream makes stream the source of lag measurements. It is nil if none is open.
 func (s *Status) setStream(stream source.Stream, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	watched, _ := stream.(source.LagReporter)
-	s.lag.setStream(watched, now)
-	if clock, ok := stream.(source.ClockReporter); ok {
-		s.clock = clock
+
+	s.lag.setStream(stream, now)
+	if stream != nil {
+		s.clock = stream
 	}
 }
 

@@ -11,15 +11,19 @@ import (
 
 // fakeWatched reports how much WAL or binlog is still unread.
 type fakeWatched struct {
+	source.Stream
+
 	bytes int64
 	since time.Time
 }
 
 func (w *fakeWatched) Behind() (int64, time.Time) { return w.bytes, w.since }
 
+func (*fakeWatched) ClockOffset() time.Duration { return 0 }
+func (*fakeWatched) Silence() time.Duration     { return 0 }
+
 // fakeReplica is a stream that has read all of a replica's binlog.
 type fakeReplica struct {
-	source.Stream
 	fakeWatched
 
 	lag time.Duration
@@ -87,19 +91,19 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		{"that run ends, another begins", func() { l.resetOnPipelineStart(true, at(70)) }, 70, -1},
 		{"and another", func() { l.resetOnPipelineStart(true, at(75)) }, 70, -1},
 		{"its log is open", func() { l.setStream(stream, at(76)) }, 70, -1},
-		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
+		{"it is seen how much there is", func() { *stream = fakeWatched{bytes: 900, since: at(78)} }, 70, 900},
 		{"it reads", func() { l.recordReadBatch(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
 		{"it is published", func() {
 			l.recordPublishedBatch(at(80))
-			*stream = fakeWatched{0, at(81)}
+			*stream = fakeWatched{bytes: 0, since: at(81)}
 		}, 0, 0},
 		{"the log is closed", func() { l.setStream(nil, at(82)) }, 18, -1},
 		{"another run cannot open it", func() { l.resetOnPipelineStart(true, at(90)) }, 18, -1},
 		{"another node had it meanwhile", func() { l.resetOnPipelineStart(false, at(95)) }, 5, -1},
 		{"its log was not read to the end", func() {
 			l.setStream(stream, at(96))
-			*stream = fakeWatched{10, at(97)}
+			*stream = fakeWatched{bytes: 10, since: at(97)}
 			l.setStream(nil, at(99))
 		}, 3, -1},
 	}

@@ -75,6 +75,8 @@ func (l *truncateLog) saveIfResized(ctx context.Context, before int) error {
 	return nil
 }
 
+var _ source.FailoverState = (*runLease)(nil)
+
 // ReconcileStores implements source.FailoverState.
 func (l *runLease) ReconcileStores(ctx context.Context) error {
 	return l.dependents.ReconcileStores(ctx, "a failover may have lost commits")

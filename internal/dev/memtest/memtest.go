@@ -18,10 +18,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // World is a table, a versioned target with a Reader, and a leader with a live generation.
 type World struct {
+	sourcetest.PlainDocuments
+
 	Mu sync.Mutex
 	// The row "hidden" has no document, and the document of "random" differs on every load.
 	Rows   map[string]string
@@ -296,7 +299,13 @@ func (w *World) DocumentHashes(ctx context.Context, generation string, ids []str
 	return hashes, err
 }
 
-// Get implements target.Getter.
+// CountOf implements target.Reader.
+func (w *World) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
+	hashes, err := w.DocumentHashes(ctx, generation, ids)
+	return len(hashes), err
+}
+
+// Get implements target.Reader.
 func (w *World) Get(_ context.Context, _ string, ids []string) (docs []target.Document, _ error) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()

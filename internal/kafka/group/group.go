@@ -29,6 +29,11 @@ type Member interface {
 	Close()
 }
 
+// Identified is a Member with its own librdkafka client, to which the broker assigns an ID.
+type Identified interface {
+	MemberID() string
+}
+
 // Subscriber subscribes a member and delivers the events of its group.
 type Subscriber interface {
 	// Subscribe sets the topics. It replaces those of an earlier call.

@@ -104,6 +104,8 @@ type Kafka struct {
 	fetchSettings      rdkafka.FetchSettings // those in effect
 }
 
+var _ Identified = (*Kafka)(nil)
+
 // Join creates a group member. size is the expected number of partitions, for sizing the prefetch
 // buffers. Join does not wait for a broker. It takes ownership of admin, and closes admin on
 // failure.

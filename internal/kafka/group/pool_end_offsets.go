@@ -11,6 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
+var _ rdkafka.EndOffsetsReader = (*PoolAdmin)(nil)
+
 // EndOffsets implements rdkafka.EndOffsetsReader. Concurrent calls on the Pool share their
 // requests. A broker handles the requests of a connection one at a time, so hundreds of groups
 // would otherwise queue until they time out.

@@ -147,14 +147,9 @@ func (p *pass) forgetDeleted(found drift, deleted []string) {
 }
 
 func (p *pass) readDocuments(ctx context.Context, ids []string, each func(target.Document)) error {
-	getter, ok := p.cfg.Target.Reader.(target.Getter)
-	if !ok {
-		return nil
-	}
-
 	defer p.recordTimeSpentOnTarget(time.Now(), 0)
 	for some := range slices.Chunk(ids, getBatchSize) {
-		docs, err := getter.Get(ctx, p.cfg.Generation, some)
+		docs, err := p.cfg.Target.Reader.Get(ctx, p.cfg.Generation, some)
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,6 @@ import (
 // oneTenant is a database whose only tenant, t, has the fixture's rows.
 type oneTenant struct {
 	source.Loader
-	source.TenantCatalog
 
 	rows rebindable
 }
@@ -38,7 +37,7 @@ func (f *fixture) loadTenant(rows int) {
 	db := oneTenant{rows: rebindable{f.World}}
 	analyze := func(context.Context, source.Query) (*source.Trace, error) { return &source.Trace{}, nil }
 	q := source.Query{Table: "*.products", Tenants: &source.Tenants{Match: "*", Field: "tenant"}}
-	reader := tenant.NewDirectory(tenant.Database{Loader: db, Catalog: db, Analyze: analyze}, q).NewReader()
+	reader := tenant.NewDirectory(tenant.Database{Loader: db, Analyze: analyze}, q).NewReader()
 
 	f.cfg.Loader = write.NewLoader(f.WriteConfig(), reader)
 	f.cfg.Writer = write.NewWriter(f.WriteConfig(), f.cfg.Loader)

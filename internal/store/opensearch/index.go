@@ -36,6 +36,17 @@ type Index struct {
 	misdirected sync.Map // by generation, another index to which a write has gone
 }
 
+// The store finds these optional interfaces by type assertion.
+var _ interface {
+	target.VersionReader
+	target.HashLister
+	target.Prober
+	target.Refresher
+	target.WriteCounter
+	target.VectorReader
+	target.ChunkCounter
+} = (*Index)(nil)
+
 // New reads the files that the config names, without connecting. name is the store's name.
 func New(cfg Config, name string) (*Index, error) {
 	c, err := newClient(cfg)

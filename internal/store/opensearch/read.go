@@ -267,7 +267,7 @@ func (ix *Index) CountWrites(ctx context.Context, generation string) (writes int
 	return writes, err
 }
 
-// CountOf implements target.SampleCounter.
+// CountOf implements target.Reader.
 func (ix *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
 	ids = slicesx.Filter(ids, isValidID)
 	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids}}}
@@ -286,7 +286,7 @@ func (ix *Index) Existing(ctx context.Context, generation string, ids []string) 
 	return existing, ix.multiGet(ctx, generation, ids, query, func(id string, _ int64, _ json.RawMessage) { existing[id] = true })
 }
 
-// Get implements target.Getter.
+// Get implements target.Reader.
 func (ix *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
 	query := ""
 	if fields := ix.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes

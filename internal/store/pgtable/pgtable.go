@@ -17,6 +17,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -84,6 +85,16 @@ type tableTarget struct {
 	layout atomic.Pointer[columnLayout]          // the latest one; nil before the first
 	shared atomic.Bool                           // this process has run shareState
 }
+
+// The store finds these optional interfaces by type assertion.
+var _ interface {
+	io.Closer
+	target.VersionReader
+	target.VectorReader
+	target.ChunkCounter
+	target.ArrayParser
+	target.FitChecker
+} = (*tableTarget)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.

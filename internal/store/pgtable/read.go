@@ -117,7 +117,7 @@ func (t *tableTarget) DocumentHashes(ctx context.Context, generation string, ids
 	return target.HashesOf(all), err
 }
 
-// Get implements target.Getter. The bodies lack the key columns.
+// Get implements target.Reader. The bodies lack the key columns.
 func (t *tableTarget) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
 	err = t.readRows(ctx, ids, true, func(id string, l *columnLayout, row storedRow) {
 		doc := target.Document{ID: id, Version: row.Version}
@@ -241,7 +241,7 @@ func (t *tableTarget) queryCount(ctx context.Context, sql string, args []any, de
 	})
 }
 
-// CountOf implements target.SampleCounter.
+// CountOf implements target.Reader.
 func (t *tableTarget) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
 	query := func(l *columnLayout) string {
 		return l.forEachKeySQL("SELECT FROM %s t WHERE %s", t.table, l.joinOnKeySQL())

@@ -245,7 +245,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	if ids, _, err := p.Reader.List(t.Context(), generation, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
 		t.Errorf("got %q and %v, want the added row", ids, err)
 	}
-	docs, err := p.Reader.(target.Getter).Get(t.Context(), generation, []string{"3"})
+	docs, err := p.Reader.Get(t.Context(), generation, []string{"3"})
 	if err != nil || len(docs) != 1 || docs[0].Body != nil {
 		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
 	}

@@ -71,7 +71,7 @@ func (k *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 	return n, k.wrapWithRemedy("counting the documents in", err)
 }
 
-// CountOf implements target.SampleCounter. It looks for the documents' own keys, because the sorted
+// CountOf implements target.Reader. It looks for the documents' own keys, because the sorted
 // set of versions outlasts another program's deletes.
 func (k *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
 	keys := slicesx.Map(ids, func(id string) string { return k.prefix + id })
@@ -80,7 +80,7 @@ func (k *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, er
 	return int(n), k.wrapWithRemedy("looking for documents in", err)
 }
 
-// Get implements target.Getter. If the sorted set has a document's version but the document's key
+// Get implements target.Reader. If the sorted set has a document's version but the document's key
 // is missing, another program has deleted the key.
 func (k *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
 	err = k.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {

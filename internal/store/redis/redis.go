@@ -22,6 +22,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -72,6 +73,12 @@ type keyspace struct {
 
 	writeCounter writeCounter
 }
+
+// The store finds these optional interfaces by type assertion.
+var _ interface {
+	io.Closer
+	target.VectorReader
+} = (*keyspace)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.

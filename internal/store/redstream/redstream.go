@@ -22,6 +22,7 @@ import (
 	"crypto/sha1"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"strconv"
 
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
@@ -64,6 +65,8 @@ type streams struct {
 	generation string // the initial load or reindex that the count below belongs to
 	writes     int64  // the last write count that Redis returned
 }
+
+var _ io.Closer = (*streams)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.

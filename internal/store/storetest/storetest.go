@@ -152,9 +152,9 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 		t.Fatalf("got the missing IDs %.100q and %v, want only the one that was never written", missing, err)
 	}
 
-	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
+	if len(docs) > 0 {
 		d := docs[0]
-		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})
+		got, err := gen.Reader.Get(t.Context(), gen.name, []string{"never written", d.ID})
 		if err != nil || len(got) != 1 || got[0].Version != d.Version ||
 			!bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
 			t.Fatalf("got %.200s and %v, want version %d of %.100s", fmt.Sprint(got), err, d.Version, d.Body)

@@ -86,6 +86,13 @@ type Reader interface {
 	List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, nextCursor string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, generation string) (int64, error)
+	// CountOf returns how many of the listed documents exist, without reading them. It may miss
+	// writes that a Refresher has not yet made searchable.
+	CountOf(ctx context.Context, generation string, ids []string) (int, error)
+	// Get returns the listed documents that exist, and sees every acknowledged write. A body may
+	// include extra fields that the target has added. If the target can tell that another program
+	// has deleted a document, Get returns that document too, with a nil Body.
+	Get(ctx context.Context, generation string, ids []string) ([]Document, error)
 }
 
 // Stored is the metadata of a document in the target.
@@ -111,26 +118,11 @@ type HashLister interface {
 	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 
-// SampleCounter is a Reader that can tell how many of some documents exist, without reading them.
-type SampleCounter interface {
-	// CountOf returns how many of the listed documents exist. It may miss writes that a Refresher
-	// has not yet made searchable.
-	CountOf(ctx context.Context, generation string, ids []string) (int, error)
-}
-
 // Prober is a Reader for which it is much cheaper to say whether a document exists than to read its
 // hash.
 type Prober interface {
 	// Existing returns the set of the listed documents that exist.
 	Existing(ctx context.Context, generation string, ids []string) (map[string]bool, error)
-}
-
-// Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
-type Getter interface {
-	// Get returns the listed documents that exist, and sees every acknowledged write. A body may
-	// include extra fields that the target has added. If the target can tell that another program
-	// has deleted a document, Get returns that document too, with a nil Body.
-	Get(ctx context.Context, generation string, ids []string) ([]Document, error)
 }
 
 // Refresher is a Reader whose writes become searchable only after a while.
@@ -151,6 +143,9 @@ type MappingChecker interface {
 	// CheckMapping returns a warning for each field of the live index whose type cannot hold the
 	// values of its column, and for an alias that hides documents.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
+	// CheckTruncatedDecimals returns a warning for each number in the documents that would lose its
+	// fractional part when stored.
+	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
 }
 
 // Watcher detects bulk changes by other programs that a DataLossDetector cannot detect, such as a

@@ -52,13 +52,7 @@ func (v View) CountOf(ctx context.Context, ids []string) (int, error) {
 	if len(ids) == 0 {
 		return 0, nil
 	}
-
-	if counter, ok := v.reader.(SampleCounter); ok {
-		return counter.CountOf(ctx, v.generation, ids)
-	}
-
-	hashes, err := v.reader.DocumentHashes(ctx, v.generation, ids)
-	return len(hashes), err
+	return v.reader.CountOf(ctx, v.generation, ids)
 }
 
 // Missing returns the listed documents that do not exist. It may miss the changes since the last

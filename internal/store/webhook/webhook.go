@@ -61,6 +61,8 @@ type receiver struct {
 	lastSweep atomic.Int64 // the duration of the last delete_older, even if it has failed
 }
 
+var _ io.Closer = (*receiver)(nil)
+
 // New returns the target without connecting. name is the store's name, which every request carries.
 // The Writer is an io.Closer, which closes the connections.
 func New(cfg Config, name string) (target.Target, error) {

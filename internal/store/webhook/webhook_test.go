@@ -106,6 +106,22 @@ func (m *memoryReceiver) DocumentHashes(_ context.Context, _ string, ids []strin
 	return listed, nil
 }
 
+func (m *memoryReceiver) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
+	hashes, err := m.DocumentHashes(ctx, generation, ids)
+	return len(hashes), err
+}
+
+func (m *memoryReceiver) Get(_ context.Context, _ string, ids []string) (docs []target.Document, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range ids {
+		if e, exists := m.entries[id]; exists && string(e.Document) != "null" {
+			docs = append(docs, target.Document{ID: id, Version: e.Version, Body: e.Document})
+		}
+	}
+	return docs, nil
+}
+
 func (m *memoryReceiver) List(_ context.Context, _ string, below int64, _ string) ([]string, string, error) {
 	ids := slices.Collect(maps.Keys(m.hashes()))
 	m.mu.Lock()

@@ -87,22 +87,13 @@ func (l *Loader) IfVisible(commits []source.Commit, load func(*Loader) error) er
 }
 
 // Reconnect makes later loads use new connections.
-func (l *Loader) Reconnect() {
-	if pool, ok := l.documents.(source.Reconnector); ok {
-		pool.Reconnect()
-	}
-}
+func (l *Loader) Reconnect() { l.documents.Reconnect() }
 
 // Work returns the time spent on loads: see record.Generation.LoadWork.
 func (l *Loader) Work() time.Duration { return time.Duration(l.loadDuration.Load()) }
 
 // DocumentCost returns the database time of one document; 0 if unknown.
-func (l *Loader) DocumentCost() time.Duration {
-	if estimator, ok := l.documents.(source.CostEstimator); ok {
-		return estimator.DocumentCost()
-	}
-	return 0
-}
+func (l *Loader) DocumentCost() time.Duration { return l.documents.DocumentCost() }
 
 // Load loads docs in parts, and calls use for each part. A body is nil if the query
 // does not return the document. rejected holds the errors of documents that could not be built. The

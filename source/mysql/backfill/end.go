@@ -9,9 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.EndReader = (*Reader)(nil)
-
-// WhereUpToCurrentLastRow implements source.EndReader. It returns an SQL condition that matches the
+// WhereUpToCurrentLastRow implements source.Reader. It returns an SQL condition that matches the
 // rows up to the table's current last key.
 func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)

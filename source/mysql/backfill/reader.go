@@ -321,9 +321,7 @@ func canIndex(t *catalog.Table, columns []string) bool {
 	return size > 0 && size <= maxKeyBytes
 }
 
-var _ source.Planner = (*Reader)(nil)
-
-// PlanTables implements source.Planner.
+// PlanTables implements source.Reader.
 func (r *Reader) PlanTables(ctx context.Context, tables []string) {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()

@@ -15,11 +15,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-var (
-	_ source.TenantCatalog = (*documentConn)(nil)
-	_ documents.Lender     = (*documentStatement)(nil)
-)
-
 const listingTenants = "reading the tenants' tables from the catalog"
 
 type tableName struct{ Schema, Name string }
@@ -146,7 +141,7 @@ func (c *documentConn) ExplainAbsence(ctx context.Context, table string) (source
 	return source.NoSchema, err
 }
 
-// Lend implements documents.Lender.
+// Lend implements documents.Statement.
 func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err error) {
 	lent := *s
 	lent.spec = q

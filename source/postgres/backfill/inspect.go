@@ -6,18 +6,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
-
-var _ source.Planner = (*Reader)(nil)
 
 // indexLookupsSQL makes the catalog queries of a transaction use indexes. Asked about hundreds of
 // tables, the server might otherwise scan the whole catalog each time.
 const indexLookupsSQL = "SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL enable_seqscan = off; SET LOCAL jit = off"
 
-// PlanTables implements source.Planner.
+// PlanTables implements source.Reader.
 func (r *Reader) PlanTables(ctx context.Context, tables []string) {
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()

@@ -259,9 +259,7 @@ func dummyLiteralForType(typeCategory, typeName, enumOrRowValue string) string {
 	return ""
 }
 
-var _ source.EndReader = (*Reader)(nil)
-
-// WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
+// WhereUpToCurrentLastRow implements source.Reader. It returns a WHERE condition that excludes
 // rows after the table's current last key.
 func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := r.getOrBuildPlan(ctx, table)

@@ -16,11 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-var (
-	_ source.TenantCatalog = (*documentConn)(nil)
-	_ documents.Lender     = (*documentStatement)(nil)
-)
-
 // firstUserOID is the lowest OID of an object that is not built in.
 const firstUserOID = 16384
 
@@ -104,7 +99,7 @@ func (c *documentConn) ExplainAbsence(ctx context.Context, table string) (source
 	return source.NoSchema, nil
 }
 
-// Lend implements documents.Lender.
+// Lend implements documents.Statement.
 func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err error) {
 	// The SQL casts the key to its type, of which each tenant may have its own.
 	if slices.ContainsFunc(s.shape, func(f pgconn.FieldDescription) bool {
