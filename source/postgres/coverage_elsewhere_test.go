@@ -41,7 +41,7 @@ func wantInterrupted(t *testing.T, p *streamRecorder, table string) {
 	}
 }
 
-// The gate has no Postgres 19, so this test writes the catalog rows of FOR ALL TABLES EXCEPT itself.
+// The gate has no Postgres 19, so this test writes the catalog rows of FOR ALL TABLES EXCEPT.
 func TestCheck_ReportsTableThatPublicationExcludes(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))

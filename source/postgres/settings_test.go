@@ -6,6 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestConnect_OverridesDefaultsThatChangeResults(t *testing.T) {
@@ -31,5 +32,16 @@ func TestConnect_OverridesDefaultsThatChangeResults(t *testing.T) {
 	var got string
 	if err := pgtest.ConnectTo(t, url).QueryRow(t.Context(), sql).Scan(&got); err != nil || got != want {
 		t.Errorf("got %q and the error %v, want %q", got, err, want)
+	}
+}
+
+// A table hides the server's slots, because a slot of REPACK lasts only as long as its statement.
+func TestInspect_DoesNotCountSlotsOfRepack(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	conn := pgtest.Connect(t, "SET search_path = public, pg_catalog",
+		"CREATE TABLE pg_replication_slots (plugin) AS VALUES ('pgoutput'), (NULL), ('pgrepack')")
+
+	if facts, err := server.Inspect(t.Context(), conn); err != nil || facts.Slots != 2 {
+		t.Errorf("got %d slots and the error %v, want 2", facts.Slots, err)
 	}
 }

@@ -34,7 +34,7 @@ func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 }
 
 // adviseLoggingOldValues recommends logging the old values that the lookup l lacks. A table has one
-// replica identity, so the advice serves its earlier lookups too, and replaces the advice for those.
+// replica identity, so the advice serves its earlier lookups too, and replaces theirs.
 func adviseLoggingOldValues(d *source.Dependency, table *Relation, l *lookup) {
 	advice := source.Advice{
 		Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,

@@ -22,7 +22,9 @@ import (
 // Such a table is still captured: a store that reads it also captures its children.
 //
 // complete is false if a lock kept the function from measuring the tables.
-func (pb *Publisher) FindRowsInChildTables(ctx context.Context, conn *pgx.Conn) (found map[string]*kafkasync.Fault, complete bool, _ error) {
+func (pb *Publisher) FindRowsInChildTables(
+	ctx context.Context, conn *pgx.Conn,
+) (found map[string]*kafkasync.Fault, complete bool, _ error) {
 	hypertables, err := catalog.Hypertables(ctx, conn)
 	if err != nil {
 		return nil, false, err

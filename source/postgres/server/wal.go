@@ -45,7 +45,7 @@ func WriteHeartbeat(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // EmitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
-// LSN that it returns lies after all earlier commits, asynchronous ones included, and before its own.
+// LSN that it returns lies after all earlier commits, even asynchronous ones, and before its own.
 //
 // That LSN is the insert position, because pg_logical_emit_message can return an unrelated LSN on
 // Aurora (powersync-ja/powersync-service#135).
