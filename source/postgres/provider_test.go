@@ -14,7 +14,9 @@ import (
 func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
-	s := startServer(t, map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
+
+	// Postgres 19 accepts this wal_level.
+	s := startServerOfVersion(t, "18", map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
 	p := newCheckFixture(t, s.url("postgres"))
 	p.runSQL(t, "ALTER ROLE "+p.role+" NOREPLICATION; CREATE ROLE rds_replication;")
 
