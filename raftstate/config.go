@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // DefaultElectionTimeout suits a latency of up to about 50 ms between nodes.
@@ -242,12 +242,12 @@ func (t *TLS) clientConfig(address string) (*tls.Config, error) {
 }
 
 func (t *TLS) loadConfig() (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+	pair, err := textfile.ReadKeyPair(t.Cert, t.Key)
 	if err != nil {
 		return nil, fmt.Errorf("reading the node's certificate: %w", err)
 	}
 
-	pem, err := os.ReadFile(t.CA)
+	pem, err := textfile.Read(t.CA)
 	if err != nil {
 		return nil, fmt.Errorf("reading the certificate authority: %w", err)
 	}

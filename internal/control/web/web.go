@@ -25,6 +25,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 )
 
 // drainTimeout is how long a shutdown waits for requests in flight.
@@ -112,7 +113,7 @@ func (s *Server) Listen(ctx context.Context) (net.Listener, error) {
 // tlsConfig returns the TLS settings. The certificate is read for each connection, so that a
 // renewed one needs no restart.
 func (c Config) tlsConfig(log *slog.Logger) (*tls.Config, error) {
-	first, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	first, err := textfile.ReadKeyPair(c.CertFile, c.KeyFile)
 	if err != nil {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -123,7 +124,7 @@ func (c Config) tlsConfig(log *slog.Logger) (*tls.Config, error) {
 		}
 	}
 
-	files := renewed.New(first, func() (tls.Certificate, error) { return tls.LoadX509KeyPair(c.CertFile, c.KeyFile) }, func(err error) {
+	files := renewed.New(first, func() (tls.Certificate, error) { return textfile.ReadKeyPair(c.CertFile, c.KeyFile) }, func(err error) {
 		log.Warn("the http.tls files cannot be loaded; the previous certificate stays in use", "err", err)
 	})
 
