@@ -1,19 +1,8 @@
 package source
 
 import (
-	"context"
 	"time"
 )
-
-// CatchUpChecker is a Source that can tell when a pipeline has read everything that is committed
-// now.
-type CatchUpChecker interface {
-	// NewCaughtUpCheck reads the current end of the WAL or binlog, on the server that the
-	// checkpoint came from. The returned function reports whether a position is past every
-	// transaction that was committed before this call. NewCaughtUpCheck may be called while a
-	// stream is open.
-	NewCaughtUpCheck(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
-}
 
 // CatalogPoller is a Source that polls the database catalog to notice when a table is replaced by
 // another of the same name, as by DROP and CREATE. The WAL does not report this. Until the next

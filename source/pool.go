@@ -25,10 +25,3 @@ func (ReplicaBehindError) Error() string { return ErrReplicaBehind.Error() }
 
 // Unwrap returns ErrReplicaBehind.
 func (ReplicaBehindError) Unwrap() error { return ErrReplicaBehind }
-
-// ServerIdentifier is an optional interface of a Source.
-type ServerIdentifier interface {
-	// StreamServerID identifies the server of the latest stream; "" before the first. Unlike a
-	// position, it differs between a disk clone and its original. It may change at a restart.
-	StreamServerID() string
-}

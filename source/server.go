@@ -25,6 +25,14 @@ type Server interface {
 	// while it is published, such as a Postgres table that has lost its primary key. from is the
 	// pipeline's position. While a stream is open, the source does this itself.
 	UnpublishTablesWithFailingDML(ctx context.Context, from Position) error
+	// NewCaughtUpCheck reads the current end of the WAL or binlog, on the server that the
+	// checkpoint came from. The returned function reports whether a position is past every
+	// transaction that was committed before this call. NewCaughtUpCheck may be called while a
+	// stream is open.
+	NewCaughtUpCheck(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
+	// StreamServerID identifies the server of the latest stream; "" before the first. Unlike a
+	// position, it differs between a disk clone and its original. It may change at a restart.
+	StreamServerID() string
 	slotManager
 }
 
@@ -71,7 +79,7 @@ type slotManager interface {
 // holds, because a path with a wrong MTU drops only full packets.
 const ProbeBytes = 10_000
 
-// SilenceReporter is a stream that knows when it last heard from its server.
+// SilenceReporter is the part of a Stream that knows when it last heard from its server.
 type SilenceReporter interface {
 	// Silence returns how long the server has sent nothing on any of the stream's connections. It
 	// is at most about a second while the server is well. Any goroutine may call it.

@@ -73,8 +73,6 @@ var _ interface {
 	source.Readable
 	source.Describer
 	source.Tracer
-	source.ServerIdentifier
-	source.CatchUpChecker
 	source.EarlyLoader
 	source.CascadeFollower
 } = (*Source)(nil)

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
+// NewCaughtUpCheck implements source.Server. It returns a function that reports whether a
 // position has reached the current end of the binlog.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	end, err := s.queries.LatestCommit(ctx, checkpoint, s.streamServer.Load)
@@ -35,7 +35,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 	return s.queries.NewLoader(checkpoint)
 }
 
-// StreamServerID implements source.ServerIdentifier.
+// StreamServerID implements source.Server.
 func (s *Source) StreamServerID() string {
 	if from := s.streamServer.Load(); from != nil {
 		return from.Server.Identity

@@ -62,10 +62,8 @@ type Source struct {
 // Callers find these interfaces by type assertion, so a missing method would go unnoticed.
 var _ interface {
 	source.Warner
-	source.CatchUpChecker
 	source.CatalogPoller
 	source.HorizonTracker
-	source.ServerIdentifier
 	source.Describer
 	source.BlockNotifier
 } = (*Source)(nil)
@@ -106,7 +104,7 @@ func (s *Source) Tables() []string {
 	return nil
 }
 
-// StreamServerID implements source.ServerIdentifier.
+// StreamServerID implements source.Server.
 func (s *Source) StreamServerID() string { return s.dialer.StreamServerID() }
 
 // CheckReachable implements source.Server.
@@ -169,7 +167,7 @@ func (s *Source) CaptureProblems() map[string]error {
 	return why
 }
 
-// NewCaughtUpCheck implements source.CatchUpChecker. It writes a heartbeat, and the returned
+// NewCaughtUpCheck implements source.Server. It writes a heartbeat, and the returned
 // function reports whether a position is past that heartbeat. The current end of the WAL would not
 // do as a target, because the last WAL records may never advance a stream's position.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {

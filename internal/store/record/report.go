@@ -207,7 +207,7 @@ type Answer struct {
 	// Position is the pipeline's checkpoint, which also identifies the primary database server that
 	// the pipeline reads. After a failover, it tells the store which server to load documents from.
 	Position source.Position `json:"position"`
-	// Server tells that server from its disk clones: see source.ServerIdentifier. It is "" while
+	// Server tells that server from its disk clones: see source.Server. It is "" while
 	// the pipeline is not streaming.
 	Server string `json:"server,omitempty"`
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the

@@ -2,6 +2,7 @@ package admintest
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,14 @@ func (s *Source) CheckReachable(context.Context) error {
 	}
 	return s.ReachError()
 }
+
+// NewCaughtUpCheck implements source.Server.
+func (*Source) NewCaughtUpCheck(context.Context, source.Position) (passed func(source.Position) bool, _ error) {
+	return nil, errors.ErrUnsupported
+}
+
+// StreamServerID implements source.Server.
+func (*Source) StreamServerID() string { return "" }
 
 // CheckLogRetained implements source.Server.
 func (s *Source) CheckLogRetained(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {

@@ -122,11 +122,6 @@ func (cl *call) updateLiveGenerationRecord(ctx context.Context, edit func(*recor
 // has finished the store's lookups. The checkpoint proves both, but the lookups of any other store
 // can hold the checkpoint back.
 func (cl *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
-	marker, ok := m.Source.(source.CatchUpChecker)
-	if !ok {
-		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
-	}
-
 	var passed func(source.Position) bool
 	ownWork := ownLookups{pipeline: m, group: cl.stores.Group(cl.name, cl.live.Name)}
 	return cl.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
@@ -136,7 +131,7 @@ func (cl *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 
 		checkpoint := cluster.PipelineState(cl.stores.Raft, m.Name).Position
 		if passed == nil {
-			passed, err = marker.NewCaughtUpCheck(ctx, checkpoint)
+			passed, err = m.Source.NewCaughtUpCheck(ctx, checkpoint)
 			switch {
 			case errors.Is(err, redial.ErrOtherServer): // the pipeline is about to follow the address, or to stop
 				wait.For(ctx, time.Second)

@@ -105,8 +105,5 @@ func StreamServerID(m *supervisor.Pipeline) string {
 	if m == nil || m.Outlet.Load() == nil {
 		return ""
 	}
-	if db, ok := m.Source.(source.ServerIdentifier); ok {
-		return db.StreamServerID()
-	}
-	return ""
+	return m.Source.StreamServerID()
 }
