@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,7 +47,8 @@ func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.
 		"member remove c --yes", "member transfer --yes", "member transfer b",
 		"acknowledge", "backfill cancel 7", "gap close shop public.t --yes",
 		`backfill start shop --table 'public.*' --where 'name = '\''a b'\''' --for indexer --rate 5`,
-		"store verify search --repair",
+		"store verify search --repair", `consumer forget 'x$(y); '\''z'`,
+		"consumer forget -- --yes", "gap close --yes -- shop -a.b", "backfill start shop --table=-a.b",
 		"store rebuild search", "reload", "store drop search --yes",
 	} {
 		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+typed).Output()
@@ -54,7 +56,9 @@ func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.
 			t.Fatal(err)
 		}
 
-		got := runCommand(t.Context(), append(strings.Split(strings.TrimSpace(string(words)), "\n"), "-c", path)...)
+		args := strings.Split(strings.TrimSpace(string(words)), "\n")
+		end := slices.Index(append(args, "--"), "--") // of the flags
+		got := runCommand(t.Context(), slices.Insert(args, end, "-c", path)...)
 		if want := "kafkasync: kafkasync " + typed + "\n"; got.stderr != want {
 			t.Errorf("got %+v, want %q", got, want)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -226,7 +227,7 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 	if !skips {
 		return "", api.Refuse(api.Conflict,
 			fmt.Sprintf("cannot skip to %s, because it is not after the pipeline's current position (%s)", to, positionText(from)), "",
-			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
+			"to move the pipeline back to that position: "+quote.Kafkasync("position set", m.Name, string(to)).String())
 	}
 
 	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {

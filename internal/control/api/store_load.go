@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -57,7 +58,10 @@ func (s PauseStore) Verb() string {
 
 // CommandLine implements Command.
 func (s PauseStore) CommandLine() string {
-	return CommandLine{"store", s.Verb()}.WithFlagIf(s.Store != "", s.Store).WithFlagIf(s.Store == "", "--all").String()
+	if s.Store == "" {
+		return quote.Kafkasync("store", s.Verb()).WithFlagIf(true, "--all").String()
+	}
+	return quote.Kafkasync("store", s.Verb(), s.Store).String()
 }
 
 // ExplainDocument compares one document of a store with the store's query.
@@ -78,7 +82,7 @@ func (d ExplainDocument) Validate() error {
 
 // CommandLine implements Command.
 func (d ExplainDocument) CommandLine() string {
-	return CommandLine{"store", "explain", d.Store, d.ID}.WithFlagIf(d.Repair, "--repair").String()
+	return quote.Kafkasync("store explain", d.Store, d.ID).WithFlagIf(d.Repair, "--repair").String()
 }
 
 // ResumeStoreCommand returns the command line that resumes a store, or all stores for "".

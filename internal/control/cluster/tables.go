@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -90,8 +91,9 @@ func UncapturedTableFault(what, table string, covered []source.Coverage, problem
 // FormatTableNames joins table names for use in a sentence. It names the first maxListedTables and
 // summarizes the rest, as in "and 3 more tables".
 func FormatTableNames(names []string) string {
+	names = slicesx.Map(names, quote.Name)
 	if more := len(names) - maxListedTables; more > 0 {
-		names = append(slices.Clone(names[:maxListedTables]), fmt.Sprintf("%d more tables", more))
+		names = append(names[:maxListedTables], fmt.Sprintf("%d more tables", more))
 	}
 	return human.List(names)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -217,7 +218,8 @@ func isAboutMissingTable(err error, table string) bool {
 
 // missingTableError returns the error for a store's table that is not among the visible tables.
 func missingTableError(table string, tables []string, cause error) error {
-	fix := typo.DidYouMean(table, tables, "the tables are "+cmp.Or(joinFirstFewNames(tables), "all hidden, or the database is empty"))
+	listed := joinFirstFewNames(slicesx.Map(tables, quote.Name))
+	fix := typo.DidYouMean(table, tables, "the tables are "+cmp.Or(listed, "all hidden, or the database is empty"))
 	if errors.As(cause, new(*source.DeniedError)) {
 		_, fault := kafkasync.FaultOf(cause)
 		fix += "\nif the table exists:\n" + fault.Fix

@@ -5,6 +5,7 @@ package query
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -136,15 +137,18 @@ func firstFix(d *source.Dependency, kind source.AdviceKind) (fix string) {
 	return fix
 }
 
+var notInPlainName = regexp.MustCompile(`[^\pL\pN_]`)
+
 // adviceToAvoidTableScan returns advice on how to rewrite the query so that loading one document
 // does not scan all of table d. key is the number of columns in a document's key.
 func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) string {
 	// Suggest a WHERE clause with the /*ids*/ placeholder, where kafkasync inserts the keys to
 	// load. That is safe only if each row of d.Table holds one document's key and affects no other
-	// document. Otherwise give general advice.
+	// document, and if the key's columns need no quotes. Otherwise give general advice.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
-	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
-		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +
+	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table ||
+		slices.ContainsFunc(d.Lookups[at].Inputs, notInPlainName.MatchString) {
+		return "rewrite the query so that it can use an index to find a document's rows in " + quote.Name(d.Table) +
 			", for example with a correlated subquery or a LATERAL join; or precompute that part of the query in a materialized view or a table"
 	}
 

@@ -23,6 +23,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -466,8 +467,7 @@ func (tr *Tracker) requireConfigRuleForTable(table string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no longer matches any rule in the config file",
 		Risk: "changes of this table",
-		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or add the rule {match: %s, "+
-			"skip: true})",
-			faults.Pipeline, table, table),
+		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: %s (or add the rule {%s, skip: true})",
+			quote.Kafkasync("table forget", faults.Pipeline, table), source.MatchOf(table)),
 	}
 }

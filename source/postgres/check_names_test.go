@@ -1,0 +1,75 @@
+package postgres_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/quote/quotetest"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckFixture(t, sharedDatabase(t))
+	p.cfg.Publication = "shop'\"\\\n;"
+
+	// The role owns none of the tables, and may not read them.
+	schema := "CREATE TABLE canary ();"
+	for _, name := range quotetest.Names() {
+		plain := func(parts ...string) string { return pgx.Identifier(parts).Sanitize() }
+		schema += "CREATE SCHEMA " + plain(name) + ";"
+
+		for kind, statements := range map[string]string{
+			"keyless":  "CREATE TABLE %s (%s int NOT NULL UNIQUE);",
+			"numbered": "CREATE TABLE %s (%s int);",
+			"unlogged": "CREATE UNLOGGED TABLE %s (%s int PRIMARY KEY);",
+			"nothing":  "CREATE TABLE %s (%s int PRIMARY KEY); ALTER TABLE %[1]s REPLICA IDENTITY NOTHING;",
+			"payload":  "CREATE TABLE %s (id int PRIMARY KEY, %s int);",
+		} {
+			schema += fmt.Sprintf(statements, plain(name, kind+name), plain(name))
+			p.rules.payload[source.FullName(name, kind+name)] = nil
+		}
+		p.rules.payload[source.FullName(name, "payload"+name)] = []string{name}
+	}
+	p.runSQL(t, schema)
+
+	if got, want := len(p.problems(t)), 5*len(quotetest.Names()); got < want {
+		t.Fatalf("got %d problems, want at least one for each of the %d tables", got, want)
+	}
+
+	// One fix uncovers the next problem.
+	for range 5 {
+		pasted := map[string]bool{}
+		var script strings.Builder
+		for _, f := range p.problems(t) {
+			if !pasted[f.Fix] {
+				script.WriteString(f.Fix + "\n")
+			}
+			pasted[f.Fix] = true
+		}
+		p.runSQL(t, "SET standard_conforming_strings = off;\n"+script.String())
+	}
+
+	p.requireNoProblems(t)
+	p.runSQL(t, "TABLE canary; DROP PUBLICATION "+quote.PostgresName(p.cfg.Publication))
+}
+
+func TestQuoteText_MeansTheSameUnderEverySetting(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckFixture(t, sharedDatabase(t))
+
+	for _, setting := range []string{"on", "off"} {
+		script := "SET standard_conforming_strings = " + setting + ";\n"
+		for _, name := range quotetest.Names() {
+			// A literal that differs divides by zero.
+			script += fmt.Sprintf("SELECT 1 / (convert_to(%s, 'UTF8') = decode('%x', 'hex'))::int; %s\n",
+				quote.PostgresText(name), name, quote.SQLComment(name))
+		}
+		p.runSQL(t, script)
+	}
+}
