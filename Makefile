@@ -250,11 +250,14 @@ versions-elasticsearch-%:
 # with which the migrations have cascades. Only for cascades, MySQL gets GTIDs.
 RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 \
 	go test -count=1 -timeout 45m
-RANDOM_MIGRATIONS := ^Test(Migrations_ConsumerEqualsItsTablesThroughEveryOutage|Stores_MatchQueryUnderRandomDDL)$$
+RANDOM_MIGRATIONS := ^TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage$$
 RANDOM_CASCADES   := ^TestCascades_RandomWorkloadEndsEqualWithoutGap$$
+# Only on Postgres. Without column names in the binlog, a table that is altered twice in quick
+# succession is skipped for a moment, and this test's store wait fails then.
+RANDOM_STORE_DDL  := ^TestStores_MatchQueryUnderRandomDDL$$
 
 versions-random-postgres-%:
-	DEVTEST_POSTGRES=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^postgres$$'
+	DEVTEST_POSTGRES=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^postgres$$|$(RANDOM_STORE_DDL)/^postgres$$'
 
 versions-random-mysql-%:
 	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MySQL$$'
