@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -277,7 +278,7 @@ func (d *Directory) explainAbsence(ctx context.Context, name string) error {
 	default:
 		return &FailedError{Tenant: name, Hidden: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the database user may not read " + table,
-			Fix: "GRANT SELECT ON " + d.db.Syntax.Quote(name) + ".* TO the user; or add the tenant to tenants.except",
+			Fix: "GRANT SELECT ON " + quote.MySQLAllTables(name) + " TO the user; or add the tenant to tenants.except",
 		}}
 	}
 }

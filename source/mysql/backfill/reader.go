@@ -13,6 +13,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -293,9 +294,8 @@ func noUsableIndexFault(t *catalog.Table, key []string) error {
 
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName, numbers)
 	if canIndex(t, key) {
-		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
-			"otherwise %s, which rewrites the table",
-			t.QuotedName, strings.Join(server.QuoteNames(key), ", "), numbers)
+		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); %s", t.QuotedName, strings.Join(server.QuoteNames(key), ", "),
+			quote.SQLComment("if these columns are NOT NULL and unique together; otherwise "+numbers+", which rewrites the table"))
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+

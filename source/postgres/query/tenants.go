@@ -129,7 +129,7 @@ func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err err
 
 func quoteTable(table string) string {
 	schema, name := source.SplitName(table)
-	return pgx.Identifier{schema, name}.Sanitize()
+	return quoteName(schema, name)
 }
 
 var errOtherColumns = errors.New("the tenant's columns have changed")

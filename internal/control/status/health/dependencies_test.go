@@ -43,6 +43,10 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 				reconciles + "c (lag up to 3.0 s): view; to make updates faster: ALTER c;",
 			},
 		},
+		"a name that looks like lines and a comment": {
+			[]api.StoreTable{reconciled("`b; -- \nc\nc\n`", "old", 3)},
+			[]string{reconciles + "`b; -- \nc\nc\n` (lag up to 3.0 s): old; to make updates faster: ALTER `b; -- \nc\nc\n`;"},
+		},
 		"an unknown delay": {
 			[]api.StoreTable{traced("a", 0), {Name: "b", Mode: api.TableTraced}, traced("c", 1)},
 			[]string{tracks + "a, b, c, and updates only the affected documents"},
