@@ -95,6 +95,7 @@ func untrackedRemedy() remedy {
 
 func withEditedReport(r *http.Request, edit func(*record.Report)) (*http.Request, error) {
 	var heartbeat struct {
+		Format int           `json:"format"`
 		Store  string        `json:"store"`
 		Report record.Report `json:"report"`
 	}
