@@ -17,6 +17,7 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.cfg.Publication = "shop'\"\\\n;"
+	p.rules.key = map[string][]string{}
 
 	// The role owns none of the tables, and may not read them.
 	schema := "CREATE TABLE canary ();"
@@ -29,12 +30,12 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 			"numbered": "CREATE TABLE %s (%s int);",
 			"unlogged": "CREATE UNLOGGED TABLE %s (%s int PRIMARY KEY);",
 			"nothing":  "CREATE TABLE %s (%s int PRIMARY KEY); ALTER TABLE %[1]s REPLICA IDENTITY NOTHING;",
-			"payload":  "CREATE TABLE %s (id int PRIMARY KEY, %s int);",
+			"keyed":    "CREATE TABLE %s (id int PRIMARY KEY, %s int NOT NULL UNIQUE);",
 		} {
 			schema += fmt.Sprintf(statements, plain(name, kind+name), plain(name))
 			p.rules.payload[source.FullName(name, kind+name)] = nil
 		}
-		p.rules.payload[source.FullName(name, "payload"+name)] = []string{name}
+		p.rules.key[source.FullName(name, "keyed"+name)] = []string{name}
 	}
 	p.runSQL(t, schema)
 
