@@ -22,7 +22,7 @@ type Recover struct {
 	SkipTo    string `json:"skip_to"`
 	AcceptGap bool   `json:"accept_gap"`
 	// NothingMissed vouches that the slot of AdoptSlot begins where the pipeline has stopped.
-	NothingMissed bool `json:"nothing_missed"`
+	NothingMissed bool `json:"nothing_missed,omitempty"`
 }
 
 // HasOneMode reports whether exactly one of NewSlot, AdoptSlot and SkipTo is set.
