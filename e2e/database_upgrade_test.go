@@ -103,7 +103,7 @@ func (s *upgradedShop) query(sql string) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close(context.Background())
+	defer func() { _ = conn.Close(context.Background()) }() // the server may be shutting down
 
 	rows, _ := conn.Query(context.Background(), sql) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) ([]string, error) {

@@ -62,7 +62,7 @@ func (u *rollingUpgrade) tick(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close(uncanceled)
+	defer func() { noError(u.t, conn.Close(uncanceled)) }()
 
 	for range wait.Ticks(ctx, 20*time.Millisecond) {
 		if _, err := conn.Exec(uncanceled, "INSERT INTO ticks VALUES ($1)", u.lastTick.Load()+1); err != nil {

@@ -229,7 +229,7 @@ func TestToken_RetiringItEndsItsConnections(t *testing.T) {
 		if _, err := conn.Write([]byte{0}); err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(time.Second, func() { conn.Close() })
+		time.AfterFunc(time.Second, func() { _ = conn.Close() })
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("got %v, want the node to hang up", err)
 		}

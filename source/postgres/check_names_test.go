@@ -20,10 +20,10 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 	p.rules.key = map[string][]string{}
 
 	// The role owns none of the tables, and may not read them.
-	schema := "CREATE TABLE canary ();"
+	schema := []string{"CREATE TABLE canary ();"}
 	for _, name := range quotetest.Names() {
 		plain := func(parts ...string) string { return pgx.Identifier(parts).Sanitize() }
-		schema += "CREATE SCHEMA " + plain(name) + ";"
+		schema = append(schema, "CREATE SCHEMA "+plain(name)+";")
 
 		for kind, statements := range map[string]string{
 			"keyless":  "CREATE TABLE %s (%s int NOT NULL UNIQUE);",
@@ -32,12 +32,12 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 			"nothing":  "CREATE TABLE %s (%s int PRIMARY KEY); ALTER TABLE %[1]s REPLICA IDENTITY NOTHING;",
 			"keyed":    "CREATE TABLE %s (id int PRIMARY KEY, %s int NOT NULL UNIQUE);",
 		} {
-			schema += fmt.Sprintf(statements, plain(name, kind+name), plain(name))
+			schema = append(schema, fmt.Sprintf(statements, plain(name, kind+name), plain(name)))
 			p.rules.payload[source.FullName(name, kind+name)] = nil
 		}
 		p.rules.key[source.FullName(name, "keyed"+name)] = []string{name}
 	}
-	p.runSQL(t, schema)
+	p.runSQL(t, strings.Join(schema, ""))
 
 	if got, want := len(p.problems(t)), 5*len(quotetest.Names()); got < want {
 		t.Fatalf("got %d problems, want at least one for each of the %d tables", got, want)

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -96,11 +97,8 @@ func withRulesOfFix(t *testing.T, source, fix, schema string) *config.Config {
 	t.Helper()
 	text := "data_dir: " + t.TempDir() + "\nhttp: {listen: '" + devtest.FreeAddress(t) + "'}\nkafka: embedded\n" +
 		"pipelines:\n- name: p\n  source: {" + source + "}\n  tables:\n"
-	for line := range strings.Lines(fix) {
-		if strings.HasPrefix(line, "  - ") {
-			text += line
-		}
-	}
+	rules := slicesx.Filter(slices.Collect(strings.Lines(fix)), func(line string) bool { return strings.HasPrefix(line, "  - ") })
+	text += strings.Join(rules, "")
 
 	cfg, err := config.Parse("kafkasync.yaml", []byte(text+"  - match: '"+schema+".*'\n"), os.LookupEnv)
 	if err != nil {

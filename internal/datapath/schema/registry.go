@@ -225,7 +225,7 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 		f.Fix = fmt.Sprintf("register the new schema under another name: "+
 			"curl -H 'Content-Type: application/json' -d %s %s; "+
 			"then use %s as the event name in key_format (the part before the #), and make the consumers handle both event names",
-			quote.Shell(string(toCompactJSON(map[string]string{"schema": wanted.Text()}))),
+			quote.Shell(toCompactJSON(map[string]string{"schema": wanted.Text()})),
 			quote.Shell(r.client.url+"/subjects/"+url.PathEscape(subject)+"_v2/versions"), quote.Name(subject+"_v2"))
 	}
 	return f

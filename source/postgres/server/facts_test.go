@@ -13,8 +13,11 @@ func TestRequireLogicalWAL_AcceptsReplicaFromPostgres19On(t *testing.T) {
 		level    string
 		accepted bool
 	}{
-		{180006, "logical", true}, {180006, "replica", false},
-		{190000, "logical", true}, {190000, "replica", true}, {190000, "minimal", false},
+		{180006, "logical", true},
+		{180006, "replica", false},
+		{190000, "logical", true},
+		{190000, "replica", true},
+		{190000, "minimal", false},
 	} {
 		facts := Facts{Version: c.version, WALLevel: c.level}
 		if got := facts.RequireLogicalWAL(); (got == nil) != c.accepted {
