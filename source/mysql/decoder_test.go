@@ -57,7 +57,7 @@ func decoderAt(kind binlog.Kind) *decoder {
 
 func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	captured := capture.NewState(nil, skips, log)
+	captured := capture.NewState(sourcetest.Columns{}, skips, log)
 	cur := &cursor{at: binlog.Position{Kind: kind}, log: log}
 	coverage := captured.NewTracker(memory, readableTables{}, &cur.at, &capture.Listing{})
 	definitions := migration.NewFollower(new(definition.Set), migration.Options{Cursor: cur, Gaps: coverage, Log: log})

@@ -14,7 +14,7 @@ import (
 func TestTracker_DropsTableWhoseCopyDoesNotCome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		c := NewState(nil, false, slog.New(slog.DiscardHandler)).NewTracker(sourcetest.NewState(), nil,
+		c := NewState(sourcetest.Columns{}, false, slog.New(slog.DiscardHandler)).NewTracker(sourcetest.NewState(), nil,
 			&binlog.Position{}, &Listing{})
 		if err := c.OnTableCreated(ctx, "shop.t", true); err != nil {
 			t.Fatal(err)

@@ -39,7 +39,7 @@ func TestTracker_WritesLongListOnceForTablesCreatedTogether(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c := NewState(nil, false, slog.New(slog.DiscardHandler)).NewTracker(memory, nil, &binlog.Position{},
+		c := NewState(sourcetest.Columns{}, false, slog.New(slog.DiscardHandler)).NewTracker(memory, nil, &binlog.Position{},
 			&Listing{Tables: tables})
 		for i := range created {
 			table := fmt.Sprintf("young.t%d", i)
