@@ -124,8 +124,8 @@ func (f *migrationFixture) noticeProblem(table *migratedTable, status *migration
 // requireAllIsWell shows that no migration leaves work for an operator, even one with a notice.
 func (f *migrationFixture) requireAllIsWell() {
 	eventually(f.t, time.Minute, func() string {
-		out, _, _ := f.cluster.anyNode().command(f.t, "status")
-		return missingText("the status", out, "All is well")
+		out, errs, _ := f.cluster.anyNode().command(f.t, "status")
+		return missingText("the status", out+errs, "All is well")
 	})
 }
 

@@ -52,10 +52,7 @@ func decodeStoredKeys(data []byte) (storedKeys, error) {
 
 // open puts the key of the configured token before those that the data directory holds.
 func (k *keyring) open(cfg Config, s *storage) error {
-	current, err := handshake.KeyOf(cfg.Token)
-	if err != nil {
-		return err
-	}
+	current := handshake.KeyOf(cfg.Token)
 	earlier, err := loadKeys(cfg, s)
 	if err != nil {
 		return err

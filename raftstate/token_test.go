@@ -40,10 +40,7 @@ func (c *cluster) restartWithToken(id, token string) {
 // acceptsToken reports whether a node lets a caller with the token pass.
 func (c *cluster) acceptsToken(id, token string) bool {
 	c.t.Helper()
-	key, err := handshake.KeyOf(token)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	key := handshake.KeyOf(token)
 	raw, err := c.net.Dialer("")(c.t.Context(), c.address(id))
 	if err != nil {
 		c.t.Fatal(err)

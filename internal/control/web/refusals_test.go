@@ -166,9 +166,7 @@ func TestWrongTokens_AreSlowedAndLoggedWithoutDelayingTheRightOne(t *testing.T) 
 			synctest.Test(t, func(t *testing.T) {
 				const guesses = 20
 				n := serveTapped(t, web.Config{Token: adminToken, ReadToken: readerToken})
-				if _, err := handshake.KeyOf("token-of-a-stranger"); err != nil { // or each guess would derive it
-					t.Fatal(err)
-				}
+				handshake.KeyOf("token-of-a-stranger") // or each guess would derive it
 
 				var refused atomic.Int64
 				for range guesses {

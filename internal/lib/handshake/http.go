@@ -22,11 +22,7 @@ func AcceptOn(ctx context.Context, srv *http.Server, ln net.Listener, tokens []s
 	side := Side{Format: format.Number}
 	tokens = slices.DeleteFunc(slices.Clone(tokens), func(token string) bool { return token == "" })
 	for _, token := range tokens {
-		key, err := KeyOf(token)
-		if err != nil {
-			return nil, err
-		}
-		side.Keys = append(side.Keys, key)
+		side.Keys = append(side.Keys, KeyOf(token))
 	}
 
 	var err error

@@ -2,10 +2,10 @@ package handshake
 
 import (
 	"crypto/hmac"
-	"crypto/pbkdf2"
 	"crypto/sha256"
-	"fmt"
 	"sync"
+
+	"golang.org/x/crypto/argon2"
 )
 
 // Key is what a program knows of a token. Whoever has the key can pass for a holder of the token.
@@ -14,29 +14,27 @@ type Key [sha256.Size]byte
 // These never change: programs of all formats must be able to tell each other their format.
 const (
 	salt = "kafkasync handshake"
-	// iterations takes about 50 ms. That is the price of each guess for someone who has occupied a
-	// node's address, and has recorded a caller's proof.
-	iterations = 200_000
+	// With these, Argon2id takes about 50 ms. That is the price of each guess for someone who has
+	// occupied a node's address, and has recorded a caller's proof.
+	passes    = 5
+	memoryKiB = 7 << 10
 )
 
 var derived sync.Map //nolint:gochecknoglobals // the results of a slow, pure function, by token
 
 // KeyOf returns the key of a token, and the zero Key for "". A process derives each key once, so
 // the token must come from its own configuration, never from a caller.
-func KeyOf(token string) (Key, error) {
+func KeyOf(token string) Key {
 	if token == "" {
-		return Key{}, nil
+		return Key{}
 	}
 	if key, ok := derived.Load(token); ok {
-		return key.(Key), nil
+		return key.(Key)
 	}
 
-	key, err := pbkdf2.Key(sha256.New, token, []byte(salt), iterations, len(Key{}))
-	if err != nil {
-		return Key{}, fmt.Errorf("deriving a key from the token: %w", err)
-	}
-	derived.Store(token, Key(key))
-	return Key(key), nil
+	key := Key(argon2.IDKey([]byte(token), []byte(salt), passes, memoryKiB, 1, uint32(len(Key{}))))
+	derived.Store(token, key)
+	return key
 }
 
 // proof shows that one side of one TLS session has a key.

@@ -50,6 +50,9 @@ func (pools tokenTransport) CloseIdleConnections() {
 
 func provingDialer(dialer Dialer, token string) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		// The first call is slow. On a busy machine, the node would not wait for it.
+		key := handshake.KeyOf(token)
+
 		ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 		defer cancel()
 
@@ -57,7 +60,7 @@ func provingDialer(dialer Dialer, token string) dialFunc {
 		if err != nil {
 			return nil, err
 		}
-		conn, err := prove(ctx, raw, token)
+		conn, err := prove(ctx, raw, key)
 		if err != nil {
 			_ = raw.Close() // it has carried no request
 			return nil, err
@@ -66,12 +69,7 @@ func provingDialer(dialer Dialer, token string) dialFunc {
 	}
 }
 
-func prove(ctx context.Context, raw net.Conn, token string) (*handshake.Conn, error) {
-	key, err := handshake.KeyOf(token)
-	if err != nil {
-		return nil, err
-	}
-
+func prove(ctx context.Context, raw net.Conn, key handshake.Key) (*handshake.Conn, error) {
 	conn, err := handshake.Side{Keys: []handshake.Key{key}, Format: format.Number}.Call(ctx, raw)
 	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" { // from a server of HTTPS
 		return nil, handshake.ErrOtherProtocol
