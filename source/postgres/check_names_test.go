@@ -65,12 +65,13 @@ func TestQuoteText_MeansTheSameUnderEverySetting(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 
 	for _, setting := range []string{"on", "off"} {
-		script := "SET standard_conforming_strings = " + setting + ";\n"
+		var script strings.Builder
+		script.WriteString("SET standard_conforming_strings = " + setting + ";\n")
 		for _, name := range quotetest.Names() {
 			// A literal that differs divides by zero.
-			script += fmt.Sprintf("SELECT 1 / (convert_to(%s, 'UTF8') = decode('%x', 'hex'))::int; %s\n",
+			fmt.Fprintf(&script, "SELECT 1 / (convert_to(%s, 'UTF8') = decode('%x', 'hex'))::int; %s\n",
 				quote.PostgresText(name), name, quote.SQLComment(name))
 		}
-		p.runSQL(t, script)
+		p.runSQL(t, script.String())
 	}
 }
