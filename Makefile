@@ -208,7 +208,8 @@ SKIP_ON_POSTGRES_14 := TestFindPublication_ReadsFiltersAndColumnLists|TestCovera
 SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges/detached
 # conda-forge builds Postgres 14 and 16 without ICU.
 SKIP_ON_POSTGRES_16 := TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
-SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|$(SKIP_ON_POSTGRES_16)
+# go test stops at the first pattern that matches in part, so whole names come first.
+SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_16)|$(SKIP_ON_POSTGRES_14)
 # From Postgres 17 on, a physical slot with our slot's name is also taken for a standby's slot.
 SKIP_ON_POSTGRES_17 := /a_physical_slot
 SKIP_ON_POSTGRES_18 := $(SKIP_ON_POSTGRES_17)
