@@ -36,8 +36,13 @@ func LimitStatements(ctx context.Context, r source.Reader, limit time.Duration) 
 
 // TCPUserTimeout returns the TCP_USER_TIMEOUT of a reader's connection.
 func TCPUserTimeout(r source.Reader) (time.Duration, error) {
-	greeted := reflect.ValueOf(r.(*backfill.Reader).Session.Conn.Conn.Conn).Elem()
-	raw, err := greeted.FieldByName("Conn").Interface().(*net.TCPConn).SyscallConn()
+	// Each wrapper embeds the connection that it wraps.
+	conn := r.(*backfill.Reader).Session.Conn.Conn.Conn
+	for reflect.TypeOf(conn) != reflect.TypeFor[*net.TCPConn]() {
+		conn = reflect.ValueOf(conn).Elem().FieldByName("Conn").Interface().(net.Conn)
+	}
+
+	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}
