@@ -55,7 +55,8 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	}
 	cache := w.startExample(t, "cache", 1, entries.Options().Addr, filepath.Join(w.bin, "cache"))
 
-	w.runLoad(t, tier.Seed(t),
+	seed := tier.Seed(t)
+	w.runLoad(t, seed,
 		"UPDATE products SET price = price * 0.9",
 		"DELETE FROM products WHERE id % 10 = 0",
 		"UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")

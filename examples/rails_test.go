@@ -41,6 +41,20 @@ func (r railsReader) List(ctx context.Context, _ string, below int64, _ string) 
 	return ids, "", err
 }
 
+func (r railsReader) Get(ctx context.Context, _ string, ids []string) ([]target.Document, error) {
+	rows, _ := r.db.Query(ctx,
+		"SELECT id, version, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (doc target.Document, err error) {
+		err = row.Scan(&doc.ID, &doc.Version, &doc.Body)
+		return doc, err
+	})
+}
+
+func (r railsReader) CountOf(ctx context.Context, fill string, ids []string) (int, error) {
+	hashes, err := r.DocumentHashes(ctx, fill, ids)
+	return len(hashes), err
+}
+
 func (r railsReader) Count(ctx context.Context, fill string) (int64, error) {
 	ids, _, err := r.List(ctx, fill, math.MaxInt64, "")
 	return int64(len(ids)), err
