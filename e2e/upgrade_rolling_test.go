@@ -210,12 +210,12 @@ func TestUpgrade_HalfUpgradedClusterKeepsPublishing(t *testing.T) {
 	first, second, last := order[0], order[1], order[2]
 
 	u.upgradeNode(first)
-	u.awaitStatus(first, "partly upgraded", "no redundancy", "upgrade nodes "+second+" and "+last)
+	u.awaitStatus(first, "partly upgraded", "no redundancy", "upgrade node", "and any other older node")
 	u.awaitMessages()
 	u.awaitMessages()
 
 	u.upgradeNode(second)
-	u.awaitStatus(second, "node "+last+" runs", "upgrade that node", "store process")
+	u.awaitStatus(second, "Node "+last+" runs an older release", "upgrade that node", "upgrade that store process")
 	u.awaitMessages()
 	u.awaitMessages()
 
