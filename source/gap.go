@@ -24,10 +24,16 @@ const (
 	// GapRecreated is for a table that was dropped and created again. The application may still be
 	// inserting rows, so the backfill waits before it tells consumers to remove stale rows.
 	GapRecreated GapKind = "recreated"
-	// GapMigration is for DDL that has changed rows without logging them.
+	// GapMigration is for DDL that has changed rows without logging them, and may have lost any.
 	GapMigration GapKind = "migration"
+	// GapColumns is for DDL that has only changed columns or keys.
+	GapColumns GapKind = "columns"
+	// GapPartition is for a partition that has left its table with rows.
+	GapPartition GapKind = "partition"
 	// GapCascade is for the changes of a foreign key that the source has failed to follow.
 	GapCascade GapKind = "cascade"
+	// GapUnfollowed is for the changes of a foreign key that the source can only detect.
+	GapUnfollowed GapKind = "unfollowed"
 )
 
 // The texts that gaps of a kind share. The last two are followed by the details.
@@ -38,6 +44,16 @@ const (
 	CauseCascade         = "a cascade of a foreign key was not followed: "
 )
 
+// Routine reports whether gaps of this kind recur in ordinary operation, so that their repair waits
+// for its turn.
+func (g Gap) Routine() bool {
+	return g.Kind == GapPartition || g.Kind == GapCascade || g.Kind == GapUnfollowed
+}
+
+// Guarded reports whether the delete guard applies to the gap's sweep. It does unless the log or
+// the catalog has shown why rows are gone.
+func (g Gap) Guarded() bool { return g.Kind != GapColumns && !g.Routine() }
+
 // StartsPass reports whether the stores that join the table need a pass because of the gap. Stores
 // notice DDL by themselves, and learn of a missed cascade by an Alteration.
-func (g Gap) StartsPass() bool { return g.Kind != GapMigration && g.Kind != GapCascade }
+func (g Gap) StartsPass() bool { return g.Kind != GapMigration && g.Guarded() }
