@@ -121,7 +121,7 @@ func ruleKeys() keySpec {
 		plain("ignore", kindList).redactedAs(classColumns).in(capturedRules),
 		listOf("touches").redactedAs(classColumns).in(capturedRules),
 		plain("publish", kindBool).in(capturedRules),
-		enum("notices", "show", "resend", "off").in(capturedRules),
+		enum("notices", "auto", "show", "resend", "off").in(capturedRules),
 		enum("format", "json", route.Avro, route.Protobuf, route.JSONSchema),
 		enum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord),
 		enum("schema_id", "prefix", "none"),

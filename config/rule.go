@@ -104,12 +104,14 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 
 func (m *yamlMapping) readNoticePolicy() source.NoticePolicy {
 	switch m.readEnum("notices") {
+	case "show":
+		return source.ShowNotices
 	case "resend":
 		return source.ResendOnNotice
 	case "off":
 		return source.OmitNotices
 	default:
-		return source.ShowNotices
+		return source.RepairRoutinely
 	}
 }
 

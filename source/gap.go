@@ -26,7 +26,8 @@ const (
 	GapRecreated GapKind = "recreated"
 	// GapMigration is for DDL that has changed rows without logging them, and may have lost any.
 	GapMigration GapKind = "migration"
-	// GapColumns is for DDL that has only changed columns or keys.
+	// GapColumns is for DDL that has changed columns or keys, or has rewritten rows. The log
+	// accounts for each row that is gone.
 	GapColumns GapKind = "columns"
 	// GapPartition is for a partition that has left its table with rows.
 	GapPartition GapKind = "partition"

@@ -61,6 +61,9 @@ type Page struct {
 	Local bool
 	// Children adds the rows of the tables that inherit from Table, as Postgres does without ONLY.
 	Children bool
+	// Partitions, unless it is zero, selects the rows in place of Where. The rows of a departed
+	// partition are changes with Op Deleted.
+	Partitions Partitions
 
 	After string // Progress.Last of the previous page; "" for the first
 	Limit int    // maximum number of rows to read, before Where is applied
@@ -71,7 +74,9 @@ type Progress struct {
 	// Read counts the rows that were read, including those that Page.Where filters out. It is below
 	// Page.Limit if the table ended, or if the page reached MaxBatchBytes first.
 	Read int
-	More bool // the page was cut short at MaxBatchBytes, so the table has more rows
+	More bool // the page was cut short at MaxBatchBytes or at a partition's end, so rows may follow
+	// Scanned is set if Page.Partitions could be read only together with the rest of the table.
+	Scanned bool
 	// Last is an opaque cursor with the key of the last row read, or Page.After if none was read.
 	Last string
 	// Shape is equal for two pages if they were read with the same key and the same columns. If

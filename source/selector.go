@@ -65,7 +65,9 @@ type MessageRules interface {
 	// HasDelay reports whether each message of a table is republished after a delay. The delay
 	// message repairs a stale read by a consumer.
 	HasDelay(table string) bool
-	// NoticePolicy returns what a table's rule asks for in place of a Notice.
+	// SendsTruncates reports whether a TRUNCATE of a table is published.
+	SendsTruncates(table string) bool
+	// NoticePolicy returns what a table's rule asks for after a routine loss of rows.
 	NoticePolicy(table string) NoticePolicy
 }
 
@@ -119,8 +121,9 @@ type NoticePolicy int
 
 // The values of NoticePolicy.
 const (
-	ShowNotices    NoticePolicy = iota
-	ResendOnNotice              // record a Gap instead
+	RepairRoutinely NoticePolicy = iota // record a routine Gap
+	ShowNotices
+	ResendOnNotice // record a routine Gap, whose repair waits for no turn
 	OmitNotices
 )
 

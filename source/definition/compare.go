@@ -26,42 +26,64 @@ type Converter func(from, to string) Conversion
 // Verdict is the result of Compare. The zero Verdict means that consumers need nothing.
 type Verdict struct {
 	Gap    string // the cause of a gap, or ""
+	Kind   source.GapKind
 	Notice string // the cause of a notice, or ""
 	// RemovesRows is set if rows may be gone without a logged delete. The gap is then needed even
 	// if the table is empty.
 	RemovesRows bool
+	// Partitions are those whose rows must be sent. There are none beside a gap whose repair starts
+	// at once.
+	Partitions source.Partitions
 }
 
 // Causes that name no column. Each continues source.CauseMigration.
 const (
 	causeNewKey       = "messages identify the rows by other columns, so the rows have new ids"
 	causeRewritten    = "the table's rows were rewritten or a partition was truncated, which is not logged"
-	causeAttached     = "the table has a partition that came with rows"
+	causeReloaded     = "the table was truncated and reloaded in one transaction, and the log may lack a part of that"
+	causeReturned     = "a partition has left the table and returned"
 	causeWasUnlogged  = "the table or a partition is logged again, and its earlier writes were not"
 	causePartitionOut = "a partition with rows was detached or dropped"
+	// CauseArrived is for Verdict.Partitions, if no backfill may send their rows.
+	CauseArrived = "the table has a partition that came with rows"
 )
 
 // Compare returns what the consumers of a table need after its definition has changed.
 func Compare(before, after *Table, rule Rule, convert Converter) Verdict {
 	files := compareFiles(before, after)
-	if rule.OnlyStores && files.Gap != causeRewritten {
-		files.Gap = ""
-	}
-	cause := cmp.Or(compareKeys(before, after), compareColumns(before, after, rule, convert), files.Gap)
-
-	v := Verdict{RemovesRows: files.RemovesRows}
-	switch rule.Notices {
-	case source.ShowNotices:
-		v.Notice = files.Notice
-	case source.ResendOnNotice:
-		cause = cmp.Or(cause, files.Notice)
-	case source.OmitNotices:
+	if rule.OnlyStores {
+		files.keepOnlyRewrites()
 	}
 
-	if cause != "" {
+	v := Verdict{RemovesRows: files.removesRows}
+	if cause := cmp.Or(compareKeys(before, after), compareColumns(before, after, rule, convert), files.cause); cause != "" {
 		v.Gap = source.CauseMigration + cause
+		v.Kind = cmp.Or(files.kind, source.GapColumns)
+		return v
+	}
+
+	v.Partitions.Arrived = files.partitions.Arrived
+	if len(files.partitions.Departed) > 0 {
+		v.addDeparted(files.partitions.Departed, rule.Notices)
 	}
 	return v
+}
+
+// addDeparted adds what a rule asks for after partitions with rows have left its table.
+func (v *Verdict) addDeparted(departed []uint32, policy source.NoticePolicy) {
+	switch policy {
+	case source.RepairRoutinely:
+		v.Gap = source.CauseMigration + causePartitionOut
+		v.Kind = source.GapPartition
+		v.Partitions.Departed = departed
+	case source.ResendOnNotice:
+		v.Gap = source.CauseMigration + causePartitionOut
+		v.Kind = source.GapPartition
+		v.Partitions = source.Partitions{}
+	case source.ShowNotices:
+		v.Notice = causePartitionOut
+	case source.OmitNotices:
+	}
 }
 
 func compareKeys(before, after *Table) (cause string) {
@@ -115,50 +137,5 @@ func isHarmless(c Conversion, inKey bool, rule Rule) bool {
 		return !inKey
 	default:
 		return false
-	}
-}
-
-// compareFiles returns its causes without their prefix, and whatever the rule says of notices.
-func compareFiles(before, after *Table) (v Verdict) {
-	gone := before.FilesByRelation()
-	for _, is := range after.Files {
-		was := gone[is.Relation]
-		delete(gone, is.Relation)
-
-		if cause := compareFile(was, is); cause != "" {
-			v.Gap = cmp.Or(v.Gap, cause)
-			v.RemovesRows = v.RemovesRows || was.Filled
-		}
-	}
-
-	for _, was := range gone {
-		if was.Filled {
-			v.Notice = causePartitionOut
-			v.RemovesRows = true
-		}
-	}
-	return v
-}
-
-// compareFile compares two files of one relation. was is zero for a new partition.
-func compareFile(was, is File) (cause string) {
-	isNew := was.Node == 0
-	isAttachedAgain := !isNew && was.Attachment != is.Attachment
-
-	switch {
-	case !was.Filled && !is.Filled:
-		return ""
-	case is.Unlogged: // the status reports that, and the gap follows once it ends
-		return ""
-	case was.Unlogged:
-		return causeWasUnlogged
-	case isAttachedAgain:
-		return causeAttached
-	case was.Node == is.Node || is.Logged:
-		return ""
-	case isNew:
-		return causeAttached
-	default:
-		return causeRewritten
 	}
 }

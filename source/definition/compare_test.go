@@ -1,6 +1,7 @@
 package definition_test
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -105,19 +106,16 @@ func TestCompare_HarmlessChangeNeedsNothing(t *testing.T) {
 		"a new label between the old":     {setLabels("draft", "review", "live")},
 		"a key that is dropped and added": {setKey(), setKey(1)},
 		"a new empty partition":           {setFile(definition.File{Relation: 12, Node: 12})},
-		"a partition filled by the log": {
-			setFile(definition.File{Relation: 12, Node: 12, Filled: true, Logged: true}),
-		},
-		"an empty partition that leaves": {removeFile(11)},
-		"a new file of an empty one":     {setFile(definition.File{Relation: 11, Node: 20, Attachment: 1})},
+		"an empty partition that leaves":  {removeFile(11)},
+		"a new file of an empty one":      {setFile(definition.File{Relation: 11, Node: 20, Attachment: 1})},
 		"VACUUM FULL": {
-			setFile(definition.File{Relation: 10, Node: 20, Attachment: 1, Filled: true, Logged: true}),
+			setFile(definition.File{Relation: 10, Node: 20, Attachment: 1, Filled: true, Proof: definition.Logged}),
 		},
 	}
 
 	for name, steps := range cases {
 		for i, got := range migrate(definition.Rule{}, steps...) {
-			if got != (definition.Verdict{}) {
+			if !reflect.DeepEqual(got, definition.Verdict{}) {
 				t.Errorf("%s, step %d: got %+v, want nothing", name, i+1, got)
 			}
 		}
@@ -126,7 +124,7 @@ func TestCompare_HarmlessChangeNeedsNothing(t *testing.T) {
 
 func TestCompare_LastStepOfChangeIsGap(t *testing.T) {
 	unlogged := definition.File{Relation: 11, Node: 20, Attachment: 1, Unlogged: true}
-	loaded := definition.File{Relation: 11, Node: 21, Attachment: 1, Filled: true, Logged: true}
+	loaded := definition.File{Relation: 11, Node: 21, Attachment: 1, Filled: true, Proof: definition.Logged}
 
 	cases := []struct {
 		name  string
@@ -173,14 +171,9 @@ func TestCompare_LastStepOfChangeIsGap(t *testing.T) {
 			want:  `column "id"`,
 		},
 		{
-			name:  "a partition with rows",
-			steps: []step{setFile(definition.File{Relation: 12, Node: 12, Filled: true})},
-			want:  "came with rows",
-		},
-		{
 			name:  "a partition that left and came back",
 			steps: []step{setFile(definition.File{Relation: 10, Node: 10, Attachment: 2, Filled: true})},
-			want:  "came with rows",
+			want:  "left the table and returned",
 		},
 		{
 			name:  "a truncated partition",
@@ -202,26 +195,6 @@ func TestCompare_LastStepOfChangeIsGap(t *testing.T) {
 	}
 }
 
-func TestCompare_RuleDecidesOnPartitionThatLeaves(t *testing.T) {
-	cases := []struct {
-		policy              source.NoticePolicy
-		wantGap, wantNotice bool
-	}{
-		{source.ShowNotices, false, true},
-		{source.ResendOnNotice, true, false},
-		{source.OmitNotices, false, false},
-	}
-
-	for _, c := range cases {
-		got := migrate(definition.Rule{Notices: c.policy}, removeFile(10))[0]
-
-		if (got.Gap != "") != c.wantGap || (got.Notice != "") != c.wantNotice || !got.RemovesRows {
-			t.Errorf("policy %d: got %+v, want removed rows with gap %t and notice %t",
-				c.policy, got, c.wantGap, c.wantNotice)
-		}
-	}
-}
-
 func TestCompare_TableOfStoresIsResentOnlyForKeysAndRewrites(t *testing.T) {
 	cases := []struct {
 		name    string
@@ -238,8 +211,8 @@ func TestCompare_TableOfStoresIsResentOnlyForKeysAndRewrites(t *testing.T) {
 	for _, c := range cases {
 		got := migrate(definition.Rule{OnlyStores: true}, c.change)[0]
 
-		if (got.Gap != "") != c.wantGap {
-			t.Errorf("%s: got %+v, want a gap: %t", c.name, got, c.wantGap)
+		if (got.Gap != "") != c.wantGap || !got.Partitions.IsZero() {
+			t.Errorf("%s: got %+v, want no partitions, and a gap: %t", c.name, got, c.wantGap)
 		}
 	}
 }

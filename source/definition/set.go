@@ -107,7 +107,7 @@ func (s *Set) IsUnsaved() bool { return s.unsaved }
 // Put replaces a table's definition. The Set keeps t.
 func (s *Set) Put(id string, t *Table) {
 	for i := range t.Files {
-		t.Files[i].Logged = false
+		t.Files[i].Proof = NoProof
 	}
 
 	key := listKey(t.Columns)

@@ -2,8 +2,8 @@
 // without logging them, so a change is presumed until it is disproved.
 //
 // Raft keeps a Table for each published table (table.go, set.go): all that decides its rows, their
-// ids and their values. After DDL, a source builds the next Table, and Compare (compare.go) lists
-// the differences that are harmless. Any other is a gap.
+// ids and their values. After DDL, a source builds the next Table, and Compare (compare.go,
+// files.go) lists the differences that are harmless. Any other is a gap.
 package definition
 
 import (
@@ -49,33 +49,6 @@ type Column struct {
 type FormerName struct {
 	Name string `json:"name"`
 	ID   int    `json:"id"`
-}
-
-// File is the storage of a Postgres table or partition.
-type File struct {
-	Relation uint32 `json:"relation"` // the OID of the table or partition
-	// Node is the relfilenode. It is 0 for a partition that only the WAL has shown so far.
-	Node uint32 `json:"node,omitempty"`
-	// Attachment changes whenever the partition is attached again.
-	Attachment int64 `json:"attachment,omitempty"`
-	Unlogged   bool  `json:"unlogged,omitempty"`
-	// Filled is set unless the file is known to have had no rows.
-	Filled bool `json:"filled,omitempty"`
-	// Writer is the transaction that has shown a partition whose Node is 0.
-	Writer uint32 `json:"writer,omitempty"`
-
-	// Logged is the source's proof that a new file has neither gained nor lost a row without a
-	// logged change, as after VACUUM FULL. It holds for one comparison.
-	Logged bool `json:"-"`
-}
-
-// FilesByRelation returns a new map of the table's files.
-func (t *Table) FilesByRelation() map[uint32]File {
-	files := make(map[uint32]File, len(t.Files))
-	for _, f := range t.Files {
-		files[f.Relation] = f
-	}
-	return files
 }
 
 // Clone returns a copy that may be changed, except for the labels of its columns and the keys in

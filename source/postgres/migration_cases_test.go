@@ -5,8 +5,12 @@ type outcome string
 
 const (
 	nothing outcome = "nothing"
-	gap     outcome = "a gap"
-	notice  outcome = "a notice"
+	sent    outcome = "a backfill of partitions"
+	// sentIfSeen depends on whether the rows were written before the look at the catalog.
+	sentIfSeen outcome = "nothing, or a backfill of partitions"
+	routine    outcome = "a routine gap"
+	unguarded  outcome = "an unguarded gap"
+	guarded    outcome = "a guarded gap"
 )
 
 // migrationCase runs in a schema of its own, whose table t is captured.
@@ -77,6 +81,22 @@ func columnMigrations() []migrationCase {
 			"a new index for the same key", plainTable,
 			steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id)"), nothing,
 		},
+		{
+			"renumbered labels", plainTable,
+			steps(`DO $$ BEGIN FOR n IN 1..30 LOOP
+				EXECUTE format('ALTER TYPE phase ADD VALUE %L BEFORE %L', n, 'live'); END LOOP; END $$`),
+			nothing,
+		},
+		{
+			"the default precision of a timestamp", plainTable + "ALTER TABLE t ALTER seen TYPE timestamp",
+			steps("ALTER TABLE t ALTER seen TYPE timestamp(6)"), nothing,
+		},
+		{
+			"new columns that rewrite the table", plainTable,
+			steps("ALTER TABLE t ADD token uuid NOT NULL DEFAULT gen_random_uuid(), ADD position serial",
+				"ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * code) STORED"),
+			nothing,
+		},
 		{"CLUSTER", plainTable, steps("CLUSTER t USING t_pkey"), nothing},
 		{
 			"a new column and a reload", plainTable,
@@ -100,53 +120,58 @@ func columnMigrations() []migrationCase {
 			"a replaced column", plainTable,
 			steps("ALTER TABLE t ADD next text; UPDATE t SET next = upper(name)",
 				"ALTER TABLE t DROP name", "ALTER TABLE t RENAME next TO name"),
-			gap,
+			unguarded,
 		},
 		{
 			"a column that is added again", plainTable,
-			steps("ALTER TABLE t DROP name", "ALTER TABLE t ADD name text DEFAULT 'x'"), gap,
+			steps("ALTER TABLE t DROP name", "ALTER TABLE t ADD name text DEFAULT 'x'"), unguarded,
 		},
 		{
 			"swapped names", plainTable,
 			steps("ALTER TABLE t RENAME name TO x; ALTER TABLE t RENAME price TO name; ALTER TABLE t RENAME x TO price"),
-			gap,
+			unguarded,
 		},
 		{
 			"a conversion within one type", plainTable,
-			steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "VACUUM FULL t"), gap,
+			steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "VACUUM FULL t"), unguarded,
 		},
 		{
 			"a conversion after a reload", plainTable,
 			steps("TRUNCATE t; INSERT INTO t VALUES (3, 13)", "ALTER TABLE t ALTER code TYPE int USING code * 2"),
-			gap,
+			unguarded,
 		},
 		{
 			"a conversion without a rewrite", plainTable + "ALTER TABLE t ALTER seen TYPE timestamp",
-			steps("SET LOCAL TimeZone = 'UTC'; ALTER TABLE t ALTER seen TYPE timestamptz"), gap,
+			steps("SET LOCAL TimeZone = 'UTC'; ALTER TABLE t ALTER seen TYPE timestamptz"), unguarded,
 		},
-		{"a renamed label", plainTable, steps("ALTER TYPE phase RENAME VALUE 'draft' TO 'new'"), gap},
 		{
-			"a label that is renamed back", plainTable,
-			steps("ALTER TYPE phase RENAME VALUE 'draft' TO 'new'; ALTER TYPE phase RENAME VALUE 'new' TO 'draft'"),
-			gap,
+			"a conversion beside a new column", plainTable,
+			steps("ALTER TABLE t ADD position serial, ALTER code TYPE int USING code * 2"), unguarded,
 		},
+		{
+			"swapped labels", plainTable,
+			steps(`ALTER TYPE phase RENAME VALUE 'draft' TO 'x'; ALTER TYPE phase RENAME VALUE 'live' TO 'draft';
+				ALTER TYPE phase RENAME VALUE 'x' TO 'live'`),
+			unguarded,
+		},
+		{"a renamed label", plainTable, steps("ALTER TYPE phase RENAME VALUE 'draft' TO 'new'"), unguarded},
 		{
 			"a label inside a domain and an array", plainTable + "ALTER TABLE t DROP phase, ADD past phases",
-			steps("ALTER TYPE phase RENAME VALUE 'live' TO 'public'"), gap,
+			steps("ALTER TYPE phase RENAME VALUE 'live' TO 'public'"), unguarded,
 		},
 		{
 			"a dropped attribute", plainTable + "ALTER TABLE t ADD size size",
-			steps("ALTER TYPE size DROP ATTRIBUTE width"), gap,
+			steps("ALTER TYPE size DROP ATTRIBUTE width"), unguarded,
 		},
-		{"another key", plainTable, steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)"), gap},
-		{"a longer key", plainTable, steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, code)"), gap},
+		{"another key", plainTable, steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code)"), unguarded},
+		{"a longer key", plainTable, steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, code)"), unguarded},
 		{
 			"another key under the old name", plainTable,
-			steps("ALTER TABLE t DROP id, ADD PRIMARY KEY (code); ALTER TABLE t RENAME code TO id"), gap,
+			steps("ALTER TABLE t DROP id, ADD PRIMARY KEY (code); ALTER TABLE t RENAME code TO id"), unguarded,
 		},
 		{
 			"another order of the key", plainTable + "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, code)",
-			steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code, id)"), gap,
+			steps("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (code, id)"), unguarded,
 		},
 	}
 }
@@ -156,98 +181,122 @@ func partitionMigrations() []migrationCase {
 		{"VACUUM FULL with an empty partition", partitionedTable, steps("VACUUM (FULL, ANALYZE) t"), nothing},
 		{"CLUSTER of a partition", partitionedTable, steps("CLUSTER low USING low_pkey"), nothing},
 		{"TRUNCATE of the table", partitionedTable, steps("TRUNCATE t"), nothing},
-		{"a reload of the table", partitionedTable, steps("TRUNCATE t", "INSERT INTO t VALUES (1), (21)"), nothing},
+		{"a reload of the table", partitionedTable, steps("TRUNCATE t", "INSERT INTO t VALUES (1), (21)"), sentIfSeen},
 		{
 			"a reload, and then a new column in all", partitionedTable,
-			steps("TRUNCATE t; INSERT INTO t VALUES (1)", "ALTER TABLE t ADD color text"), nothing,
+			steps("TRUNCATE t; INSERT INTO t VALUES (1)", "ALTER TABLE t ADD color text"), unguarded,
 		},
 		{"TRUNCATE of an empty partition", partitionedTable, steps("TRUNCATE high"), nothing},
 		{"a dropped empty partition", partitionedTable, steps("DROP TABLE high"), nothing},
-		{"a new partition that is filled", partitionedTable, steps(createNext + "; INSERT INTO t VALUES (31)"), nothing},
+		{"a new partition that is filled", partitionedTable, steps(createNext + "; INSERT INTO t VALUES (31)"), sent},
 		{
 			"an attached table that is filled later", partitionedTable,
-			steps(attachSpare, "INSERT INTO t VALUES (31)"), nothing,
+			steps(attachSpare, "INSERT INTO t VALUES (31)"), sentIfSeen,
 		},
 		{
 			"a partition as pg_partman makes it", partitionedTable,
-			steps(likeNext+"; "+attachNext, "INSERT INTO t VALUES (31)"), nothing,
+			steps(likeNext+"; "+attachNext, "INSERT INTO t VALUES (31)"), sentIfSeen,
 		},
 		{
 			"an attached table whose first row is rolled back", partitionedTable,
-			steps(attachSpare, "BEGIN; INSERT INTO t VALUES (31); ROLLBACK"), nothing,
+			steps(attachSpare, "BEGIN; INSERT INTO t VALUES (31); ROLLBACK"), sentIfSeen,
 		},
 		{
 			"a table that is emptied and attached", partitionedTable,
-			steps("INSERT INTO spare VALUES (31)", "DELETE FROM spare", attachSpare), nothing,
+			steps("INSERT INTO spare VALUES (31)", "DELETE FROM spare", attachSpare), sentIfSeen,
 		},
 
-		{"TRUNCATE of a partition", partitionedTable, steps("TRUNCATE low"), gap},
-		{"TRUNCATE of a partitioned partition", partitionedTable, steps("TRUNCATE upper"), gap},
-		{"TRUNCATE of all partitions by name", partitionedTable, steps("TRUNCATE low, middle, high"), gap},
-		{"TRUNCATE beside a delete", partitionedTable, steps("DELETE FROM middle", "TRUNCATE low"), gap},
+		{"TRUNCATE of a partition", partitionedTable, steps("TRUNCATE low"), guarded},
+		{"TRUNCATE of a partitioned partition", partitionedTable, steps("TRUNCATE upper"), guarded},
+		{"TRUNCATE of all partitions by name", partitionedTable, steps("TRUNCATE low, middle, high"), guarded},
+		{"TRUNCATE beside a delete", partitionedTable, steps("DELETE FROM middle", "TRUNCATE low"), guarded},
 		{
 			"a reload with an index", partitionedTable,
-			steps("TRUNCATE low; INSERT INTO t VALUES (1); CREATE INDEX ON low (name)"), gap,
+			steps("TRUNCATE low; INSERT INTO t VALUES (1); CREATE INDEX ON low (name)"), guarded,
 		},
 		{
 			"a reload with statistics", partitionedTable,
-			steps("TRUNCATE low; INSERT INTO t VALUES (1)", "VACUUM ANALYZE low"), gap,
+			steps("TRUNCATE low; INSERT INTO t VALUES (1)", "VACUUM ANALYZE low"), guarded,
 		},
 		{
 			"TRUNCATE of a partition that was empty before", partitionedTable,
-			steps("INSERT INTO t VALUES (21)", "TRUNCATE high"), gap,
+			steps("INSERT INTO t VALUES (21)", "TRUNCATE high"), guarded,
 		},
 		{
 			"TRUNCATE of a new partition", partitionedTable,
-			steps(createNext, "INSERT INTO t VALUES (31)", "TRUNCATE next"), gap,
+			steps(createNext, "INSERT INTO t VALUES (31)", "TRUNCATE next"), guarded,
 		},
 		{
 			"TRUNCATE of a partition after one of the table", partitionedTable,
-			steps("TRUNCATE t", "INSERT INTO t VALUES (1)", "TRUNCATE low"), gap,
+			steps("TRUNCATE t", "INSERT INTO t VALUES (1)", "TRUNCATE low"), guarded,
 		},
-		{"an attached table with rows", partitionedTable, steps("INSERT INTO spare VALUES (31)", attachSpare), gap},
+		{"an attached table with rows", partitionedTable, steps("INSERT INTO spare VALUES (31)", attachSpare), sent},
 		{
 			"an attached table with rows and later ones", partitionedTable,
-			steps("INSERT INTO spare VALUES (31)", attachSpare, "INSERT INTO t VALUES (32)"), gap,
+			steps("INSERT INTO spare VALUES (31)", attachSpare, "INSERT INTO t VALUES (32)"), sent,
 		},
 		{
 			"a table that is loaded and attached at once", partitionedTable,
-			steps(likeNext+"; INSERT INTO next VALUES (31); "+attachNext, "INSERT INTO t VALUES (32)"), gap,
+			steps(likeNext+"; INSERT INTO next VALUES (31); "+attachNext, "INSERT INTO t VALUES (32)"), sent,
 		},
 		{
 			"a table that is attached beside a TRUNCATE", partitionedTable,
-			steps("INSERT INTO spare VALUES (31)", "TRUNCATE t; "+attachSpare), gap,
+			steps("INSERT INTO spare VALUES (31)", "TRUNCATE t; "+attachSpare), sent,
 		},
 		{
 			"an attached table with a partition of its own", partitionedTable,
 			steps(likeNext+" PARTITION BY RANGE (id); CREATE TABLE leaf PARTITION OF next DEFAULT; INSERT INTO next VALUES (31)",
 				attachNext),
-			gap,
+			sent,
 		},
 		{
 			"a partition that left and came back", partitionedTable,
 			steps("ALTER TABLE t DETACH PARTITION low; DELETE FROM low; ALTER TABLE t ATTACH PARTITION low FOR VALUES FROM (0) TO (10)"),
-			gap,
+			guarded,
 		},
 		{
 			"an unlogged load", partitionedTable,
-			steps("ALTER TABLE high SET UNLOGGED", "INSERT INTO t VALUES (21)", "ALTER TABLE high SET LOGGED"), gap,
+			steps("ALTER TABLE low SET UNLOGGED", "INSERT INTO t VALUES (3)", "ALTER TABLE low SET LOGGED"), guarded,
+		},
+		{
+			"an unlogged load after a TRUNCATE of the table", partitionedTable,
+			steps("TRUNCATE t; ALTER TABLE low SET UNLOGGED; INSERT INTO t VALUES (3); ALTER TABLE low SET LOGGED"), sent,
+		},
+		{
+			"a TRUNCATE of a partition inside a reload", partitionedTable,
+			steps("TRUNCATE t; INSERT INTO t VALUES (3); TRUNCATE low; INSERT INTO t VALUES (4)"), unguarded,
+		},
+		{
+			"a load in a savepoint", partitionedTable,
+			steps("BEGIN; "+likeNext+"; SAVEPOINT s; INSERT INTO next VALUES (31); RELEASE s; "+attachNext+"; COMMIT",
+				"INSERT INTO t VALUES (32)"),
+			sent,
+		},
+		{
+			"a table that is loaded, clustered and attached", partitionedTable,
+			steps("INSERT INTO spare VALUES (31)", "CLUSTER spare USING spare_pkey", attachSpare, "INSERT INTO t VALUES (32)"),
+			sent,
+		},
+		{
+			"a TRUNCATE in the savepoint of the attach", partitionedTable,
+			steps("BEGIN; SAVEPOINT s; " + attachSpare + "; INSERT INTO t VALUES (31); TRUNCATE spare; RELEASE s; COMMIT"),
+			guarded,
 		},
 		{
 			"a conversion in all partitions", partitionedTable,
-			steps("ALTER TABLE t ALTER name TYPE text USING upper(name)"), gap,
+			steps("ALTER TABLE t ALTER name TYPE text USING upper(name)"), guarded,
 		},
 
-		{"a detached partition", partitionedTable, steps("ALTER TABLE t DETACH PARTITION low"), notice},
-		{"DETACH CONCURRENTLY", partitionedTable, steps("ALTER TABLE t DETACH PARTITION low CONCURRENTLY"), notice},
-		{"a dropped partition", partitionedTable, steps("DROP TABLE upper"), notice},
+		{"a detached partition", partitionedTable, steps("ALTER TABLE t DETACH PARTITION low"), routine},
+		{"DETACH CONCURRENTLY", partitionedTable, steps("ALTER TABLE t DETACH PARTITION low CONCURRENTLY"), routine},
+		{"a dropped partition", partitionedTable, steps("DROP TABLE upper"), routine},
 		{
 			"a dropped partition that was empty before", partitionedTable,
-			steps("INSERT INTO t VALUES (21)", "DROP TABLE high"), notice,
+			steps("INSERT INTO t VALUES (21)", "DROP TABLE high"), routine,
 		},
 		{
 			"a partition that comes and goes", partitionedTable,
-			steps(createNext + "; INSERT INTO t VALUES (31); COMMIT; DROP TABLE next"), notice,
+			steps(createNext + "; INSERT INTO t VALUES (31); COMMIT; DROP TABLE next"), routine,
 		},
 	}
 }
@@ -259,9 +308,9 @@ func repackMigrations() []migrationCase {
 		{"a concurrent REPACK", plainTable, steps("REPACK (CONCURRENTLY) t"), nothing},
 		{
 			"a conversion before a concurrent REPACK", plainTable,
-			steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "REPACK (CONCURRENTLY) t"), gap,
+			steps("ALTER TABLE t ALTER code TYPE int USING code * 2", "REPACK (CONCURRENTLY) t"), unguarded,
 		},
 		{"REPACK of a partition", partitionedTable, steps("REPACK low"), nothing},
-		{"a concurrent REPACK of a partition", partitionedTable, steps("REPACK (CONCURRENTLY) low"), gap},
+		{"a concurrent REPACK of a partition", partitionedTable, steps("REPACK (CONCURRENTLY) low"), guarded},
 	}
 }

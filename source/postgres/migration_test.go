@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -48,16 +49,26 @@ func awaitVerdicts(t *testing.T, db *database, p *streamRecorder) {
 	})
 }
 
-// outcomeOf returns what the pipeline has recorded of a table.
+// outcomeOf returns the weightiest thing that the pipeline has recorded of a table.
 func outcomeOf(memory *sourcetest.FakeState, table string) outcome {
+	gaps := slices.DeleteFunc(memory.Gaps(), func(g source.Gap) bool { return g.Table != table })
+
 	switch {
-	case slices.ContainsFunc(memory.Gaps(), func(g source.Gap) bool { return g.Table == table }):
-		return gap
-	case slices.ContainsFunc(memory.Notices(), func(n source.Notice) bool { return n.Table == table }):
-		return notice
+	case slices.ContainsFunc(gaps, source.Gap.Guarded):
+		return guarded
+	case slices.ContainsFunc(gaps, func(g source.Gap) bool { return !g.Routine() }):
+		return unguarded
+	case len(gaps) > 0:
+		return routine
+	case !memory.QueuedPartitions(table).IsZero():
+		return sent
 	default:
 		return nothing
 	}
+}
+
+func (want outcome) allows(got outcome) bool {
+	return got == want || want == sentIfSeen && (got == nothing || got == sent)
 }
 
 func schemaOfCase(i int) string { return fmt.Sprint("case_", i) }
@@ -126,7 +137,7 @@ func TestMigration_HasSameOutcomeWhetherRunningOrDown(t *testing.T) {
 			awaitVerdicts(t, db, p)
 
 			for i, c := range cases {
-				if got := outcomeOf(p.memory, schemaOfCase(i)+".t"); got != c.want {
+				if got := outcomeOf(p.memory, schemaOfCase(i)+".t"); !c.want.allows(got) {
 					t.Errorf("%s (%s): got %s, want %s", c.name, schemaOfCase(i), got, c.want)
 				}
 			}
@@ -153,8 +164,8 @@ func TestMigration_FirstRowOfPartitionIsStoredBeforePositionPassesIt(t *testing.
 	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
-	if got := outcomeOf(p.memory, "public.t"); got != gap {
-		t.Errorf("got %s, want %s", got, gap)
+	if got := outcomeOf(p.memory, "public.t"); got != guarded {
+		t.Errorf("got %s, want %s", got, guarded)
 	}
 }
 
@@ -177,22 +188,64 @@ func TestMigration_TruncateIsStoredBeforePositionPassesIt(t *testing.T) {
 	}
 }
 
-func TestMigration_OlderTransactionMayFillNewPartition(t *testing.T) {
+// A publication that does not name its tables lets them become unlogged.
+func TestMigration_UnloggedLoadIsFoundInPublicationOfAllTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	selector := columns{"public.t": nil}
-	db := newDatabase(t, partitionedTable)
+
+	tables := map[string]outcome{"loaded": unguarded, "reloaded": sent, "vacuumed": nothing}
+	selector := columns{}
+	db := newDatabase(t)
+	for name := range tables {
+		selector["public."+name] = nil
+		db.run(t, fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY); INSERT INTO %[1]s VALUES (1)", name))
+	}
+	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root)")
+
+	p := db.startStream(t, selector)
+	awaitVerdicts(t, db, p)
+
+	const unloggedLoad = "ALTER TABLE %[1]s SET UNLOGGED; INSERT INTO %[1]s VALUES (2); ALTER TABLE %[1]s SET LOGGED"
+	db.run(t, fmt.Sprintf(unloggedLoad, "loaded"), fmt.Sprintf("TRUNCATE %[1]s; "+unloggedLoad, "reloaded"), "VACUUM FULL vacuumed")
+	awaitVerdicts(t, db, p)
+
+	for name, want := range tables {
+		if got := outcomeOf(p.memory, "public."+name); got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+}
+
+// Formats before 12 have stored each label as the OID and the xmin of its row.
+func TestMigration_LabelsOfFormat11ResendOnlyRenamedOnes(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := columns{"public.t": nil, "public.renamed": nil}
+	db := newDatabase(t, plainTable,
+		"CREATE TYPE color AS ENUM ('red'); CREATE TABLE renamed (id int PRIMARY KEY, color color)",
+		"INSERT INTO renamed VALUES (1, 'red')")
 	p := db.startStream(t, selector)
 	db.closeRecorder(t, p)
 
-	older := connectTo(t, db.url, "BEGIN", "SELECT pg_current_xact_id()")
-	db.run(t, likeNext+"; "+attachNext)
-	older.run(t, "INSERT INTO t VALUES (31)", "COMMIT")
+	stored, err := definition.Load(p.memory)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for id, table := range stored.All() {
+		old := table.Clone()
+		enum := &old.Columns[len(old.Columns)-1]
+		enum.Labels = strings.Fields(query(t, db.url, `SELECT string_agg(concat(e.oid, '/', e.xmin), ' ')
+			FROM pg_enum e JOIN pg_attribute a ON a.atttypid = e.enumtypid WHERE a.attrelid = `+id))
+		stored.Put(id, old)
+	}
+	if err := stored.Save(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 
+	db.run(t, "ALTER TYPE color RENAME VALUE 'red' TO 'green'")
 	p = db.resumeStream(t, selector, p)
 	awaitVerdicts(t, db, p)
 
-	if got := outcomeOf(p.memory, "public.t"); got != nothing {
-		t.Errorf("got %s, want %s", got, nothing)
+	if gaps := p.memory.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.renamed" {
+		t.Errorf("got the gaps %+v, want one of public.renamed", gaps)
 	}
 }
 
@@ -239,20 +292,9 @@ func resumeBesideTransaction(t *testing.T, migration, statement string) (db, ope
 	eventually(t, func() bool {
 		db.run(t, "INSERT INTO other SELECT max(id) + 1 FROM other")
 		p.readLines(t, len(p.lines)+1)
-		return outcomeOf(p.memory, "public.other") == gap
+		return outcomeOf(p.memory, "public.other") == unguarded
 	})
 	return db, open, p
-}
-
-// The row takes space in the partition before the WAL has it.
-func TestMigration_UncommittedRowDidNotComeWithPartition(t *testing.T) {
-	tier.Set(t, tier.Integration)
-
-	_, _, p := resumeBesideTransaction(t, attachSpare, "INSERT INTO t VALUES (31)")
-
-	if got := outcomeOf(p.memory, "public.t"); got != nothing {
-		t.Errorf("got %s, want %s", got, nothing)
-	}
 }
 
 func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
@@ -263,7 +305,7 @@ func TestMigration_LockedTableDelaysOnlyItsOwnVerdict(t *testing.T) {
 		want                    outcome
 	}{
 		{"VACUUM FULL", "VACUUM FULL low", "low", nothing},
-		{"an attached table with rows", "INSERT INTO spare VALUES (31); " + attachSpare, "spare", gap},
+		{"an attached table with rows", "INSERT INTO spare VALUES (31); " + attachSpare, "spare", sent},
 	}
 
 	for _, tt := range tests {

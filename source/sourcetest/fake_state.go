@@ -14,7 +14,7 @@ type FakeState struct {
 	// Lost is the error that VerifyLease returns. Set it to simulate losing the lease.
 	Lost error
 
-	epoch               uint64
+	epoch, heldSince    uint64
 	setupStartedEarlier bool // an earlier run called MarkServerSetupStarted
 	state               *clusterState
 }
@@ -31,22 +31,30 @@ type clusterState struct {
 	definitions  string
 	horizon      source.Horizon
 	notices      []source.Notice
+	partitions   map[string]source.Partitions
 }
 
 // NewState returns the state of a new cluster, which has not started to set up the database.
-func NewState() *FakeState { return &FakeState{epoch: 1, state: &clusterState{}} }
+func NewState() *FakeState { return &FakeState{epoch: 1, heldSince: 1, state: &clusterState{}} }
 
 // NewStateAfterCrashInSetup returns the state after a crash during the first start. The crashed run
 // had recorded that it was about to create its slot and other server objects, and had saved nothing
 // else.
 func NewStateAfterCrashInSetup() *FakeState {
-	return &FakeState{epoch: 1, setupStartedEarlier: true, state: &clusterState{setupStarted: true}}
+	return &FakeState{epoch: 1, heldSince: 1, setupStartedEarlier: true, state: &clusterState{setupStarted: true}}
 }
 
 // AfterPipelineRestart simulates a restart of the pipeline: the result has the same shared state
 // and the next epoch.
 func (s *FakeState) AfterPipelineRestart() *FakeState {
-	return &FakeState{epoch: s.epoch + 1, setupStartedEarlier: s.WasServerSetupEverStarted(), state: s.state}
+	return &FakeState{epoch: s.epoch + 1, heldSince: s.heldSince, setupStartedEarlier: s.WasServerSetupEverStarted(), state: s.state}
+}
+
+// AfterAnotherLeader is like AfterPipelineRestart, but another node has held the lease in between.
+func (s *FakeState) AfterAnotherLeader() *FakeState {
+	next := s.AfterPipelineRestart().AfterPipelineRestart()
+	next.heldSince = next.epoch
+	return next
 }
 
 // ServerSetupStarted implements source.SetupRecord.
@@ -180,11 +188,35 @@ func (s *FakeState) Notices() []source.Notice {
 	return slices.Clone(s.state.notices)
 }
 
+var _ source.PartitionQueue = (*FakeState)(nil)
+
+// QueuePartitions implements source.PartitionQueue.
+func (s *FakeState) QueuePartitions(_ context.Context, table string, p source.Partitions) (bool, error) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+
+	if s.state.partitions == nil {
+		s.state.partitions = map[string]source.Partitions{}
+	}
+	s.state.partitions[table] = s.state.partitions[table].Union(p)
+	return true, nil
+}
+
+// QueuedPartitions returns all partitions of a table that were passed to QueuePartitions.
+func (s *FakeState) QueuedPartitions(table string) source.Partitions {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.partitions[table]
+}
+
 // ClusterID implements source.Lease.
 func (s *FakeState) ClusterID() string { return "5eed5eed-0000-4000-8000-000000000000" }
 
 // LeaseEpoch implements source.Lease.
 func (s *FakeState) LeaseEpoch() uint64 { return s.epoch }
+
+// HeldSinceEpoch implements source.Lease.
+func (s *FakeState) HeldSinceEpoch() uint64 { return s.heldSince }
 
 // VerifyLease implements source.Lease.
 func (s *FakeState) VerifyLease(context.Context) error { return s.Lost }

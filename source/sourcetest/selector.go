@@ -73,8 +73,11 @@ func (Columns) HasConsumers(string) bool { return true }
 // HasDelay implements source.Selector.
 func (Columns) HasDelay(string) bool { return false }
 
+// SendsTruncates implements source.Selector.
+func (Columns) SendsTruncates(string) bool { return true }
+
 // NoticePolicy implements source.Selector.
-func (Columns) NoticePolicy(string) source.NoticePolicy { return source.ShowNotices }
+func (Columns) NoticePolicy(string) source.NoticePolicy { return source.RepairRoutinely }
 
 // RepublishesUnchangedRows implements source.Selector.
 func (Columns) RepublishesUnchangedRows(string) bool { return false }

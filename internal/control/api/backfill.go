@@ -16,8 +16,8 @@ type Backfill struct {
 	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
 
 	// Why says what started the backfill: "order" (an operator), "gap" (missed changes), "refresh"
-	// (the periodic schedule of the table's rule) or "touch" (a row changed in another table, and
-	// the rows of this table that depend on it must be republished).
+	// (the periodic schedule of the table's rule), "touch" (a row changed in another table, and the
+	// rows of this table that depend on it must be republished) or "partition" (one came or left).
 	Why       string `json:"why"`
 	State     string `json:"state"` // running, paused, canceled, done or failed
 	LastError        // why the backfill is waiting or has failed

@@ -76,6 +76,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Logger:          n.log,
 		RunBackfills:    withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
 		QueueTouchQuery: newQueueTouchFunc(stored, router, wake),
+		QueuePartitions: newQueuePartitionsFunc(stored, stored.Mode, wake),
 		Dependents:      tracker,
 		SkipsOddRows:    heals,
 		Topics: func(ctx context.Context) ([]string, error) {

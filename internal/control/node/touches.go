@@ -21,14 +21,29 @@ import (
 // changes.
 const schemaChangeCheckInterval = 10 * time.Second
 
-// newQueueTouchFunc returns a function that queues a touch backfill and wakes the
-// backfill runner. A touch backfill republishes the rows that a change to another table affects
-// .
+// newQueueTouchFunc returns a function that queues a touch backfill and wakes the backfill runner.
 func newQueueTouchFunc(
 	store backfill.Repository, router *route.Router, wake chan<- struct{},
 ) func(context.Context, route.TouchQuery) error {
 	return func(ctx context.Context, l route.TouchQuery) error {
 		if err := backfill.QueueTouchBackfill(ctx, store, router, l); err != nil {
+			return err
+		}
+		wait.Notify(wake)
+		return nil
+	}
+}
+
+// newQueuePartitionsFunc returns pipeline.Config.QueuePartitions.
+func newQueuePartitionsFunc(
+	store backfill.Repository, mode backfill.AutoStartMode, wake chan<- struct{},
+) func(context.Context, string, source.Partitions) error {
+	if mode == backfill.Off {
+		return nil
+	}
+
+	return func(ctx context.Context, table string, p source.Partitions) error {
+		if err := backfill.QueuePartitions(ctx, store, table, p); err != nil {
 			return err
 		}
 		wait.Notify(wake)

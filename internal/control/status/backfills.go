@@ -200,6 +200,9 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		FirstFill: one.IsInitialLoad(),
 	}
 
+	if one.SendsPartitions() {
+		b.Why = "partition"
+	}
 	if one.IsCompletionSummary() { // it keeps no estimate
 		b.Total = -1
 	}

@@ -20,7 +20,7 @@
 // If the source can tell which rows were written during a gap, its repair sends those first.
 //
 // A touch backfill republishes the rows that a change to another table affects, such as all
-// products of a renamed category.
+// products of a renamed category. It also sends the rows of partitions that come or go.
 //
 // The package never writes to the database, and never holds a transaction longer than one page.
 // Only a Kafka error ends the pipeline's run, because it affects streamed changes too; an error
@@ -180,6 +180,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 		txWaiter:         newTxWaiter(r.cfg.Source, r.cfg.Logger),
 		readyToBackfill:  map[source.Gap]bool{},
 		backoffs:         map[string]backoff{},
+		scanCooldowns:    map[string]time.Time{},
 		recentScans:      pace.NewAccount(recentShare),
 	}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}

@@ -99,12 +99,13 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 
 	limit := c.nextPageSize(b)
 	page := source.Page{
-		Table:   b.Table,
-		Where:   b.Where,
-		Indexed: b.shouldUseIndexScan(),
-		Local:   b.Why != Touch,
-		After:   after,
-		Limit:   limit,
+		Table:      b.Table,
+		Where:      b.Where,
+		Indexed:    b.shouldUseIndexScan(),
+		Local:      b.Why != Touch,
+		Partitions: b.Partitions,
+		After:      after,
+		Limit:      limit,
 	}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
@@ -132,8 +133,8 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit) + 1 // see sweepSmallTable
-	if bf.isTouchWithWhereClause() {
-		count *= 1 + route.MaxTouchRules // each row may touch rows of other tables
+	if bf.touchesRelatives() {
+		count *= 2 + route.MaxTouchRules // each row may have a tombstone, and touch other tables
 	}
 	first, err := c.out.ReserveSequenceNumbers(ctx, count)
 	if err != nil {
@@ -180,7 +181,7 @@ type tableEnd struct {
 // After an error the result is false, and reading the next page reports the problem.
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	began := time.Now()
-	if b.isTouchWithWhereClause() || b.Tenants != nil || began.Before(b.end.notBefore) {
+	if b.touchesRelatives() || b.Tenants != nil || began.Before(b.end.notBefore) {
 		return false
 	}
 
@@ -207,7 +208,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	p.buf.Reset()
 	p.messages = p.messages[:0]
 
-	if bf.isTouchWithWhereClause() {
+	if bf.touchesRelatives() {
 		err = c.buildTouchMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {

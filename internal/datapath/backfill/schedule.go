@@ -48,6 +48,7 @@ type schedule struct {
 	next             time.Time            // earliest time for any page; see throttleNextPage
 	rate             pace.Account         // enforces Config.Rate
 	recentScans      *pace.Account        // enforces recentShare
+	scanCooldowns    map[string]time.Time // by table; see noteScan
 	lastHorizon      source.Horizon       // the newest one that this run has saved
 
 	lastPoll   time.Time
@@ -303,6 +304,9 @@ func (s *schedule) popRunnable(now time.Time) *activeBackfill {
 func (s *schedule) canRun(b *activeBackfill, now time.Time) bool {
 	isCaptured := s.covered[b.Table] || b.Tenants != nil
 	if b.State != Running || b.inBatch || now.Before(b.notBefore) || !isCaptured || now.Before(s.nextPageDueTime(&b.Backfill)) {
+		return false
+	}
+	if s.isInScanCooldown(&b.Backfill, now) {
 		return false
 	}
 	return !s.mustWaitForRunningTouch(&b.Backfill) && !s.mustWaitForTransactions(b, now) && !s.mustPostponeWholeTable(b, now)

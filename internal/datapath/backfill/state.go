@@ -49,6 +49,8 @@ type Backfill struct {
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
+	// Partitions selects the rows of a touch backfill that stands for DDL; see QueuePartitions.
+	Partitions source.Partitions `json:"partitions,omitzero"`
 
 	// Tenants is set if Table stands for that table of all tenants. The backfill is then For a
 	// store, and Skipped lists the tenants that it could not read.
@@ -95,6 +97,10 @@ func (b *Backfill) canRepairGaps() bool { return b.endsWithSweep() && b.For == "
 // that a change to another table affects, such as the products of a renamed category.
 func (b *Backfill) isTouchWithWhereClause() bool { return b.Why == Touch && b.Where != "" }
 
+// touchesRelatives reports whether the backfill's rows touch those of other tables, as changed rows
+// do. A backfill of a whole table leaves that to the backfills of the other tables.
+func (b *Backfill) touchesRelatives() bool { return b.isTouchWithWhereClause() || b.SendsPartitions() }
+
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
 	return b.State == Done || b.State == Canceled || b.State == Failed
@@ -134,10 +140,7 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 // without messages has no topic to compare.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.isTouchWithWhereClause() {
-		// Take the table's current topic from the first message. A touch backfill with a WHERE
-		// condition is excluded, because its page can also hold messages for other tables, such as
-		// the rows' parents.
+	if len(p.messages) > 0 && !b.touchesRelatives() { // or the page may hold messages of other tables
 		topic = p.messages[0].Topic
 	}
 

@@ -93,10 +93,10 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Back
 
 // canMergeWith reports whether two backfills can be merged into one. Both must be touch backfills
 // of the same table, with the same Through setting. Either both or neither must have a WHERE
-// condition.
+// condition, and the same holds for partitions.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
 	return b.Why == Touch && other.Why == Touch && b.Table == other.Table && b.Through == other.Through &&
-		b.isTouchWithWhereClause() == other.isTouchWithWhereClause()
+		b.isTouchWithWhereClause() == other.isTouchWithWhereClause() && b.SendsPartitions() == other.SendsPartitions()
 }
 
 // shouldUseIndexScan reports whether the query for the next page should use a database index for
@@ -178,7 +178,9 @@ func (c *copier) buildTouchMessages(ctx context.Context, bf *Backfill, p *pageBu
 	var err error
 	for i := range p.batch.Changes {
 		row := &p.batch.Changes[i]
-		row.Op = kafkasync.Updated
+		if row.Op != kafkasync.Deleted {
+			row.Op = kafkasync.Updated
+		}
 		if p.messages, err = add(p.messages, &p.buf, row); err != nil {
 			return err
 		}

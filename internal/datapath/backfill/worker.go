@@ -65,6 +65,8 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)
+	case fault != nil && b.SendsPartitions() && w.Router.IsUnpublishedTable(b.Table) && !errors.Is(err, source.ErrLocked):
+		w.touchAllRelatives(ctx, b, fault)
 	case fault != nil:
 		if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
 			why := fault.Err
@@ -179,7 +181,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 			return err
 		}
 	}
-	if w.Router.IsUnpublishedTable(b.Table) {
+	if w.Router.IsUnpublishedTable(b.Table) && !b.SendsPartitions() {
 		// This table's own rows are never published, so the backfill is already complete. Reading
 		// the table could even fail, because an unpublished table need not have a primary key.
 		w.markComplete(b)
@@ -200,6 +202,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		err := w.copier.readPage(ctx, b, after, p)
 		if err == nil {
 			w.schedule.throttleNextPage(b, &p.progress)
+			w.schedule.noteScan(b, &p.progress)
 		}
 		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
 			return publishErr

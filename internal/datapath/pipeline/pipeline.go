@@ -75,6 +75,9 @@ type Config struct {
 	// If QueueTouchQuery fails, a gap (missed changes) is recorded for the whole affected table
 	// instead. After a Fault, it is not called again until the next checkpoint.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
+	// QueuePartitions queues a backfill of a table's partitions. It is nil if the pipeline starts
+	// no backfills by itself.
+	QueuePartitions func(ctx context.Context, table string, p source.Partitions) error
 	Dependents      Dependents
 
 	// SkipsOddRows makes a route.RowError a gap of the row's table, instead of the end of the run.
@@ -169,7 +172,7 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	fresh := held.Position() == ""
-	lease := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}
+	lease := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -102,8 +103,9 @@ func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Posit
 type runLease struct {
 	Lease
 
-	router     touchRules
-	dependents Dependents
+	router          touchRules
+	dependents      Dependents
+	queuePartitions func(context.Context, string, source.Partitions) error // may be nil
 	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
 	// it again, and could otherwise overwrite a newer list.
 	mu sync.Mutex
@@ -120,6 +122,19 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 		}
 	}
 	return l.saveTablesAndGaps(ctx, covered, gaps)
+}
+
+var _ source.PartitionQueue = (*runLease)(nil)
+
+// QueuePartitions implements source.PartitionQueue.
+func (l *runLease) QueuePartitions(ctx context.Context, table string, p source.Partitions) (queued bool, _ error) {
+	if l.queuePartitions == nil {
+		return false, nil
+	}
+	if err := l.queuePartitions(ctx, table, p); err != nil {
+		return false, fmt.Errorf("queuing a backfill of partitions of %s: %w", table, err)
+	}
+	return true, nil
 }
 
 // recordGaps marks tables for a backfill because their Kafka topics lack messages. It

@@ -27,6 +27,12 @@ func (r *Router) HasConsumers(table string) bool {
 	return rule != nil && rule != r.ruleForStoreOnlyTable(table)
 }
 
+// SendsTruncates implements source.MessageRules.
+func (r *Router) SendsTruncates(table string) bool {
+	rule := r.findRule(table)
+	return rule != nil && rule.Truncate == SendTruncate
+}
+
 // NoticePolicy implements source.MessageRules.
 func (r *Router) NoticePolicy(table string) source.NoticePolicy {
 	if !r.HasConsumers(table) {

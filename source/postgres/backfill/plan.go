@@ -28,6 +28,7 @@ const (
 // pagePlan holds what is needed to read the pages of one table.
 type pagePlan struct {
 	table     *source.Table
+	oid       uint32
 	quoted    string   // quoted table name, with ONLY unless the table is partitioned
 	wanted    []string // quoted columns of a row
 	types     []uint32 // of the wanted columns
@@ -78,7 +79,7 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 		return nil, t.NoUsableIndexFault(key)
 	}
 
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: facts.rows[t.OID], createdAt: time.Now()}
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, oid: t.OID, quoted: t.FromClause(), total: facts.rows[t.OID], createdAt: time.Now()}
 	if missing := facts.missing[t.OID]; len(missing) > 0 {
 		plan.unreadable = missingPrivilegesFault(facts.role, []catalog.Table{*t}, missing)
 	}
@@ -108,27 +109,42 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 	return plan, nil
 }
 
-// pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
-// not filter by page.Where, but returns that condition as a boolean column. With a filter, one page
-// could scan the whole table if few rows match and no index finds them.
+// rowSet is the relation that a page reads, or the part of it that meets a filter. The filter must
+// leave out whole partitions, or nothing.
+type rowSet struct {
+	from, filter string
+}
+
+// pageSQL returns the statement that reads one page of the table.
 func (p *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
+	from := p.quoted
+	if page.Children {
+		from = strings.TrimPrefix(from, "ONLY ")
+	}
+	return p.pageSQLOf(rowSet{from: from}, page)
+}
+
+// pageSQLOf returns the statement that reads one page. Unless page.Indexed is set, the statement
+// does not filter by page.Where, but returns that condition as a boolean column. With a filter, one
+// page could scan the whole table if few rows match and no index finds them.
+func (p *pagePlan) pageSQLOf(rows rowSet, page source.Page) (sql string, args [][]byte, err error) {
 	where := "true"
 	if page.Where != "" {
 		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
 	}
 
 	var filters []string
+	if rows.filter != "" {
+		filters = append(filters, "("+rows.filter+")")
+	}
 	if page.Indexed {
-		filters = []string{where}
+		filters = append(filters, where)
 		where = "true"
 	}
 
 	key := strings.Join(p.key, ", ")
 	columns := slices.Concat(p.wanted, p.key)
-	from := p.quoted
-	if page.Children {
-		from = strings.TrimPrefix(from, "ONLY ")
-	}
+	from := rows.from
 
 	if page.After != "" {
 		var last []string

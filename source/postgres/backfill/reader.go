@@ -2,7 +2,7 @@
 // holds no snapshot: each page is one short query that continues after the last key.
 //
 // reader.go runs the queries that plan.go builds from what inspect.go finds. recent.go finds only
-// the recently written rows.
+// the recently written rows, and partitions.go only those of some partitions.
 package backfill
 
 import (
@@ -161,13 +161,18 @@ func (r *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 		return progress, plan.unreadable
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+
+	if !page.Partitions.IsZero() {
+		return r.readPartitionPage(ctx, plan, page, b)
+	}
+
 	sql, args, err := plan.pageSQL(page)
 	if err != nil {
 		return progress, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
-	defer cancel()
 	last, err := plan.fetchRows(ctx, r.conn, sql, args, b, &progress)
 	if err != nil {
 		return progress, plan.classifyReadError(err, page, r.conn.Config().User)

@@ -146,7 +146,8 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	tr.keys.loadPrimaryKeys(tr.memory.CapturedTables())
 	tr.Names.load(tr.memory.CapturedTables())
 
-	if tr.Migrations, err = migration.NewWatch(tr.selector, tr.memory, tr.Writes, at, tr.log); err != nil {
+	queue, _ := tr.memory.PipelineState.(source.PartitionQueue)
+	if tr.Migrations, err = migration.NewWatch(tr.publisher.Name, tr.selector, tr.memory, queue, tr.Writes, at, tr.log); err != nil {
 		return nil, err
 	}
 	// This comes before storePrimaryKeys, which replaces the stored keys.

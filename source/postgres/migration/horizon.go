@@ -18,15 +18,22 @@ import (
 const maxTruncates = 16
 
 // horizon says how old the stored definitions are, and which logged truncates they do not show yet.
-// It is stored as OLDEST,TABLE:XID,..., apart from the definitions, because it changes often.
+// It is stored as OLDEST,TABLE:XID,..., apart from the definitions, because it changes often. A "+"
+// follows the XID of a reload.
 type horizon struct {
 	mu    sync.Mutex
 	state source.MigrationState
 	// oldest is the oldest transaction whose DDL the definitions may lack, or 0 if it is unknown.
 	oldest int64
 	// truncates holds the transactions that have truncated each table, the oldest first.
-	truncates map[uint32][]uint32
+	truncates map[uint32][]truncate
 	unsaved   bool
+}
+
+// truncate is a transaction that has truncated a whole table.
+type truncate struct {
+	xid      uint32
+	reloaded bool // it has gone on to write rows to a partition
 }
 
 func (h *horizon) load(state source.MigrationState) {
@@ -40,7 +47,7 @@ func (h *horizon) load(state source.MigrationState) {
 	for _, field := range fields[1:] {
 		var table, xid uint32
 		if _, err := fmt.Sscanf(field, "%d:%d", &table, &xid); err == nil {
-			h.truncates[table] = append(h.truncates[table], xid)
+			h.truncates[table] = append(h.truncates[table], truncate{xid: xid, reloaded: strings.HasSuffix(field, "+")})
 		}
 	}
 }
@@ -50,9 +57,21 @@ func (h *horizon) TableTruncated(table, xid uint32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	all := append(h.truncates[table], xid)
+	all := append(h.truncates[table], truncate{xid: xid})
 	h.truncates[table] = all[max(0, len(all)-maxTruncates):]
 	h.unsaved = true
+}
+
+// noteWrite records that a transaction has written a row to a partition of a table.
+func (h *horizon) noteWrite(table, xid uint32) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	all := h.truncates[table]
+	if last := len(all) - 1; last >= 0 && all[last] == (truncate{xid: xid}) {
+		all[last].reloaded = true
+		h.unsaved = true
+	}
 }
 
 // SaveTruncates stores the new truncates. The stream calls it before its position passes them.
@@ -71,10 +90,10 @@ func (h *horizon) advance(ctx context.Context, s server.Snapshot) error {
 		h.oldest = s.OldestOpen
 		h.unsaved = true
 
-		for table, xids := range h.truncates {
-			h.truncates[table] = slices.DeleteFunc(xids, s.HasEnded)
+		for table, all := range h.truncates {
+			h.truncates[table] = slices.DeleteFunc(all, func(t truncate) bool { return s.HasEnded(t.xid) })
 		}
-		maps.DeleteFunc(h.truncates, func(_ uint32, xids []uint32) bool { return len(xids) == 0 })
+		maps.DeleteFunc(h.truncates, func(_ uint32, all []truncate) bool { return len(all) == 0 })
 	}
 	return h.saveLocked(ctx)
 }
@@ -86,8 +105,11 @@ func (h *horizon) saveLocked(ctx context.Context) error {
 
 	text := strconv.AppendInt(nil, h.oldest, 10)
 	for _, table := range slices.Sorted(maps.Keys(h.truncates)) {
-		for _, xid := range h.truncates[table] {
-			text = fmt.Appendf(text, ",%d:%d", table, xid)
+		for _, t := range h.truncates[table] {
+			text = fmt.Appendf(text, ",%d:%d", table, t.xid)
+			if t.reloaded {
+				text = append(text, '+')
+			}
 		}
 	}
 
@@ -105,9 +127,15 @@ func (h *horizon) oldestXID() int64 {
 	return h.oldest
 }
 
-// hasTruncated reports whether the WAL has a truncate of the table in one of some transactions.
-func (h *horizon) hasTruncated(table uint32, xids []uint32) bool {
+// findTruncate returns the newest truncate of a table that the WAL has in one of some transactions.
+func (h *horizon) findTruncate(table uint32, xids []uint32) (_ truncate, found bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.truncates[table], func(xid uint32) bool { return slices.Contains(xids, xid) })
+
+	for _, t := range slices.Backward(h.truncates[table]) {
+		if slices.Contains(xids, t.xid) {
+			return t, true
+		}
+	}
+	return truncate{}, false
 }

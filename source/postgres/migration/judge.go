@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -70,13 +71,22 @@ func (w *Watch) judgeTable(
 	before := w.definitions.Get(idOf(oid))
 	after = o.succeed(before, r.catalog.Snapshot)
 
-	p := prover{conn: conn, writes: w.writes, table: oid, observed: o, before: before, horizon: w.writes.oldestXID(), deadline: deadline}
+	p := prover{
+		conn:           conn,
+		writes:         w.writes,
+		table:          oid,
+		observed:       o,
+		before:         before,
+		horizon:        w.writes.oldestXID(),
+		sendsTruncates: w.selector.SendsTruncates(w.tables[oid].Name),
+		deadline:       deadline,
+	}
 	if err := p.examineFiles(ctx, after); err != nil {
 		return nil, v, err
 	}
 
 	rule := definition.RuleOf(w.selector, w.tables[oid].Name, after, o.primaryKey)
-	v = definition.Compare(before, after, rule, convert)
+	v = definition.Compare(o.withCurrentLabels(before), after, rule, convert)
 	if v.Gap == "" || v.RemovesRows {
 		return after, v, nil
 	}
@@ -89,7 +99,7 @@ func (w *Watch) judgeTable(
 	return after, v, err
 }
 
-// saveVerdicts stores the gaps and notices of tables, which are given by name.
+// saveVerdicts stores the backfills, gaps and notices of tables, which are given by name.
 func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[string]definition.Verdict) error {
 	end, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
@@ -99,11 +109,17 @@ func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[s
 	var gaps []source.Gap
 	var notices []source.Notice
 	for _, table := range slices.Sorted(maps.Keys(verdicts)) {
-		switch v := verdicts[table]; {
-		case v.Gap != "":
-			w.log.WarnContext(ctx, "a migration may have changed a table's rows without logging them; recording a gap", "table", table, "why", v.Gap)
-			gaps = append(gaps, source.Gap{Table: table, To: w.start.WithLSN(end).Encode(), Kind: source.GapMigration, Cause: v.Gap})
-		case v.Notice != "":
+		v, err := w.queuePartitions(ctx, table, verdicts[table])
+		if err != nil {
+			return err
+		}
+
+		if v.Gap != "" {
+			gap := source.Gap{Table: table, To: w.start.WithLSN(end).Encode(), Kind: v.Kind, Cause: v.Gap}
+			w.logGap(ctx, gap)
+			gaps = append(gaps, gap)
+		}
+		if v.Notice != "" {
 			w.log.InfoContext(ctx, "a table has lost rows that its consumers may still hold", "table", table, "why", v.Notice)
 			notices = append(notices, source.Notice{Table: table, Cause: v.Notice, Since: time.Now()})
 		}
@@ -118,6 +134,33 @@ func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[s
 		return w.state.AddNotices(ctx, notices)
 	}
 	return nil
+}
+
+// queuePartitions stores the backfill of a verdict's partitions. If the pipeline starts no
+// backfills, it returns the verdict with a gap for the rows that have arrived.
+func (w *Watch) queuePartitions(ctx context.Context, table string, v definition.Verdict) (_ definition.Verdict, err error) {
+	if v.Partitions.IsZero() {
+		return v, nil
+	}
+
+	queued := false
+	if w.queue != nil {
+		queued, err = w.queue.QueuePartitions(ctx, table, v.Partitions)
+	}
+
+	if !queued && len(v.Partitions.Arrived) > 0 {
+		v.Gap = source.CauseMigration + definition.CauseArrived
+		v.Kind = source.GapColumns
+	}
+	return v, err
+}
+
+func (w *Watch) logGap(ctx context.Context, gap source.Gap) {
+	level := slog.LevelWarn
+	if gap.Routine() {
+		level = slog.LevelInfo
+	}
+	w.log.Log(ctx, level, "a migration may have changed a table's rows without logging them; recording a gap", "table", gap.Table, "why", gap.Cause)
 }
 
 // accept replaces the definitions of tables whose verdicts are stored. The next reading has the

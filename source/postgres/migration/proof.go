@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -18,7 +17,7 @@ import (
 // or other tables have used up the time.
 var errBusy = errors.New("the table is being altered")
 
-// prover looks for proof that the new files of one table hold just the rows that the WAL has shown.
+// prover looks for proof that the new files of one table have lost no row without a logged change.
 type prover struct {
 	conn     *pgx.Conn
 	writes   *Writes
@@ -26,42 +25,14 @@ type prover struct {
 	observed *observed
 	before   *definition.Table
 	horizon  int64
+	// sendsTruncates is false if the table's consumers keep the rows that a TRUNCATE has removed.
+	sendsTruncates bool
 	// deadline ends the search, and leaves the other files in doubt. One query for each of
 	// thousands of partitions is too slow on a distant server.
 	deadline time.Time
 }
 
-// examineAttached sets cameEmpty of the new partitions that have no rows.
-func (p *prover) examineAttached(ctx context.Context) error {
-	former := p.before.FilesByRelation()
-	attached := slicesx.Filter(relationsOf(p.observed.Files), func(relation uint32) bool {
-		return former[relation].Node == 0 && !p.observed.origins[relation].cameEmpty
-	})
-	if len(attached) > 0 && time.Now().After(p.deadline) {
-		return errBusy
-	}
-
-	sizes, err := queryFileSizes(ctx, p.conn, attached)
-	if err != nil {
-		return err
-	}
-
-	for relation, size := range sizes {
-		from := p.observed.origins[relation]
-		from.cameEmpty = size.IsEmpty
-
-		// Rows take space even if they are uncommitted, rolled back or deleted.
-		if !size.IsEmpty {
-			if from.cameEmpty, err = p.ask(ctx, noRowSQL, size.Name, 0); err != nil {
-				return err
-			}
-		}
-		p.observed.origins[relation] = from
-	}
-	return nil
-}
-
-// examineFiles sets Filled and Logged of those files of after that have changed.
+// examineFiles sets Filled and Proof of those files of after that have changed.
 func (p *prover) examineFiles(ctx context.Context, after *definition.Table) error {
 	former := p.before.FilesByRelation()
 
@@ -73,10 +44,10 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 
 		switch {
 		case was.Node == is.Node && was.Attachment == is.Attachment:
-		case is.Relation == p.table && p.before.ColumnsVersion == after.ColumnsVersion:
+		case is.Relation == p.table && p.observed.staysLogged && p.observed.onlyAddsColumnsTo(p.before):
 			// The WAL has every TRUNCATE of a whole table, and no column was converted. That leaves
-			// VACUUM FULL, CLUSTER, SET TABLESPACE and pg_repack.
-			is.Logged = true
+			// VACUUM FULL, CLUSTER, SET TABLESPACE, pg_repack, and the values of new columns.
+			is.Proof = definition.Logged
 		default:
 			changed = append(changed, is)
 			relations = append(relations, is.Relation)
@@ -91,54 +62,82 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 
 	for _, is := range changed {
 		size, exists := sizes[is.Relation]
-		if !exists {
+		switch {
+		case !exists:
 			return errBusy
+		case is.Relation == p.table:
+			is.Proof, err = p.proveTable(ctx, is, size)
+		default:
+			is.Proof, err = p.provePartition(ctx, former[is.Relation], is, size)
 		}
-		if err := p.examineFile(ctx, former[is.Relation], is, size); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *prover) examineFile(ctx context.Context, was definition.File, is *definition.File, size fileSize) (err error) {
+// proveTable examines the new file of a table without partitions.
+func (p *prover) proveTable(ctx context.Context, is *definition.File, size fileSize) (definition.Proof, error) {
+	_, isTruncated := p.writes.findTruncate(p.table, p.observed.origins[is.Relation].writtenBy)
+
+	switch {
+	case size.provesEmpty(is) && (isTruncated || p.observed.staysLogged):
+		return definition.Logged, nil
+	case isTruncated:
+		return definition.OnlyGained, nil
+	}
+
+	query := hasOlderRowSQL
+	if p.observed.staysLogged { // so the WAL has the deletes that have emptied it
+		query = hasOlderRowOrNoneSQL
+	}
+	return p.proveByRows(ctx, query, size, definition.Rewritten)
+}
+
+// provePartition examines a partition that is new or has a new file. It also sets is.Filled.
+func (p *prover) provePartition(ctx context.Context, was definition.File, is *definition.File, size fileSize) (definition.Proof, error) {
 	isEmpty := size.provesEmpty(is)
-	isPartition := is.Relation != p.table
-	if isPartition && (!is.Unlogged || !isEmpty) {
+	if !is.Unlogged || !isEmpty {
 		is.Filled = !isEmpty
 	}
 
 	from := p.observed.origins[is.Relation]
-	isNew := was.Node == 0
-	isFirstFile := is.Node == is.Relation
+	truncate, isTruncated := p.writes.findTruncate(p.table, from.writtenBy)
 
 	switch {
-	case isNew && from.cameEmpty && isFirstFile:
-		is.Logged = true
-	case isNew && !from.cameEmpty:
-		// Unless the WAL has had a row of the partition, all its rows came with it.
-		if was.Filled && isFirstFile {
-			is.Logged, err = p.ask(ctx, from.onlyLaterRowsSQL(), size.Name, from.attachedBy)
-		}
-	case p.writes.hasTruncated(p.table, from.writtenBy):
-		is.Logged = true
-	case isEmpty:
-		is.Logged = !isPartition
-	case isPartition && p.horizon != 0:
-		is.Logged, err = p.ask(ctx, hasOlderRowSQL, size.Name, uint32(p.horizon))
-	case p.horizon != 0:
-		is.Logged, err = p.ask(ctx, hasOlderRowOrNoneSQL, size.Name, uint32(p.horizon))
+	case !was.Filled: // consumers have none of its rows
+		return definition.OnlyGained, nil
+	case was.Node == 0 && (is.Node == is.Relation || from.hadFileBefore(was.Writer)):
+		return definition.OnlyGained, nil
+	case isTruncated && truncate.reloaded && p.sendsTruncates:
+		return definition.Reloaded, nil
+	case isTruncated:
+		return definition.OnlyGained, nil
+	case isEmpty || was.Node == 0:
+		return definition.NoProof, nil
 	}
-	return err
+	return p.proveByRows(ctx, hasOlderRowSQL, size, definition.NoProof)
 }
 
-// onlyLaterRowsSQL returns the query that asks whether all rows were written after the ATTACH. If
-// that transaction has also created the table, no other could write before it, however old.
-func (o origin) onlyLaterRowsSQL() string {
-	if o.createdBy == o.attachedBy {
-		return noRowOfTransactionSQL
+// hadFileBefore reports whether a partition already had its present file when a transaction wrote
+// its first row. A savepoint's id exceeds that of its transaction, so an older id is another's.
+func (o origin) hadFileBefore(writer uint32) bool {
+	isUnchangedSinceAttach := o.writtenBy[0] == o.attachedBy
+	return isUnchangedSinceAttach && int32(o.attachedBy-writer) < 0
+}
+
+// proveByRows returns Logged if a query finds that the file has kept older rows.
+func (p *prover) proveByRows(ctx context.Context, query string, size fileSize, otherwise definition.Proof) (definition.Proof, error) {
+	if p.horizon == 0 {
+		return otherwise, nil
 	}
-	return onlyNewerRowsSQL
+
+	hasKeptRows, err := p.ask(ctx, query, size.Name, uint32(p.horizon))
+	if hasKeptRows {
+		return definition.Logged, nil
+	}
+	return otherwise, err
 }
 
 // These queries take a relation's quoted name and a transaction id. The age of a frozen row's xmin
@@ -151,12 +150,6 @@ const (
 		FROM (SELECT xmin FROM ONLY %[1]s LIMIT 1000) sample`
 	hasOlderRowSQL       = `SELECT coalesce((` + anyOlderRowSQL + `), false)`
 	hasOlderRowOrNoneSQL = `SELECT coalesce((` + anyOlderRowSQL + `), true)`
-
-	// onlyNewerRowsSQL asks whether all rows were written after a transaction.
-	onlyNewerRowsSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE age(xmin) NOT BETWEEN 0 AND age('%[2]d'::xid) - 1)`
-
-	noRowOfTransactionSQL = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s WHERE xmin = '%[2]d'::xid)`
-	noRowSQL              = `SELECT NOT EXISTS (SELECT FROM ONLY %[1]s)`
 )
 
 // ask returns the answer to a query about a relation's rows. It returns false if the server rejects

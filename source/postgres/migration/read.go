@@ -19,8 +19,10 @@ type tableVersion struct {
 }
 
 const (
-	// columnsVersionSQL aggregates a table's rows in pg_attribute a, dropped columns included.
-	columnsVersionSQL = `sum(hashtext(a.xmin::text))`
+	// columnVersionSQL describes a row in pg_attribute a. columnsVersionSQL aggregates those of a
+	// table, dropped columns included.
+	columnVersionSQL  = `hashtext(a.xmin::text)::bigint`
+	columnsVersionSQL = `sum(` + columnVersionSQL + `)::bigint`
 
 	// The lateral join keeps the server from reading all of pg_attribute, most of which describes
 	// system columns and indexes.
@@ -70,18 +72,31 @@ type observed struct {
 
 	primaryKey []string
 	origins    map[uint32]origin // by the OID of a file's relation
+	// columnVersions are the terms of ColumnsVersion, in the order of the columns' ids.
+	columnVersions []int64
+	// staysLogged is set if the publication names the table. Postgres then refuses SET UNLOGGED.
+	staysLogged bool
+	// labelsByXmin holds the enum labels under the names that formats before 12 have stored.
+	labelsByXmin map[string]string
 }
 
 // origin is what the catalog says of how a file came into its table.
 type origin struct {
-	// writtenBy holds the transactions that wrote the rows of the relation and its indexes in
-	// pg_class last. Whatever replaces the file writes all of them, and other DDL only some.
+	// writtenBy holds the transactions that wrote the row of the relation in pg_class last, and
+	// then those of its indexes. Whatever replaces the file writes all, and other DDL only some.
 	writtenBy  []uint32
-	createdBy  uint32
-	attachedBy uint32 // the newest transaction that attached the partition or one above it
-	// cameEmpty is set if the partition and all above it were created with PARTITION OF, and so have
-	// never been outside the table, or if the reading has found no row in it.
-	cameEmpty bool
+	attachedBy uint32 // to its own parent
+}
+
+// onlyAddsColumnsTo reports whether no catalog row of an earlier definition's columns has changed.
+func (o *observed) onlyAddsColumnsTo(before *definition.Table) bool {
+	var sum int64
+	for _, version := range o.columnVersions {
+		if sum += version; sum == before.ColumnsVersion {
+			return true
+		}
+	}
+	return false
 }
 
 // succeed returns the definition that follows before. A partition that only the WAL has shown stays
@@ -106,11 +121,11 @@ func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *
 }
 
 // readTables returns those of the tables that exist, all as of one moment. It locks none of them.
-func readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (found map[uint32]*observed, _ error) {
+func readTables(ctx context.Context, conn *pgx.Conn, publication string, oids []uint32) (found map[uint32]*observed, _ error) {
 	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
 
 	err := pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) (err error) {
-		if found, err = readKeys(ctx, tx, oids); err != nil {
+		if found, err = readKeys(ctx, tx, publication, oids); err != nil {
 			return err
 		}
 		if err := readColumns(ctx, tx, oids, found); err != nil {
@@ -121,26 +136,35 @@ func readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (found map[u
 	return found, server.Classify(err, "reading the definitions of tables")
 }
 
-const keysSQL = `SELECT c.oid, (SELECT coalesce(` + columnsVersionSQL + `, 0) FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0),
+const keysSQL = `SELECT c.oid, ARRAY(SELECT ` + columnVersionSQL + ` FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum),
+		EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+			WHERE r.prrelid = c.oid AND p.pubname = $2::name AND NOT p.puballtables),
 		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
 			JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
 			WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)
 	FROM pg_class c WHERE c.oid = ANY($1::oid[])`
 
 // readKeys returns the tables with their primary keys, and without columns and files.
-func readKeys(ctx context.Context, tx pgx.Tx, oids []uint32) (map[uint32]*observed, error) {
+func readKeys(ctx context.Context, tx pgx.Tx, publication string, oids []uint32) (map[uint32]*observed, error) {
 	found := make(map[uint32]*observed, len(oids))
 
 	var oid uint32
-	var version int64
+	var versions []int64
+	var staysLogged bool
 	var key []string
-	rows, _ := tx.Query(ctx, keysSQL, oids) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&oid, &version, &key}, func() error {
-		found[oid] = &observed{
-			Table:      definition.Table{ColumnsVersion: version},
-			primaryKey: slices.Clone(key),
-			origins:    map[uint32]origin{},
+	rows, _ := tx.Query(ctx, keysSQL, oids, publication) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&oid, &versions, &staysLogged, &key}, func() error {
+		o := &observed{
+			primaryKey:     slices.Clone(key),
+			origins:        map[uint32]origin{},
+			columnVersions: slices.Clone(versions),
+			staysLogged:    staysLogged,
 		}
+		for _, version := range versions {
+			o.ColumnsVersion += version
+		}
+
+		found[oid] = o
 		return nil
 	})
 	return found, err
@@ -178,8 +202,12 @@ func readColumns(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32
 	}
 
 	types, err := server.Collect(ctx, tx.Conn(), pgx.RowToStructByPos[userType], userTypesSQL, slices.Collect(maps.Keys(users)))
+	labelsByXmin := map[string]string{}
 	for _, t := range types {
+		maps.Copy(labelsByXmin, t.LabelsByXmin)
+
 		for _, ref := range users[t.OID] {
+			found[ref.table].labelsByXmin = labelsByXmin
 			column := found[ref.table].ColumnWithID(ref.id)
 			column.Type = t.Name
 			column.Labels = t.Labels
@@ -189,21 +217,14 @@ func readColumns(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32
 }
 
 // filesSQL lists the files of tables. A partition whose DETACH CONCURRENTLY has begun has left.
-//
-// ATTACH PARTITION writes the row of every column, to count its parent. So if an inherited column's
-// row is still from the command that wrote those of the system columns, PARTITION OF has made it.
-const filesSQL = `WITH RECURSIVE tree (root, oid, attachment, attached_by, is_born) AS (
-		SELECT oid, oid, 0::bigint, '0'::xid, true FROM unnest($1::oid[]) asked (oid)
+const filesSQL = `WITH RECURSIVE tree (root, oid, attachment, attached_by) AS (
+		SELECT oid, oid, 0::bigint, '0'::xid FROM unnest($1::oid[]) asked (oid)
 		UNION ALL
-		SELECT t.root, i.inhrelid, t.attachment + hashtext(i.xmin::text),
-			CASE WHEN age(t.attached_by) < age(i.xmin) THEN t.attached_by ELSE i.xmin END,
-			t.is_born AND EXISTS (SELECT FROM pg_attribute a JOIN pg_attribute ctid ON ctid.attrelid = a.attrelid AND ctid.attnum = -1
-				WHERE a.attrelid = i.inhrelid AND a.attinhcount > 0 AND a.xmin = ctid.xmin AND a.cmin = ctid.cmin)
+		SELECT t.root, i.inhrelid, t.attachment + hashtext(i.xmin::text), i.xmin
 		FROM tree t JOIN pg_class parent ON parent.oid = t.oid AND parent.relkind = 'p'
 		JOIN pg_inherits i ON i.inhparent = t.oid AND NOT i.inhdetachpending)
 	SELECT t.root, c.oid, c.relfilenode, t.attachment, c.relpersistence = 'u',
-		c.xmin || ARRAY(SELECT x.xmin FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid),
-		(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum = -1), t.attached_by, t.is_born
+		c.xmin || ARRAY(SELECT x.xmin FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid), t.attached_by
 	FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r'
 	ORDER BY c.oid`
 
@@ -211,7 +232,7 @@ func readFiles(ctx context.Context, tx pgx.Tx, oids []uint32, found map[uint32]*
 	var oid uint32
 	var f definition.File
 	var from origin
-	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.createdBy, &from.attachedBy, &from.cameEmpty}
+	into := []any{&oid, &f.Relation, &f.Node, &f.Attachment, &f.Unlogged, &from.writtenBy, &from.attachedBy}
 
 	rows, _ := tx.Query(ctx, filesSQL, oids) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, into, func() error {

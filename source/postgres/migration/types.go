@@ -1,11 +1,13 @@
 package migration
 
 import (
+	"cmp"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/definition"
 )
 
@@ -17,11 +19,12 @@ type userType struct {
 	OID  uint32
 	Name string // of a domain's base type; for an enum, an array and the like, just that word
 	// Labels has one entry for each enum label and each composite type inside the type.
-	Labels []string
+	Labels       []string
+	LabelsByXmin map[string]string // see observed
 }
 
-// userTypesSQL describes types. A label is the OID and xmin of its row, which also reveals labels
-// that were swapped, or renamed and renamed back.
+// userTypesSQL describes types. A label is the OID of its row and its text, which also reveals
+// labels that were swapped. The row's xmin changes when Postgres renumbers the labels.
 const userTypesSQL = `WITH RECURSIVE part (root, oid, is_outermost) AS (
 		SELECT oid, oid, true FROM unnest($1::oid[]) asked (oid)
 		UNION
@@ -35,13 +38,24 @@ const userTypesSQL = `WITH RECURSIVE part (root, oid, is_outermost) AS (
 		max(CASE WHEN t.oid < 16384 THEN format_type(t.oid, -1) WHEN t.typcategory = 'A' THEN 'array'
 			WHEN t.typtype = 'b' THEN t.typname::text WHEN t.typtype = 'e' THEN 'enum' WHEN t.typtype = 'c' THEN 'composite'
 			ELSE 'range' END) FILTER (WHERE p.is_outermost AND t.typtype <> 'd'),
-		array_agg(DISTINCT l.label ORDER BY l.label) FILTER (WHERE l.label IS NOT NULL)
+		array_agg(DISTINCT l.label ORDER BY l.label) FILTER (WHERE l.label IS NOT NULL),
+		json_object_agg(l.by_xmin, l.label) FILTER (WHERE l.by_xmin IS NOT NULL)
 	FROM part p JOIN pg_type t ON t.oid = p.oid LEFT JOIN LATERAL (
-		SELECT concat(e.oid, '/', e.xmin) FROM pg_enum e WHERE e.enumtypid = t.oid
+		SELECT concat(e.oid, '=', e.enumlabel), concat(e.oid, '/', e.xmin) FROM pg_enum e WHERE e.enumtypid = t.oid
 		UNION ALL
-		SELECT string_agg(concat(attnum, ' ', attname), ',' ORDER BY attnum)
-		FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped) l (label) ON true
+		SELECT string_agg(concat(attnum, ' ', attname), ',' ORDER BY attnum), NULL
+		FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped) l (label, by_xmin) ON true
 	GROUP BY p.root`
+
+// withCurrentLabels returns a stored definition with its enum labels as userTypesSQL spells them.
+func (o *observed) withCurrentLabels(stored *definition.Table) *definition.Table {
+	t := stored.Clone()
+	for i := range t.Columns {
+		c := &t.Columns[i]
+		c.Labels = slicesx.Map(c.Labels, func(label string) string { return cmp.Or(o.labelsByXmin[label], label) })
+	}
+	return t
+}
 
 // typeModifier matches the length or precision in what format_type prints, and a numeric's scale.
 var typeModifier = regexp.MustCompile(`\((\d+)(,-?\d+)?\)`)
@@ -53,11 +67,19 @@ type sizedType struct {
 	scale  string // "" without a size
 }
 
+// timeType matches the types that have fractions of a second. They keep six digits by default, and
+// at most.
+var timeType = regexp.MustCompile(`^(time|timestamp|interval)\b`)
+
+const timeDigits = 6
+
 func parseType(name string) sizedType {
 	t := sizedType{family: typeModifier.ReplaceAllString(name, ""), size: math.MaxInt}
 	if modifier := typeModifier.FindStringSubmatch(name); modifier != nil {
 		t.size, _ = strconv.Atoi(modifier[1]) // the server limits it to 32 bits
 		t.scale = modifier[2]
+	} else if timeType.MatchString(name) {
+		t.size = timeDigits
 	}
 
 	if t.family == "character varying" || t.family == "citext" {

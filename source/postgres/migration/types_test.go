@@ -18,6 +18,9 @@ func TestConvert_OnlyWiderTypeKeepsText(t *testing.T) {
 		{"numeric(8,2)", "numeric(12,2)", true},
 		{"numeric(8,2)", "numeric", true},
 		{"timestamp(3) with time zone", "timestamp with time zone", true},
+		{"timestamp without time zone", "timestamp(6) without time zone", true},
+		{"time with time zone", "time(6) with time zone", true},
+		{"interval", "interval(6)", true},
 		{"bit varying(8)", "bit varying(16)", true},
 
 		{"character varying(50)", "character varying(20)", false},
@@ -27,6 +30,7 @@ func TestConvert_OnlyWiderTypeKeepsText(t *testing.T) {
 		{"numeric(8,2)", "numeric(12,4)", false},
 		{"numeric", "numeric(12,2)", false},
 		{"timestamp without time zone", "timestamp with time zone", false},
+		{"timestamp without time zone", "timestamp(5) without time zone", false},
 		{"cidr", "inet", false},
 	}
 

@@ -4,7 +4,7 @@
 //
 // A Watch (watch.go) reads the definitions of the tables that have changed (read.go, types.go).
 // Once the stream has passed that moment, and has reported its writes (writes.go, horizon.go), the
-// Watch looks for proof that a new file holds the logged rows (proof.go), and stores the verdict
+// Watch looks for proof that a new file has lost no rows (proof.go), and stores the verdict
 // (judge.go).
 package migration
 
@@ -54,11 +54,13 @@ type Catalog struct {
 // Watch keeps the definitions of one stream's tables current. It belongs to the goroutine that polls
 // the catalog.
 type Watch struct {
-	writes   *Writes
-	selector source.Selector
-	state    source.PipelineState
-	start    server.Position // of the stream; its gaps are on the same server and timeline
-	log      *slog.Logger
+	writes      *Writes
+	publication string
+	selector    source.Selector
+	state       source.PipelineState
+	queue       source.PartitionQueue // nil unless the pipeline is running
+	start       server.Position       // of the stream; its gaps are on the same server and timeline
+	log         *slog.Logger
 
 	definitions *definition.Set  // by OID
 	tables      map[uint32]Table // by OID
@@ -79,7 +81,10 @@ type reading struct {
 }
 
 // NewWatch returns the Watch of a stream that starts at a position.
-func NewWatch(selector source.Selector, state source.PipelineState, writes *Writes, start server.Position, log *slog.Logger) (*Watch, error) {
+func NewWatch(
+	publication string, selector source.Selector, state source.PipelineState, queue source.PartitionQueue,
+	writes *Writes, start server.Position, log *slog.Logger,
+) (*Watch, error) {
 	definitions, err := definition.Load(state)
 	if err != nil {
 		return nil, err
@@ -88,8 +93,10 @@ func NewWatch(selector source.Selector, state source.PipelineState, writes *Writ
 	writes.load(state)
 	return &Watch{
 		writes:      writes,
+		publication: publication,
 		selector:    selector,
 		state:       state,
+		queue:       queue,
 		start:       start,
 		log:         log,
 		definitions: definitions,
@@ -134,7 +141,7 @@ func (w *Watch) Track(ctx context.Context, conn *pgx.Conn, tables map[uint32]Tab
 }
 
 func (w *Watch) putFirstDefinitions(ctx context.Context, conn *pgx.Conn, oids []uint32) error {
-	found, err := readTables(ctx, conn, oids)
+	found, err := readTables(ctx, conn, w.publication, oids)
 	if err != nil {
 		return err
 	}
@@ -203,9 +210,6 @@ func (w *Watch) Read(ctx context.Context, conn *pgx.Conn, c Catalog) error {
 	if err := w.readChangedTables(ctx, conn, r); err != nil {
 		return err
 	}
-	if err := w.examineAttached(ctx, conn, r); err != nil {
-		return err
-	}
 	if len(r.tables) == 0 {
 		return w.finish(ctx, r)
 	}
@@ -231,7 +235,7 @@ func (w *Watch) readChangedTables(ctx context.Context, conn *pgx.Conn, r *readin
 			break
 		}
 
-		found, err := readTables(ctx, conn, oids)
+		found, err := readTables(ctx, conn, w.publication, oids)
 		if err != nil {
 			return err
 		}
@@ -245,24 +249,6 @@ func (w *Watch) readChangedTables(ctx context.Context, conn *pgx.Conn, r *readin
 			} else {
 				r.tables[oid] = o
 			}
-		}
-	}
-	return nil
-}
-
-// examineAttached finds the attached partitions of a reading that have no rows. It must run before
-// the reading takes the end of the WAL: after that, a first row could commit that the stream does
-// not have yet, and would seem to have come with its partition.
-func (w *Watch) examineAttached(ctx context.Context, conn *pgx.Conn, r *reading) error {
-	deadline := time.Now().Add(workBudget / 2)
-
-	for oid, o := range r.tables {
-		p := prover{conn: conn, observed: o, before: w.definitions.Get(idOf(oid)), deadline: deadline}
-		if err := p.examineAttached(ctx); errors.Is(err, errBusy) {
-			delete(r.tables, oid)
-			r.partial = true
-		} else if err != nil {
-			return err
 		}
 	}
 	return nil

@@ -38,11 +38,13 @@ type firstRows struct {
 
 // NewWrites returns the Writes of a new stream.
 func NewWrites() *Writes {
-	return &Writes{horizon: &horizon{truncates: map[uint32][]uint32{}}, known: map[uint32]bool{}}
+	return &Writes{horizon: &horizon{truncates: map[uint32][]truncate{}}, known: map[uint32]bool{}}
 }
 
 // PartitionWritten implements pgoutput.Observer.
 func (w *Writes) PartitionWritten(table, partition, xid uint32, commit pglogrepl.LSN) {
+	w.noteWrite(table, xid)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
