@@ -22,6 +22,7 @@ type Lease struct {
 	node           *Node
 	pipeline       string
 	epoch          uint64
+	heldSince      uint64
 	firstSequence  int64
 	setupStarted   bool
 	skippedChanges bool
@@ -41,6 +42,7 @@ func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 		node:              n,
 		pipeline:          pipeline,
 		epoch:             r.Epoch,
+		heldSince:         n.grants.add(pipeline, r.Epoch),
 		firstSequence:     r.Ceiling,
 		setupStarted:      r.Declared,
 		skippedChanges:    r.HasSkippedChanges(),
@@ -73,6 +75,9 @@ func (l *Lease) PositionMinutesAgo() source.Position {
 // LeaseEpoch returns the lease's epoch, which starts at 1 and grows with each new lease of the
 // pipeline.
 func (l *Lease) LeaseEpoch() uint64 { return l.epoch }
+
+// HeldSinceEpoch implements source.Lease.
+func (l *Lease) HeldSinceEpoch() uint64 { return l.heldSince }
 
 // ServerSetupStarted reports whether an earlier holder of the lease began to set up the database
 // (see MarkServerSetupStarted). The result is fixed when the lease is acquired.

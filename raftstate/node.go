@@ -23,6 +23,7 @@ type Node struct {
 	caller           *peerClient
 	membership       *membership
 	addressOverrides addressOverrides
+	grants           grants
 	// processID is a random ID that distinguishes this process from one that runs on a copy of the
 	// same data directory.
 	processID string

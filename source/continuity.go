@@ -42,7 +42,7 @@ type FailoverState interface {
 }
 
 const (
-	causeLostCommits  = "a failover lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
+	causeLostCommits  = "a failover may have lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
 	causeLostTruncate = "a failover may have undone a truncate that was already published"
 )
 
@@ -110,9 +110,9 @@ type ReadAhead[P any] struct {
 func (r *ReadAhead[P]) Begin(lease Lease) (last P, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	epoch := lease.LeaseEpoch()
-	r.known = r.known && epoch-r.epoch <= 1
-	r.epoch = epoch
+
+	r.known = r.known && lease.HeldSinceEpoch() <= r.epoch
+	r.epoch = lease.LeaseEpoch()
 	return r.last, r.known
 }
 

@@ -73,7 +73,7 @@ func TestVerdict_Apply(t *testing.T) {
 	}
 }
 
-func TestReadAhead_ForgetsAfterAnotherLease(t *testing.T) {
+func TestReadAhead_ForgetsOnlyAfterAnotherLeader(t *testing.T) {
 	var r source.ReadAhead[int]
 	lease := sourcetest.NewState()
 	if _, known := r.Begin(lease); known {
@@ -88,11 +88,17 @@ func TestReadAhead_ForgetsAfterAnotherLease(t *testing.T) {
 		}
 	}
 
-	lease = lease.AfterPipelineRestart()
+	// The commands that pause and resume a pipeline each take a lease.
+	lease = lease.AfterPipelineRestart().AfterPipelineRestart().AfterPipelineRestart()
+	if last, known := r.Begin(lease); !known || last != 7 {
+		t.Errorf("after a pause: got %d, %t, want 7", last, known)
+	}
+
+	lease = lease.AfterAnotherLeader()
 	for range 2 {
-		lease = lease.AfterPipelineRestart()
 		if _, known := r.Begin(lease); known {
 			t.Error("got a known position, want none, since another node may have published")
 		}
+		lease = lease.AfterPipelineRestart()
 	}
 }

@@ -90,6 +90,8 @@ type Lease interface {
 	ClusterID() string
 	// LeaseEpoch returns the lease's epoch, which increases each time the lease is granted.
 	LeaseEpoch() uint64
+	// HeldSinceEpoch returns the oldest epoch since which this process has been granted each lease.
+	HeldSinceEpoch() uint64
 	// VerifyLease asks a Raft quorum whether this node may still run the pipeline. A nil result
 	// means that, at the time of the call, the pipeline's lease had not been granted again.
 	VerifyLease(ctx context.Context) error

@@ -114,6 +114,7 @@ func (l *fakeLease) HasSkippedChanges() bool           { return false }
 func (l *fakeLease) ServerSetupStarted() bool          { return l.read().declared }
 func (l *fakeLease) SequenceNumberLimit() int64        { return l.read().ceiling }
 func (l *fakeLease) LeaseEpoch() uint64                { return l.epoch }
+func (l *fakeLease) HeldSinceEpoch() uint64            { return l.epoch }
 func (l *fakeLease) FirstMessageSequenceNumber() int64 { return l.floor }
 func (l *fakeLease) ClusterID() string                 { return "world" }
 func (l *fakeLease) CapturedTables() []source.Coverage {
