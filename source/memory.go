@@ -3,13 +3,11 @@ package source
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // PipelineState gives a source access to its state in Raft (other than its position) and to the
@@ -112,7 +110,7 @@ type Coverage struct {
 }
 
 // droppedIDPrefix is the prefix of a dropped table's ID. It is followed by the Unix time of the
-// drop, a space, and the table's previous ID.
+// drop, the query that WithDrop may add, a space, and the table's previous ID.
 const droppedIDPrefix = "dropped@"
 
 // WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
@@ -135,7 +133,8 @@ func (c Coverage) DroppedAt() (at time.Time, ok bool) {
 	if !ok {
 		return time.Time{}, false
 	}
-	digits, _, _ := strings.Cut(rest, " ")
+	mark, _, _ := strings.Cut(rest, " ")
+	digits, _, _ := strings.Cut(mark, "?")
 	seconds, err := strconv.ParseInt(digits, 10, 64)
 	return time.Unix(seconds, 0), err == nil
 }
@@ -159,29 +158,6 @@ func (c Coverage) IsDroppedShadow() bool {
 // TablesOf returns the name of every entry, whether or not its table is still captured.
 func TablesOf(covered []Coverage) []string {
 	return slicesx.Map(covered, func(c Coverage) string { return c.Table })
-}
-
-// PruneDroppedTables removes the entries of tables that were dropped more than a day ago, and keeps
-// at most the newest 1,000 dropped tables: some applications create and drop tables continuously.
-func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
-	const maxEntries, kept = 1000, 24 * time.Hour
-	var times []time.Time
-	for _, c := range covered {
-		if at, dropped := c.DroppedAt(); dropped {
-			times = append(times, at)
-		}
-	}
-
-	oldest := now.Add(-kept)
-	if len(times) > maxEntries {
-		slices.SortFunc(times, time.Time.Compare)
-		oldest = timex.Later(oldest, times[len(times)-maxEntries])
-	}
-
-	return slices.DeleteFunc(covered, func(c Coverage) bool {
-		at, dropped := c.DroppedAt()
-		return dropped && at.Before(oldest)
-	})
 }
 
 // NoticeLifetime is how long a Notice is shown.

@@ -200,6 +200,9 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 func (h *statementHandler) findRemovedTables(ctx context.Context, s ddl.Statement, online shadow.Effect) capture.RemovedTables {
 	tables := h.normalizeNames(s.Tables)
 	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
+	if s.Altered == "" { // a table that is converted to a partition keeps its rows
+		gone.Dropped = h.primaryKeysOf(gone)
+	}
 
 	for i, table := range h.normalizeNames(s.Old) {
 		if slices.Contains(tables, table) {
@@ -223,6 +226,24 @@ func (h *statementHandler) findRemovedTables(ctx context.Context, s ddl.Statemen
 	}
 
 	return gone
+}
+
+// primaryKeysOf returns the primary key of each captured table among those that a statement drops.
+// The key is nil if the table's definition is not known.
+func (h *statementHandler) primaryKeysOf(dropped capture.RemovedTables) map[string][]string {
+	tables := dropped.Tables
+	if dropped.Schema != "" {
+		tables = slicesx.Filter(h.coverage.CapturedTables(), dropped.Has)
+	}
+
+	keys := map[string][]string{}
+	for _, table := range tables {
+		keys[table] = nil
+		if info := h.definitions.Describe(table); info != nil {
+			keys[table] = info.Definition().PrimaryKey
+		}
+	}
+	return keys
 }
 
 func (h *statementHandler) removeTables(ctx context.Context, gone capture.RemovedTables) error {
@@ -282,7 +303,7 @@ func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, nam
 		}
 		if info == nil {
 			// The table was dropped after this TRUNCATE, so its columns are unknown. Skipping the
-			// TRUNCATE is acceptable, because a DROP TABLE is not published to Kafka either.
+			// TRUNCATE is acceptable, because the DROP TABLE brings a truncate of its own.
 			h.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}

@@ -119,6 +119,7 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 
 	start := h.ResumeAt(at)
 	ct := o.capture.NewTracker(memory)
+	ct.OnNewTimeline = start.BeginningOfSameTimeline() != at.BeginningOfSameTimeline()
 	published, err := ct.Start(ctx, conn, start)
 	if err != nil {
 		return nil, err

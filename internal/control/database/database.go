@@ -19,6 +19,7 @@ type Source interface {
 	source.Source
 	source.Readable
 	source.Describer
+	source.NameChecker
 	source.Server
 	// NewLoader returns a loader of store documents. checkpoint returns the pipeline's position,
 	// which determines the database server that the loader reads from.

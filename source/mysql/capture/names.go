@@ -97,6 +97,8 @@ func (t *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) e
 type RemovedTables struct {
 	Tables []string
 	Schema string // a dropped database
+	// Dropped has the primary key of each table that the binlog shows to be dropped, not renamed.
+	Dropped map[string][]string
 }
 
 // Has reports whether a table is among the removed ones.
@@ -144,6 +146,10 @@ func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 			covered[i] = covered[i].AsShadow()
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), t.at.Encode())
+
+		if key, proven := gone.Dropped[covered[i].Table]; proven && !covered[i].IsDroppedShadow() {
+			covered[i] = covered[i].WithDrop(source.Drop{At: time.Now(), State: source.DropDue, PrimaryKey: key})
+		}
 	}
 	t.Shadows.forget(gone)
 

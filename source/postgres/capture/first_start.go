@@ -158,9 +158,14 @@ func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Co
 	registered := slicesx.Set(source.TablesOf(covered))
 
 	for _, c := range before {
-		if !registered[c.Table] {
-			covered = append(covered, c.WithTableDropped(time.Now(), head.BeginningOfSameTimeline()))
+		if registered[c.Table] {
+			continue
 		}
+
+		if _, dropped := c.DroppedAt(); !dropped {
+			c = withDropState(c.WithTableDropped(time.Now(), head.BeginningOfSameTimeline()), source.DropUnproven)
+		}
+		covered = append(covered, c)
 	}
 
 	return memory.SaveCapturedTables(ctx, covered, nil)

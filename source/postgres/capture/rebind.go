@@ -25,12 +25,17 @@ func (pb *Publisher) BindTablesByName(ctx context.Context, conn *pgx.Conn, cover
 	for i := range covered {
 		c := &covered[i]
 		e := inv.byName(c.Table)
-		if c.Until != "" || e == nil || !e.Published {
+		if c.Until != "" || e != nil && !e.Published {
 			continue
 		}
 
+		membership := "" // the old OID of a missing table would pass for the proof of a drop
+		if e != nil {
+			membership = e.Membership
+		}
+
 		// With the old key, the first definition shows whether the primary key has moved.
-		if c.ID, err = encodeCapturedTableID(e.Membership, primaryKeyOf(c.ID)); err != nil {
+		if c.ID, err = encodeCapturedTableID(membership, primaryKeyOf(c.ID)); err != nil {
 			return nil, err
 		}
 	}

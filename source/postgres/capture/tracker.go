@@ -83,6 +83,9 @@ type Tracker struct {
 	ConfirmedLSN func() pglogrepl.LSN
 	// ServerVersion is server_version_num. It is known once the stream has started.
 	ServerVersion int
+	// OnNewTimeline is set until Start has returned, if the checkpoint is of another timeline. A
+	// table that is missing then may never have reached this server.
+	OnNewTimeline bool
 
 	// These outlive the stream: see State.
 	keys          *primaryKeyHistory
@@ -177,6 +180,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 
 	tr.setInventory(inv)
 	tr.ServerVersion = inv.publication.Server
+	tr.OnNewTimeline = false
 	tr.saveCaptureProblems()
 	return published, nil
 }
@@ -373,6 +377,10 @@ func (tr *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 	}
 	if len(errs) > 0 {
 		return errors.Join(append(errs, incomplete)...)
+	}
+
+	if err := tr.markDrops(ctx, conn, before, after); err != nil {
+		return err
 	}
 
 	after, gaps, err := tr.resolveRenames(ctx, conn, before, tr.withoutTopicConflicts(inv, before, after))

@@ -1,0 +1,39 @@
+package postgres
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+const namesInUseSQL = `SELECT wanted.name FROM unnest($1::text[], $2::text[], $3::text[]) AS wanted(name, nspname, relname)
+	JOIN pg_namespace n ON n.nspname = wanted.nspname::name
+	JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = wanted.relname::name`
+
+// NamesInUse implements source.NameChecker.
+func (s *Source) NamesInUse(ctx context.Context, names []string) ([]string, error) {
+	conn, err := s.dialer.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close(ctx, conn)
+
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
+	defer cancel()
+
+	schemas := make([]string, len(names))
+	tables := make([]string, len(names))
+	for i, name := range names {
+		schemas[i], tables[i] = source.SplitName(name)
+	}
+
+	rows, _ := conn.Query(ctx, namesInUseSQL, names, schemas, tables) // CollectRows returns the error
+	used, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return nil, server.Classify(err, "looking up the names of dropped tables")
+	}
+	return used, nil
+}
