@@ -77,8 +77,8 @@ func guardedSync(
 	load func([]int64) (map[int64]string, error), upsert func(map[int64]stored) error,
 ) consumer.Sync[int64, string] {
 	return consumer.Sync[int64, string]{
-		Table: "public.products",
-		Load:  func(_ context.Context, ids []int64) (map[int64]string, error) { return load(ids) },
+		Table: "public.products", KeepStale: true,
+		Load: func(_ context.Context, ids []int64) (map[int64]string, error) { return load(ids) },
 		Upsert: func(_ context.Context, found []consumer.Item[int64, string]) error {
 			rows := map[int64]stored{}
 			for _, f := range found {

@@ -19,6 +19,7 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 		Put    func(context.Context, []consumer.Item[int64, Product]) error
 		Remove func(context.Context, []consumer.Ref[int64]) error
 		Clear  func(context.Context, int64) error
+		Older  func(context.Context, int64) ([]int64, error)
 	}
 
 	_ = func(ctx context.Context, brokers []string) error {
@@ -28,7 +29,7 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 		}
 		return c.Run(ctx, consumer.Sync[int64, Product]{
 			Table: "public.products", Load: db.ProductsByID,
-			Upsert: index.Put, Delete: index.Remove, Truncate: index.Clear,
+			Upsert: index.Put, Delete: index.Remove, Truncate: index.Clear, Stale: index.Older,
 		})
 	}
 

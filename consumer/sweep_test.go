@@ -3,7 +3,6 @@ package consumer_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -126,17 +125,11 @@ func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 	}
 }
 
-// Sync must not loop for ever if Stale is not set, or if the store has no versions and Stale always
-// returns the same ids.
+// Sync must not loop for ever if the store has no versions and Stale always returns the same ids.
 func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 	v := newVersioned()
 	v.putInStore(1, 0, "old")
 	s := v.sync()
-
-	s.Stale = nil
-	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 1 {
-		t.Errorf("got %v and %v, want no error and the row kept", err, v.rows)
-	}
 
 	s.Stale = func(context.Context, int64) ([]int64, error) {
 		v.asked++
@@ -148,19 +141,43 @@ func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 	}
 }
 
-func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
-	s, log := newVersioned().sync(), &syncBuffer{}
+func TestSync_RequiresStaleOrKeepStale(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stale, keep bool
+		want        string // empty if the Sync is valid
+	}{
+		"neither":   {want: "Sync.Stale must be set"},
+		"Stale":     {stale: true},
+		"KeepStale": {keep: true},
+		"both":      {stale: true, keep: true, want: "cannot both be set"},
+	} {
+		s := newVersioned().sync()
+		s.KeepStale = tt.keep
+		if !tt.stale {
+			s.Stale = nil
+		}
+
+		if err := s.Validate(); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: got %v, want %q", name, err, tt.want)
+		}
+	}
+}
+
+// Run cannot validate a Sync that another handler calls.
+func TestStaleRowCleanup_FailsSweepUnlessDeclined(t *testing.T) {
+	v := newVersioned()
+	v.putInStore(1, 20, "deleted")
+	s := v.sync()
 	s.Stale = nil
-	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
 
-	consumertest.Run(t, cfg, s, func(k *consumertest.Kafka) {
-		k.Publish(sweep(3, 100))
-		k.Publish(sweep(3, 200))
-	})
+	err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)})
+	if err == nil || !strings.Contains(err.Error(), "Sync.Stale must be set") {
+		t.Errorf("got %v, want the sweep to fail", err)
+	}
 
-	if n := strings.Count(log.String(), "Sync.Stale is not set"); n != 1 ||
-		!strings.Contains(log.String(), "public.products") {
-		t.Errorf("got %d warnings, want one that names the table:\n%s", n, log)
+	s.KeepStale = true
+	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 1 {
+		t.Errorf("with KeepStale: got %v and %v, want no error and the row kept", err, v.rows)
 	}
 }
 

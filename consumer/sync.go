@@ -44,9 +44,11 @@ type Sync[K comparable, Row any] struct {
 	// Stale returns the ids of stored rows whose version is lower than the argument, a few thousand
 	// at a time. At the end of a backfill, Sync reloads these rows and upserts or deletes them,
 	// which removes rows that were deleted without a message. Sync repeats this until Stale returns
-	// no new id, so Stale's result must reflect earlier Upsert and Delete calls. If Stale is nil,
-	// such rows stay in the store, and Sync logs a warning.
+	// no new id, so Stale's result must reflect earlier Upsert and Delete calls.
 	Stale func(ctx context.Context, version int64) ([]K, error)
+	// KeepStale declines the removal of those rows, as for a store whose rows expire. Either Stale
+	// or KeepStale must be set.
+	KeepStale bool
 
 	// Isolate keeps one bad row from failing its batch or ending the process. If Load fails, or if
 	// Load, Upsert or Delete panics, Sync repeats the call with each half of the rows. A row that
@@ -102,7 +104,7 @@ func (s Sync[K, Row]) Validate() error {
 			errs = append(errs, fmt.Errorf("consumer: Sync.%s must be set", name))
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, s.validateStale())...)
 }
 
 // Handle implements Handler.

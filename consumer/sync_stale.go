@@ -13,18 +13,28 @@ import (
 // staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.
 const staleRowsPerLoad = 1000
 
+func (s Sync[K, Row]) validateStale() error {
+	switch {
+	case s.Stale == nil && !s.KeepStale:
+		return errors.New("consumer: Sync.Stale must be set, or rows that were deleted without a message stay in the destination; " +
+			"to accept that, set Sync.KeepStale")
+	case s.Stale != nil && s.KeepStale:
+		return errors.New("consumer: Sync.Stale and Sync.KeepStale cannot both be set")
+	}
+	return nil
+}
+
 // syncChangedAndStaleRows loads the changed rows and writes them to the store. If one of the
 // messages ends a backfill, it also rechecks the stored rows that are older than the backfill.
 func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changedRows[K]) error {
 	err := s.syncRows(ctx, rows)
-	if rows.sweep == nil || !isNilOrPerMessageFailure(err) {
+	if rows.sweep == nil || s.KeepStale || !isNilOrPerMessageFailure(err) {
 		return err
 	}
 
+	// Run has not validated a Sync that a handler of the application calls.
 	if s.Stale == nil {
-		warnOnce(ctx, s.Table, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
-			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch")
-		return err
+		return errors.Join(err, Failed(*rows.sweep, s.validateStale()))
 	}
 	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
 }

@@ -24,7 +24,7 @@ type table struct {
 
 func (tb *table) sync() consumer.Sync[int64, string] {
 	return consumer.Sync[int64, string]{
-		Table: "public.products",
+		Table: "public.products", KeepStale: true,
 		Load: func(_ context.Context, ids []int64) (map[int64]string, error) {
 			tb.calls = append(tb.calls, fmt.Sprint("load ", ids))
 			found := map[int64]string{}
@@ -241,6 +241,7 @@ func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 
 	store := map[string]bool{"Bob": true}
 	s := textSync(store, func(string) []string { return []string{"bob"} })
+	s.KeepStale = false
 	s.Stale = func(context.Context, int64) ([]string, error) {
 		return slices.DeleteFunc([]string{"Bob"}, func(id string) bool { return !store[id] }), nil
 	}
@@ -277,7 +278,7 @@ func TestSync_DeletesNothingIfLoadReformatsIDs(t *testing.T) {
 // for one.
 func textSync[K comparable](store map[K]bool, find func(id K) []K) consumer.Sync[K, K] {
 	return consumer.Sync[K, K]{
-		Table: "public.products",
+		Table: "public.products", KeepStale: true,
 		Load: func(_ context.Context, ids []K) (map[K]K, error) {
 			found := map[K]K{}
 			for _, id := range ids {
@@ -337,7 +338,7 @@ func TestRun_ReportsAllMissingFieldsOfSync(t *testing.T) {
 
 	err = c.Run(t.Context(), consumer.Sync[complex128, string]{})
 	for _, want := range []string{
-		"Sync.Table", "Sync.Load", "Sync.Upsert", "Sync.Delete", "complex128 cannot be the type of an id",
+		"Sync.Table", "Sync.Load", "Sync.Upsert", "Sync.Delete", "Sync.Stale", "complex128 cannot be the type of an id",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to say %q", err, want)

@@ -184,8 +184,9 @@ func (cc *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) 
 			}
 			return cc.write(ctx, loaded, all)
 		},
-		Truncate: cc.store.truncate,
-		Isolate:  cc.Options,
+		Truncate:  cc.store.truncate,
+		KeepStale: true,
+		Isolate:   cc.Options,
 	}.Handle(ctx, batch)
 }
 

@@ -340,7 +340,7 @@ func TestSync_DelayMessageRepairsOutdatedRow(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{
-		Table: "public.products",
+		Table: "public.products", KeepStale: true,
 		Load: func(_ context.Context, ids []int64) (map[int64]string, error) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -28,7 +28,7 @@ func (b *badRows) sync() consumer.Sync[int, int] {
 	}
 
 	return consumer.Sync[int, int]{
-		Table: "public.products", Isolate: true,
+		Table: "public.products", Isolate: true, KeepStale: true,
 		Load: func(_ context.Context, ids []int) (map[int]int, error) {
 			b.loads++
 			found := map[int]int{}
