@@ -54,7 +54,7 @@ func (ix *Index) updateAliases(ctx context.Context, actions []aliasAction) error
 	if len(actions) == 0 {
 		return nil
 	}
-	return ix.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
+	return ix.client.Send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
 // postponeTemplateAliases removes the aliases that index templates have put on a new index.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -52,7 +53,7 @@ func (ix *Index) requireWriteAliasRestored(ctx context.Context, generation strin
 
 	alias := ix.writeAliasName(generation)
 	holders, err := ix.describeIndexes(ctx, alias)
-	if err != nil && !isRefusal(err) { // the user may have no privileges on the other index
+	if err != nil && !engine.IsRefusal(err) { // the user may have no privileges on the other index
 		return err
 	}
 

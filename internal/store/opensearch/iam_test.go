@@ -33,13 +33,13 @@ func TestIAM_SignsWithRenewedCredentials(t *testing.T) {
 		"/_bulk?filter_path=items.*.error,errors": []byte("{}\n"),
 		"/_mget": []string{"ü"},
 	} {
-		if err := c.send(t.Context(), http.MethodPost, path, body, nil); err != nil {
+		if err := c.Send(t.Context(), http.MethodPost, path, body, nil); err != nil {
 			t.Errorf("%s: got %v, want no error", path, err)
 		}
 		account.ExpireCredentials()
 	}
 
-	err := open("us-east-1").send(t.Context(), http.MethodGet, "/", nil, nil)
+	err := open("us-east-1").Send(t.Context(), http.MethodGet, "/", nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "wrong scope") || !strings.Contains(err.Error(), "aws_iam_region") {
 		t.Errorf("another region: got %v, want the message of AWS, and advice about IAM", err)
 	}

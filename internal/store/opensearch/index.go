@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -26,11 +26,10 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	docValues sync.Map    // the result of hasDocValues, by generation
-	anyShard  atomic.Bool // the engine rejects preference=_primary
-	metaMu    sync.Mutex  // serializes _meta updates, which replace all keys
-	uuids     sync.Map    // of the indexes, by generation, as first seen
-	aliasMu   sync.Mutex  // serializes alias updates
+	docValues sync.Map   // the result of hasDocValues, by generation
+	metaMu    sync.Mutex // serializes _meta updates, which replace all keys
+	uuids     sync.Map   // of the indexes, by generation, as first seen
+	aliasMu   sync.Mutex // serializes alias updates
 	outage    shardOutage
 
 	misdirected sync.Map // by generation, another index to which a write has gone
@@ -66,7 +65,7 @@ func (ix *Index) Target() target.Target {
 }
 
 // Reconnect implements target.DataLossDetector.
-func (ix *Index) Reconnect() { ix.client.http.CloseIdleConnections() }
+func (ix *Index) Reconnect() { ix.client.HTTP.CloseIdleConnections() }
 
 // indexName returns the name of the index that one initial load or reindex builds, such as
 // products-20261121-103000.
@@ -82,8 +81,6 @@ const writeSuffix = "-write"
 func (ix *Index) writeAliasName(generation string) string {
 	return ix.indexName(generation) + writeSuffix
 }
-
-func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
 
 func quoteJSON(text string) []byte {
 	quoted, _ := json.Marshal(text) // never fails for a string
@@ -123,8 +120,8 @@ func (ix *Index) Create(ctx context.Context, generation string, owner target.Own
 	body["aliases"] = aliases{ix.writeAliasName(generation): {}}
 
 	switch err := ix.createIndex(ctx, generation, body); {
-	case err == nil, hasErrorType(err, "resource_already_exists_exception"):
-	case httpStatusOf(err) == http.StatusBadRequest:
+	case err == nil, engine.HasType(err, engine.IndexExists):
+	case engine.StatusOf(err) == http.StatusBadRequest:
 		return ix.indexCreationError(err)
 	default:
 		return err
@@ -156,21 +153,21 @@ func (ix *Index) Create(ctx context.Context, generation string, owner target.Own
 // engine forbids it, as Elastic Serverless does.
 func (ix *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
-	path := indexPath(ix.indexName(generation), "")
+	path := engine.Path(ix.indexName(generation), "")
 	if !strings.Contains(string(ix.settings), "gc_deletes") {
 		ensureChildObject(body, "settings")[gcDeletes] = "1h"
-		err := ix.client.send(ctx, http.MethodPut, path, body, nil)
-		if httpStatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
+		err := ix.client.Send(ctx, http.MethodPut, path, body, nil)
+		if engine.StatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
 			return err
 		}
 		delete(ensureChildObject(body, "settings"), gcDeletes)
 	}
 
-	return ix.client.send(ctx, http.MethodPut, path, body, nil)
+	return ix.client.Send(ctx, http.MethodPut, path, body, nil)
 }
 
 func (ix *Index) indexCreationError(err error) error {
-	answer, _ := errors.AsType[*engineError](err)
+	answer, _ := errors.AsType[*engine.Error](err)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  "the search engine cannot create an index for " + ix.alias,
@@ -223,7 +220,7 @@ func (i *indexInfo) isCreatedByKafkasync() bool { return i.Mappings.Meta["kafkas
 // describeIndexes returns the indexes that a name resolves to, sorted by name.
 func (ix *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo, error) {
 	var answer map[string]indexInfo
-	if err := ix.client.send(ctx, http.MethodGet, indexPath(name, ""), nil, &answer); err != nil {
+	if err := ix.client.Send(ctx, http.MethodGet, engine.Path(name, ""), nil, &answer); err != nil {
 		return nil, err
 	}
 
@@ -256,7 +253,7 @@ func (ix *Index) putMeta(ctx context.Context, index *indexInfo, key string, valu
 		all[other] = kept
 	}
 	all[key] = value
-	return ix.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
+	return ix.client.Send(ctx, http.MethodPut, engine.Path(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
 // CheckAndRaiseDataLossCounter implements target.DataLossDetector with a counter in the index's

@@ -1,86 +1,25 @@
 package opensearch
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"strconv"
 	"strings"
 
-	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Refresh implements target.Refresher.
 func (ix *Index) Refresh(ctx context.Context, generation string) error {
-	return ix.client.send(ctx, http.MethodPost, indexPath(ix.indexName(generation), "/_refresh"), nil, nil)
+	return ix.client.Refresh(ctx, ix.indexName(generation))
 }
 
-// searchResult is the response to a search or a count.
-type searchResult struct {
-	TimedOut bool                                    `json:"timed_out"`
-	Shards   struct{ Total, Successful, Failed int } `json:"_shards"`
-	Count    int64                                   `json:"count"`
-	Hits     struct {
-		Total struct{ Value int64 } `json:"total"`
-		Hits  []hit                 `json:"hits"`
-	} `json:"hits"`
-}
-
-// requireComplete returns an error for a partial result, which the engine sends with status 200.
-// The count of failed shards is not enough to detect a partial result, because that count may omit
-// an unassigned shard.
-func (r *searchResult) requireComplete(index string) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the search engine returned a partial result for the index " + index}
-	switch {
-	case r.Shards.Failed > 0 || r.Shards.Successful < r.Shards.Total:
-		fault.Err = fmt.Errorf("%d of %d shards responded", r.Shards.Successful, r.Shards.Total)
-		fault.Fix = "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain. " +
-			"If the shards are lost, delete the index: the store then reindexes"
-	case r.TimedOut:
-		fault.Err = errors.New("the search timed out")
-		fault.Fix = "check the engine's load, and its search.default_search_timeout"
-	default:
-		return nil
-	}
-	return fault
-}
-
-// search sends a search or a count to the primary shards, because under OpenSearch's segment
-// replication a replica may lag behind a refresh. Elasticsearch has no segment replication and
-// rejects preference=_primary, so requests to Elasticsearch omit that parameter. path must include
-// a query string.
-func (ix *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
-	path = indexPath(ix.indexName(generation), path)
-	anyShard := ix.anyShard.Load()
-	if !anyShard {
-		err = ix.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
-	}
-
-	if anyShard || httpStatusOf(err) == http.StatusBadRequest {
-		if err = ix.client.send(ctx, http.MethodPost, path, body, result); err == nil {
-			ix.anyShard.Store(true)
-		}
-	}
-	return cmp.Or(err, result.requireComplete(ix.indexName(generation)))
-}
-
-type hit struct {
-	ID      string   `json:"_id"`
-	Version int64    `json:"_version"`
-	Sort    [1]int64 `json:"sort"`
-	Fields  struct {
-		V [1]int64  `json:"kafkasync.v"`
-		H [1]string `json:"kafkasync.h"`
-	} `json:"fields"`
-}
-
-func (h *hit) versionAndHash() target.Stored {
+func versionAndHash(h *engine.Hit) target.Stored {
 	return parseVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
 }
 
@@ -90,7 +29,7 @@ func (ix *Index) DocumentHashes(ctx context.Context, generation string, ids []st
 	found, ok, err := ix.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
-		hashes[found[i].ID] = found[i].versionAndHash().Hash
+		hashes[found[i].ID] = versionAndHash(&found[i]).Hash
 	}
 	if ok || err != nil {
 		return hashes, err
@@ -106,7 +45,7 @@ func (ix *Index) ListHashes(ctx context.Context, generation string, ids []string
 	found, _, err := ix.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]target.Stored, len(found))
 	for i := range found {
-		stored[i] = found[i].versionAndHash()
+		stored[i] = versionAndHash(&found[i])
 	}
 	return stored, err
 }
@@ -146,8 +85,8 @@ func parseVersionAndHash(engineVersion, ownVersion int64, hash string) target.St
 // engine rejects the search.
 func (ix *Index) searchDocValues(
 	ctx context.Context, generation string, ids []string, request map[string]any,
-) (found []hit, ok bool, err error) {
-	ids = slicesx.Filter(ids, isValidID)
+) (found []engine.Hit, ok bool, err error) {
+	ids = slicesx.Filter(ids, engine.IsValidID)
 	if len(ids) == 0 {
 		return nil, true, nil
 	}
@@ -163,10 +102,10 @@ func (ix *Index) searchDocValues(
 		"query":            map[string]any{"ids": map[string]any{"values": ids}},
 	})
 
-	var result searchResult
+	var result engine.SearchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
-	switch err := ix.search(ctx, generation, path, request, &result); {
-	case httpStatusOf(err) == http.StatusBadRequest:
+	switch err := ix.client.Search(ctx, ix.indexName(generation), path, request, &result); {
+	case engine.StatusOf(err) == http.StatusBadRequest:
 		// The user may have lowered index.max_result_window.
 		return nil, false, nil
 	case err != nil:
@@ -195,33 +134,19 @@ func (ix *Index) DocumentVersions(ctx context.Context, generation string, ids []
 func (ix *Index) multiGet(
 	ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage),
 ) error {
-	ids = slicesx.Filter(ids, isValidID)
-	if len(ids) == 0 {
-		return nil
-	}
-
-	var answer struct {
-		Docs []struct {
-			ID      string          `json:"_id"`
-			Found   bool            `json:"found"`
-			Version int64           `json:"_version"`
-			Error   errorCause      `json:"error"`
-			Source  json.RawMessage `json:"_source"`
-		} `json:"docs"`
-	}
-	path := indexPath(ix.indexName(generation), "/_mget"+query)
-	if err := ix.client.send(ctx, http.MethodPost, path, map[string]any{"ids": ids}, &answer); err != nil {
+	docs, err := ix.client.MultiGet(ctx, ix.indexName(generation), ids, query)
+	if err != nil {
 		return err
 	}
 
 	var unavailable target.UnavailableError
-	for _, doc := range answer.Docs {
+	for _, doc := range docs {
 		switch {
-		case doc.Error.Type == indexNotFound:
+		case doc.Error.Type == engine.IndexNotFound:
 			return target.ErrDataLost
 		case doc.Error.Type != "":
-			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, ix.indexName(generation), doc.Error.text())
-			if !doc.Error.isShardUnavailable() {
+			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, ix.indexName(generation), doc.Error.Text())
+			if !doc.Error.IsShardUnavailable() {
 				return err
 			}
 			unavailable.Add(doc.ID, err)
@@ -234,8 +159,8 @@ func (ix *Index) multiGet(
 
 // Count implements target.Reader. It omits the documents written since the engine's last refresh.
 func (ix *Index) Count(ctx context.Context, generation string) (int64, error) {
-	var result searchResult
-	err := ix.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
+	var result engine.SearchResult
+	err := ix.client.Search(ctx, ix.indexName(generation), "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
 }
 
@@ -252,8 +177,8 @@ func (ix *Index) CountWrites(ctx context.Context, generation string) (writes int
 	}
 
 	index := ix.indexName(generation)
-	err := ix.client.send(ctx, http.MethodGet, indexPath(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
-	if isRefusal(err) { // as by Elastic Serverless
+	err := ix.client.Send(ctx, http.MethodGet, engine.Path(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
+	if engine.IsRefusal(err) { // as by Elastic Serverless
 		return -1, nil
 	}
 
@@ -269,12 +194,7 @@ func (ix *Index) CountWrites(ctx context.Context, generation string) (writes int
 
 // CountOf implements target.Reader.
 func (ix *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
-	ids = slicesx.Filter(ids, isValidID)
-	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids}}}
-
-	var result searchResult
-	err := ix.search(ctx, generation, "/_count?filter_path=count,_shards", query, &result)
-	return int(result.Count), err
+	return ix.client.CountOf(ctx, ix.indexName(generation), ids)
 }
 
 // Existing implements target.Prober. A search would read the stored field _id of each hit, which

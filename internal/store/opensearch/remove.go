@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -33,11 +34,11 @@ func (ix *Index) Remove(ctx context.Context, generation string) error {
 // deleteIndex returns nil once the generation has no index.
 func (ix *Index) deleteIndex(ctx context.Context, generation string) error {
 	name := ix.indexName(generation)
-	err := ix.client.send(ctx, http.MethodDelete, indexPath(name, ""), nil, nil)
+	err := ix.client.Send(ctx, http.MethodDelete, engine.Path(name, ""), nil, nil)
 	if errors.Is(err, target.ErrDataLost) {
 		return nil
 	}
-	if !isRefusal(err) {
+	if !engine.IsRefusal(err) {
 		return err
 	}
 
@@ -56,7 +57,7 @@ func (ix *Index) deleteIndex(ctx context.Context, generation string) error {
 		Fix:   "remove the cause that the engine reports, or delete the index yourself: DELETE /" + name,
 		Err:   err,
 	}
-	if hasErrorType(err, "snapshot_in_progress_exception") {
+	if engine.HasType(err, "snapshot_in_progress_exception") {
 		fault.Fix = "wait until the snapshot of the index is complete"
 	}
 

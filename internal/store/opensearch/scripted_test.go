@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -48,7 +49,7 @@ func newScriptedIndex(t *testing.T, url string, s scriptedEngine) *Index {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.client.http.Transport = s
+	x.client.HTTP.Transport = s
 	return x
 }
 
@@ -286,7 +287,7 @@ func TestAvoidDataStreamName_ChangesOnlyNamesOfBuiltInTemplates(t *testing.T) {
 }
 
 func TestList_SortsOnlyAboutTwoPagesOfNumbersAtOnce(t *testing.T) {
-	const documents = 50 * listPageSize
+	const documents = 50 * engine.ListPageSize
 	numbers := regexp.MustCompile(`"_seq_no":"(asc|desc)".*"_seq_no":{"gte":(\d+),"lte":(\d+)}`)
 
 	sorted := 0
@@ -304,7 +305,7 @@ func TestList_SortsOnlyAboutTwoPagesOfNumbersAtOnce(t *testing.T) {
 		sorted += to - from + 1
 
 		var hits []string
-		for n := from; n <= min(to, from+listPageSize-1); n++ {
+		for n := from; n <= min(to, from+engine.ListPageSize-1); n++ {
 			hits = append(hits, fmt.Sprintf(`{"_id":"%d","sort":[%[1]d]}`, n))
 		}
 		return http.StatusOK, `{"hits":{"hits":[` + strings.Join(hits, ",") + `]}}`

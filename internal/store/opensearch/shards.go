@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -67,8 +68,8 @@ func (ix *Index) readHistories(ctx context.Context, index string) (map[string]st
 		}
 	}
 	const path = "/_stats/store?level=shards&filter_path=**.routing.state,**.routing.primary,**.user_data.history_uuid"
-	err := ix.client.send(ctx, http.MethodGet, indexPath(index, path), nil, &stats)
-	if isRefusal(err) {
+	err := ix.client.Send(ctx, http.MethodGet, engine.Path(index, path), nil, &stats)
+	if engine.IsRefusal(err) {
 		err = nil
 	}
 
@@ -109,9 +110,4 @@ func (o *shardOutage) bulkTimeout() string {
 		return "100ms"
 	}
 	return "10s"
-}
-
-// isShardUnavailable reports whether a document's shard has no copy that can serve the request.
-func (c *errorCause) isShardUnavailable() bool {
-	return c.hasType("unavailable_shards_exception") || c.hasType("no_shard_available_action_exception")
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -103,10 +104,10 @@ func (ix *Index) CountChunks(ctx context.Context, generation string, ids []strin
 // ListDocsAwaitingEmbedding implements target.VectorReader. It searches for the documents whose
 // vectors still have to be computed.
 func (ix *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
-	var result searchResult
+	var result engine.SearchResult
 	body := fmt.Appendf(nil,
 		`{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
-	if err := ix.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {
+	if err := ix.client.Search(ctx, ix.indexName(generation), "/_search?allow_partial_search_results=false", body, &result); err != nil {
 		return nil, 0, err
 	}
 

@@ -29,7 +29,7 @@ func (ix *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 			Lucene string `json:"lucene_version"`
 		}
 	}
-	if ix.client.send(ctx, http.MethodGet, "/", nil, &root) != nil {
+	if ix.client.Send(ctx, http.MethodGet, "/", nil, &root) != nil {
 		return assumed
 	}
 

@@ -11,14 +11,9 @@ import (
 	"strconv"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
-
-// maxIDBytes is the search engine's limit on the length of a document ID. A longer ID, or an empty
-// one, fails the whole bulk request.
-const maxIDBytes = 512
-
-func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
 // Write implements target.Writer.
 func (ix *Index) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
@@ -44,11 +39,10 @@ func (ix *Index) writeBulk(ctx context.Context, generation string, docs []target
 	body := make([]byte, 0, size)
 	for i := range docs {
 		switch doc := &docs[i]; {
-		case isValidID(doc.ID):
+		case engine.IsValidID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
-			rejections[doc.ID] = fmt.Errorf("the document's id is %d bytes long, "+
-				"but the search engine accepts only 1 to %d bytes", len(doc.ID), maxIDBytes)
+			rejections[doc.ID] = engine.InvalidIDError(doc.ID)
 		}
 	}
 	if len(body) == 0 {
@@ -59,7 +53,7 @@ func (ix *Index) writeBulk(ctx context.Context, generation string, docs []target
 	if err == nil && len(docs) > 1 {
 		return ix.retryModelRejectionsOneByOne(ctx, generation, docs, rejections)
 	}
-	if httpStatusOf(err) != http.StatusRequestEntityTooLarge {
+	if engine.StatusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
 	}
 
@@ -82,9 +76,7 @@ func tooLargeError(doc *target.Document, requestBytes int) error {
 	return fmt.Errorf("the document needs a request of %d bytes, which is too large for the search engine%s", requestBytes, advice)
 }
 
-// modelError means that a remote machine learning model has rejected a document. OpenSearch returns
-// status 400 both if the model is overloaded and if the text is invalid
-// (opensearch-project/ml-commons issue 2249).
+// modelError is a rejection by a remote machine learning model, which may only be overloaded.
 type modelError struct{ error }
 
 // retryModelRejectionsOneByOne resends, one per request, the documents that a remote model has
@@ -108,16 +100,11 @@ func (ix *Index) retryModelRejectionsOneByOne(
 // appendDocument appends a document to a bulk request: an action line and, unless the action is a
 // delete, a source line.
 func appendDocument(body []byte, doc *target.Document) []byte {
-	do := `{"index":{"_id":`
 	if doc.Body == nil {
-		do = `{"delete":{"_id":`
-	}
-	body = append(append(append(body, do...), quoteJSON(doc.ID)...), `,"version_type":"external_gte","version":`...)
-	body = append(strconv.AppendInt(body, doc.Version, 10), "}}\n"...)
-	if doc.Body == nil {
-		return body
+		return engine.AppendAction(body, engine.ActionDelete, doc.ID, doc.Version)
 	}
 
+	body = engine.AppendAction(body, engine.ActionIndex, doc.ID, doc.Version)
 	body = append(body, doc.Body[:len(doc.Body)-1]...)
 	if len(doc.Body) > len("{}") {
 		body = append(body, ',')
@@ -130,14 +117,6 @@ func appendDocument(body []byte, doc *target.Document) []byte {
 
 const hashBase = 36
 
-// bulkItem is the result for one document of a bulk request.
-type bulkItem struct {
-	ID     string     `json:"_id"`
-	Index  string     `json:"_index"`
-	Status int        `json:"status"`
-	Error  errorCause `json:"error"`
-}
-
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.*._index"
@@ -145,77 +124,62 @@ func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, r
 	index := ix.indexName(generation)
 
 	var answer json.RawMessage
-	if err := ix.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+ix.outage.bulkTimeout()), body, &answer); err != nil {
+	if err := ix.client.Send(ctx, http.MethodPost, engine.Path(alias, bulk+"&timeout="+ix.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
 
-	// Skip decoding a response that reports no problem. Decoding its items would take as long as
-	// building the documents.
 	allInIndex := bytes.Count(answer, []byte(`"_index":"`)) == bytes.Count(answer, []byte(`"_index":"`+index+`"`))
-	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && allInIndex {
+	if engine.HasNoErrors(answer) && allInIndex {
 		return nil
 	}
 
-	var all struct {
-		Items []map[string]bulkItem `json:"items"`
-	}
-	if err := json.Unmarshal(answer, &all); err != nil || len(all.Items) == 0 {
-		return fmt.Errorf("writing documents: the response is not from OpenSearch or Elasticsearch: %.100q", answer)
+	items, err := engine.BulkItems(answer)
+	if err != nil {
+		return err
 	}
 
 	var failed error
 	var unavailable target.UnavailableError
-	for _, actions := range all.Items {
-		for action, item := range actions {
-			// Detect that someone has deleted the index, and with it the alias. A delete action
-			// ignores require_alias, so it makes the search engine create a new index under the
-			// alias's name. Remove that stray index, and report the data loss.
-			//
-			// Check only successful deletes. The engine also names the alias as the index of a
-			// document that an ingest pipeline has dropped, and Elasticsearch of every failed item.
-			if action == "delete" && item.Index == alias && item.Error.Type == "" {
-				return cmp.Or(ix.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
-			}
-			if item.Index != "" && item.Index != alias && item.Index != index {
-				return ix.misdirectedError(ctx, generation, item.Index)
-			}
+	for _, item := range items {
+		// Detect that someone has deleted the index, and with it the alias. A delete action
+		// ignores require_alias, so it makes the search engine create a new index under the
+		// alias's name. Remove that stray index, and report the data loss.
+		//
+		// Check only successful deletes. The engine also names the alias as the index of a
+		// document that an ingest pipeline has dropped, and Elasticsearch of every failed item.
+		if item.Action == engine.ActionDelete && item.Index == alias && item.Error.Type == "" {
+			return cmp.Or(ix.client.Send(ctx, http.MethodDelete, engine.Path(alias, ""), nil, nil), target.ErrDataLost)
+		}
+		if item.Index != "" && item.Index != alias && item.Index != index {
+			return ix.misdirectedError(ctx, generation, item.Index)
+		}
 
-			switch rejected := item.isDocumentRejected(); {
-			case rejected && item.Error.hasType("status_exception"):
-				rejections[item.ID] = modelError{errors.New(item.Error.text())}
-			case rejected:
-				rejections[item.ID] = errors.New(item.Error.text())
-			case item.Error.isShardUnavailable():
-				unavailable.Add(item.ID, ix.itemError(generation, &item))
-				ix.outage.note()
-			case failed == nil:
-				failed = target.WithHTTPStatus(ix.itemError(generation, &item), item.Status, nil)
-			}
+		switch {
+		case item.IsRejectedByModel():
+			rejections[item.ID] = modelError{errors.New(item.Error.Text())}
+		case item.IsRejected():
+			rejections[item.ID] = errors.New(item.Error.Text())
+		case item.Error.IsShardUnavailable():
+			unavailable.Add(item.ID, ix.itemError(generation, &item))
+			ix.outage.note()
+		case failed == nil:
+			failed = target.WithHTTPStatus(ix.itemError(generation, &item), item.Status, nil)
 		}
 	}
 	return cmp.Or(failed, unavailable.OrNil())
 }
 
-// isDocumentRejected reports whether the document itself is the reason for the error, so that a
-// retry would fail again.
-func (i *bulkItem) isDocumentRejected() bool {
-	return i.Error.hasType("fail_processor_exception") || // status 500
-		i.Status == http.StatusBadRequest && i.Error.Type != "" && !i.Error.concernsIndex()
-}
-
-// itemError returns nil if the document is written, or the index has a newer version. Status 409
-// alone does not prove that: Elasticsearch also returns 409 while an inference model is not
-// deployed.
-func (ix *Index) itemError(generation string, item *bulkItem) error {
-	switch item.Error.Type {
-	case "", "version_conflict_engine_exception":
+// itemError returns nil if the document is written, or the index has a newer version.
+func (ix *Index) itemError(generation string, item *engine.BulkItem) error {
+	switch {
+	case item.IsDone():
 		return nil
-	case indexNotFound:
+	case item.Error.Type == engine.IndexNotFound:
 		return target.ErrDataLost
 	}
 
-	f := &engineError{item.Status, item.Error}
-	if item.Error.lacksWriteIndex() {
+	f := item.Err()
+	if item.Error.LacksWriteIndex() {
 		return ix.writeAliasError(generation, "has no write index", f)
 	}
 
@@ -224,7 +188,7 @@ func (ix *Index) itemError(generation string, item *bulkItem) error {
 		Fix: ix.client.suggestFix(f),
 	}
 	switch {
-	case item.Error.concernsIndex():
+	case item.Error.ConcernsIndex():
 		return target.OutageError{Err: fault}
 	case fault.Fix == "":
 		fault.What = "the search engine cannot write a document to " + ix.indexName(generation)

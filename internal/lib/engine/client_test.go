@@ -1,4 +1,4 @@
-package opensearch
+package engine
 
 import (
 	"context"
@@ -31,11 +31,11 @@ func TestClient_DropsSilentConnectionWithinMinute(t *testing.T) {
 			defer server.Close()
 
 			dial := func(ctx context.Context, _, to string) (net.Conn, error) { return network.Dialer("")(ctx, to) }
-			c := &client{
-				cfg:  Config{URL: anyURL},
-				http: &http.Client{Transport: redial.NewTransport(&http.Transport{DialContext: dial})},
+			c := &Client{
+				URL:  "http://search.example",
+				HTTP: &http.Client{Transport: redial.NewTransport(&http.Transport{DialContext: dial})},
 			}
-			send := func(takes string) error { return c.send(t.Context(), http.MethodGet, "/?"+takes, nil, nil) }
+			send := func(takes string) error { return c.Send(t.Context(), http.MethodGet, "/?"+takes, nil, nil) }
 
 			if err := send("0s"); err != nil {
 				t.Fatal(err)
@@ -43,7 +43,7 @@ func TestClient_DropsSilentConnectionWithinMinute(t *testing.T) {
 
 			began := time.Now()
 			wait.For(t.Context(), idle)
-			if err := send("1h"); !errors.Is(err, errTimeout) || time.Since(began) >= time.Minute {
+			if err := send("1h"); !errors.Is(err, ErrTimeout) || time.Since(began) >= time.Minute {
 				t.Errorf("idle for %s: got %v after %s, want a timeout within a minute", idle, err, time.Since(began))
 			}
 
