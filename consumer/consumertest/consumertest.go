@@ -13,13 +13,13 @@
 //
 // The test's function runs in a testing/synctest bubble. Everything that the handler waits for must
 // be in the bubble too: virtual time does not advance while the handler waits for a real server.
+// After five seconds of such a wait, Run panics with the stack of the waiting goroutine.
 package consumertest
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,11 +35,18 @@ import (
 // if the consumer has already stopped, or does not shut down cleanly.
 func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *Kafka)) {
 	t.Helper()
+	dog := new(watchdog)
+	watching, stopWatching := context.WithCancel(t.Context())
+	defer stopWatching()
+	go dog.run(watching, t.Name())
+
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
+		dog.watchThisBubble()
 		cfg.Name = cmp.Or(cfg.Name, "test")
 
 		k := newKafka(t, cfg)
+		k.watchdog = dog
 		k.startConsumerOnBroker(k.broker, h)
 		script(k)
 		k.Stop()
@@ -61,7 +68,7 @@ func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {
 
 	go func() {
 		defer close(k.done)
-		k.err = c.Run(ctx, &raceSafeHandler{h, &k.order})
+		k.err = c.Run(ctx, &raceSafeHandler{h, &k.order, k.watchdog})
 	}()
 	synctest.Wait()
 }
@@ -73,11 +80,13 @@ func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {
 type raceSafeHandler struct {
 	consumer.Handler
 
-	order *sync.Mutex
+	order    *sync.Mutex
+	watchdog *watchdog
 }
 
 // Handle implements consumer.Handler.
 func (h *raceSafeHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	h.watchdog.noteProgress()
 	establishHappensBefore(h.order)
 	defer establishHappensBefore(h.order)
 	return h.Handler.Handle(ctx, batch)
@@ -175,22 +184,4 @@ func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 		}
 	}
 	k.t.Errorf("partition %d of topic %s is not assigned to the consumer", partition, topic)
-}
-
-// Change returns an update message for the row with the primary key id. Publish fills in the
-// remaining fields.
-func Change(topic, table string, id any) kafkasync.Message {
-	value := fmt.Sprintf(`{"id":%v}`, id)
-	if s, ok := id.(string); ok {
-		value = fmt.Sprintf(`{"id":%q}`, s)
-	}
-	return kafkasync.Message{Topic: topic, Table: table, Op: kafkasync.Updated, Key: fmt.Append(nil, id), Value: []byte(value)}
-}
-
-// Twin returns the delay message for m: the second copy that kafkasync sends once a published
-// message's delay has passed.
-func Twin(m kafkasync.Message) kafkasync.Message {
-	m.Delayed = cmp.Or(m.Delay, 5*time.Minute)
-	m.Delay = 0
-	return m
 }

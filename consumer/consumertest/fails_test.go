@@ -3,6 +3,8 @@ package consumertest_test
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strings"
@@ -25,6 +27,20 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 		return nil
 	})
 
+	// The client keeps the connection, and a goroutine waits for the next response on it.
+	usesNetwork := consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
+		server := httptest.NewServer(http.NotFoundHandler())
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, server.URL, nil)
+		if err != nil {
+			return err
+		}
+		response, err := server.Client().Do(request)
+		if err != nil {
+			return err
+		}
+		return response.Body.Close()
+	})
+
 	failing := map[string]struct {
 		h      consumer.Handler
 		script func(k *consumertest.Kafka)
@@ -45,6 +61,7 @@ func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 			ignoresContext, func(k *consumertest.Kafka) { k.Publish(changeInPartition1(1)) },
 			consumer.ErrDrain.Error(),
 		},
+		"network": {usesNetwork, func(k *consumertest.Kafka) { k.Publish(changeInPartition1(1)) }, "waits for the network"},
 		"no such partition": {succeeds, func(k *consumertest.Kafka) {
 			k.Publish(kafkasync.Message{Topic: "orders"})
 		}, "there is no partition 0 of topic orders"},

@@ -24,6 +24,8 @@ type Kafka struct {
 	broker *inMemoryBroker
 	seq    int64
 
+	watchdog *watchdog
+
 	order    sync.Mutex // see raceSafeHandler
 	handler  consumer.Handler
 	consumer *consumer.Consumer
