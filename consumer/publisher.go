@@ -99,6 +99,7 @@ func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err er
 type nodeStatus struct {
 	Cluster   struct{ Leader string } // "" if the node knows of none
 	Pipelines []struct{ Name, State, Position, Error string }
+	Backfills []backfillStatus
 }
 
 // whyNotPublished returns (nil, nil) if the pipeline has published all changes up to the WAL or
