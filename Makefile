@@ -244,6 +244,7 @@ versions-mariadb-%:
 
 versions-elasticsearch-%:
 	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./internal/store/opensearch -skip $(SKIP_ON_ELASTICSEARCH)
+	DEVTEST_ELASTICSEARCH=$* TEST_TIERS=targets go test -count=1 ./consumer/opensearch
 	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./e2e \
 		-run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'
 

@@ -60,10 +60,11 @@
 //   - replica.go: waiting for a read replica
 //   - status.go, faults.go: the state and the errors that an operator sees
 //   - lag.go, offset_client.go: [Lag], [Reset] and [Barrier], from outside the group
+//   - verify.go and the other verify files: [Verify]
 //   - publisher.go, publisher_position.go: waiting until a change is published
 //   - sender.go: the producer of dead letters
 //   - cursor.go: how kafkasync's own stores read ahead
 //
-// Package consumertest tests a handler without a broker, and package metrics exports the Status to
-// Prometheus.
+// Package opensearch is a ready destination for Sync. Package consumertest tests a handler without
+// a broker, and package metrics exports the Status to Prometheus.
 package consumer

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/consumer/opensearch"
 )
 
 // The README's consumer is the body of a function here, so that the compiler checks it.
@@ -15,22 +16,17 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 	var db struct {
 		ProductsByID func(context.Context, []int64) (map[int64]Product, error)
 	}
-	var index struct {
-		Put    func(context.Context, []consumer.Item[int64, Product]) error
-		Remove func(context.Context, []consumer.Ref[int64]) error
-		Clear  func(context.Context, int64) error
-		Older  func(context.Context, int64) ([]int64, error)
-	}
 
 	_ = func(ctx context.Context, brokers []string) error {
-		c, err := consumer.New(consumer.Config{Brokers: brokers, Topics: []string{"products"}, Name: "indexer"})
+		index, err := opensearch.New[int64, Product](opensearch.Config{URL: "http://127.0.0.1:9200", Index: "products"})
 		if err != nil {
 			return err
 		}
-		return c.Run(ctx, consumer.Sync[int64, Product]{
-			Table: "public.products", Load: db.ProductsByID,
-			Upsert: index.Put, Delete: index.Remove, Truncate: index.Clear, Stale: index.Older,
-		})
+		c, err := consumer.New(consumer.Config{Brokers: brokers, Topics: []string{"products"}, Name: "indexer", DeadLetters: "indexer-dead"})
+		if err != nil {
+			return err
+		}
+		return c.Run(ctx, index.Sync("public.products", db.ProductsByID))
 	}
 
 	withoutTabs := func(path string) string {

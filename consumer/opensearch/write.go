@@ -1,0 +1,196 @@
+package opensearch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/engine"
+	"github.com/kafkasync/kafkasync/internal/lib/rowid"
+)
+
+// maxRequestBytes is the size at which a bulk request is split. Small instances of Amazon
+// OpenSearch Service accept 10 MiB.
+const maxRequestBytes = 5 << 20
+
+// write is one action of a bulk request.
+type write struct {
+	lines   []byte
+	message *kafkasync.Message // nil in a truncate
+}
+
+// rejected returns the error for a write that can never succeed.
+func (w write) rejected(err error) error {
+	if w.message == nil {
+		return err
+	}
+	return consumer.Failed(*w.message, err)
+}
+
+// Upsert is for consumer.Sync. It writes the rows, except those of which the index has a newer
+// version. A document that the engine rejects fails only its own message.
+func (ix *Index[K, Row]) Upsert(ctx context.Context, found []consumer.Item[K, Row]) error {
+	var rejections []error
+	writes := make([]write, 0, len(found))
+	for i := range found {
+		lines, err := encodeUpsert(&found[i])
+		w := write{lines, &found[i].Message}
+		if err != nil {
+			rejections = append(rejections, w.rejected(err))
+			continue
+		}
+		writes = append(writes, w)
+	}
+
+	return errors.Join(append(rejections, ix.write(ctx, writes))...)
+}
+
+func encodeUpsert[K comparable, Row any](item *consumer.Item[K, Row]) ([]byte, error) {
+	id, err := rowid.Key(item.ID)
+	if err != nil {
+		return nil, err
+	}
+	if !engine.IsValidID(id) {
+		return nil, engine.InvalidIDError(id)
+	}
+
+	row, err := encodeRow(&item.Row)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the document %s: %w", id, err)
+	}
+
+	const overhead = 128
+	lines := engine.AppendAction(make([]byte, 0, overhead+len(id)+len(row)), engine.ActionIndex, id, item.Version)
+	lines = strconv.AppendInt(append(lines, documentStart...), item.Version, 10)
+	if len(row) > len("{}") {
+		lines = append(lines, ',')
+	}
+	return append(append(lines, row[1:]...), '\n'), nil
+}
+
+// documentStart is how every document begins. The version and the row's fields follow.
+const documentStart = `{"` + versionField + `":`
+
+func encodeRow[Row any](row *Row) ([]byte, error) {
+	text, err := json.Marshal(row)
+	if err == nil && text[0] != '{' {
+		err = fmt.Errorf("the JSON of the %T is not an object", *row)
+	}
+	return text, err
+}
+
+// Delete is for consumer.Sync. It deletes the documents, except those that have a newer version.
+func (ix *Index[K, Row]) Delete(ctx context.Context, missing []consumer.Ref[K]) error {
+	writes := make([]write, 0, len(missing))
+	for i := range missing {
+		ref := &missing[i]
+		id, err := rowid.Key(ref.ID)
+		if err == nil && engine.IsValidID(id) { // otherwise Upsert has rejected the row
+			writes = append(writes, write{engine.AppendAction(nil, engine.ActionDelete, id, ref.Version), &ref.Message})
+		}
+	}
+	return ix.write(ctx, writes)
+}
+
+// Truncate is for consumer.Sync. It deletes the documents whose version is lower than the argument,
+// or missing. Unlike _delete_by_query, it records that version, which keeps older writes out.
+func (ix *Index[K, Row]) Truncate(ctx context.Context, version int64) error {
+	if err := ix.prepare(ctx); err != nil {
+		return err
+	}
+
+	for page, err := range ix.list(ctx, engine.Listing{Below: version}) {
+		if err != nil {
+			return err
+		}
+
+		writes := make([]write, len(page))
+		for i, doc := range page {
+			writes[i].lines = engine.AppendAction(nil, engine.ActionDelete, doc.documentID, version)
+		}
+		if err := ix.write(ctx, writes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write sends the writes in one bulk request, or in halves if that is too large.
+func (ix *Index[K, Row]) write(ctx context.Context, writes []write) error {
+	if len(writes) == 0 {
+		return nil
+	}
+	if err := ix.prepare(ctx); err != nil {
+		return err
+	}
+
+	size := 0
+	for _, w := range writes {
+		size += len(w.lines)
+	}
+
+	if size <= maxRequestBytes || len(writes) == 1 {
+		reply, err := ix.sendBulk(ctx, writes, size)
+		switch {
+		case err == nil:
+			return ix.bulkError(writes, reply)
+		case engine.StatusOf(err) != http.StatusRequestEntityTooLarge:
+			return err
+		case len(writes) == 1:
+			return writes[0].rejected(fmt.Errorf("the document needs a request of %d bytes, which is too large for the search engine", size))
+		}
+	}
+
+	half := len(writes) / 2
+	return errors.Join(ix.write(ctx, writes[:half]), ix.write(ctx, writes[half:]))
+}
+
+func (ix *Index[K, Row]) sendBulk(ctx context.Context, writes []write, size int) (reply json.RawMessage, err error) {
+	body := make([]byte, 0, size)
+	for _, w := range writes {
+		body = append(body, w.lines...)
+	}
+
+	const path = "/_bulk?timeout=30s&filter_path=errors,items.*._id,items.*.status,items.*.error"
+	err = ix.client.Send(ctx, http.MethodPost, engine.Path(ix.cfg.Index, path), body, &reply)
+	return reply, err
+}
+
+// bulkError fails the messages of rejected documents. Any other error fails the whole batch, so
+// that an outage makes no dead letters.
+func (ix *Index[K, Row]) bulkError(writes []write, reply []byte) error {
+	if engine.HasNoErrors(reply) {
+		return nil
+	}
+
+	items, err := engine.BulkItems(reply)
+	if err != nil {
+		return err
+	}
+	if len(items) != len(writes) {
+		return fmt.Errorf("writing to the index %s: got %d results for %d documents", ix.cfg.Index, len(items), len(writes))
+	}
+
+	var rejections []error
+	for i, item := range items {
+		if item.IsDone() {
+			continue
+		}
+
+		err := fmt.Errorf("writing the document %s to the index %s: %w", item.ID, ix.cfg.Index, item.Err())
+		switch w := writes[i]; {
+		case item.IsRejectedByModel() && w.message != nil: // the model may only be overloaded
+			rejections = append(rejections, consumer.Failed(*w.message, err))
+		case item.IsRejected():
+			rejections = append(rejections, w.rejected(err))
+		default:
+			return ix.cfg.explain(err)
+		}
+	}
+	return errors.Join(rejections...)
+}
