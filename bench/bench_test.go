@@ -110,6 +110,9 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 				"| the store's rate divided by that of the `INSERT` | ",
 			},
 		},
+		{"destination", "-rest 0 -only destination -products 2000 -rounds 1", []string{
+			"| a plain script, s | ", "| `Verify`, s | ",
+		}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| a changed row that all stores read, p50 ms | ",
 			"| SIGKILL: documents written | ",

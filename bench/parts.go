@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/bench/busy"
 	"github.com/kafkasync/kafkasync/bench/cluster"
+	"github.com/kafkasync/kafkasync/bench/destination"
 	"github.com/kafkasync/kafkasync/bench/overtake"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/rig"
@@ -73,6 +74,7 @@ func (o *options) parts() []part {
 		{name: stores.PartBackground, benchmark: indexers, possible: hasShop, needsEngine: true, when: ifAlone},
 		{name: stores.PartEmbeddings, benchmark: indexers, possible: hasShop, needsEngine: true, when: ifAlone},
 
+		{name: "destination", benchmark: destination.Load{}, possible: hasShop, needsEngine: true, when: ifNamed},
 		{name: "many", benchmark: stores.Many{Options: &o.stores}, possible: hasShop, needsEngine: true},
 		{name: "restarts", benchmark: stores.Restarts{Options: &o.stores}, possible: hasShop, needsEngine: true},
 		{name: "tenants", benchmark: stores.Tenants{Options: &o.stores}, possible: hasShop, needsEngine: true},

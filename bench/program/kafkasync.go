@@ -72,6 +72,9 @@ func NewKafkasync(ctx context.Context, binary, parent string, c Config) (*Kafkas
 	return &Kafkasync{*p, addresses[0]}, nil
 }
 
+// Address returns that of the first node's HTTP server.
+func (k *Kafkasync) Address() string { return k.address }
+
 // encode returns the config file as JSON, which is also YAML.
 func (c Config) encode(addresses []string) ([]byte, error) {
 	pipeline := Keys{"name": c.Name}
