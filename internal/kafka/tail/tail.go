@@ -35,15 +35,21 @@ type Options struct {
 	Group         string    // optional consumer group to join and commit for
 	Limit         int       // stop after this many records; 0 means no limit
 	Start         StartFunc // without a group, replaces the default; may be nil
+
+	// These are for reading without a group. Times are those of publishing, and may be zero.
+	Since time.Time // replaces any other start
+	ToEnd bool      // stop at the topic's present end, or at Until
+	Until time.Time
+	Wants func(*kafkasync.Message) bool // selects the records for fn and Limit; may be nil
 }
 
 // StartFunc returns the first offset to read in one of a topic's partitions, given its end.
 type StartFunc func(partition int32, partitions int, end int64) int64
 
-// Run calls fn with each record. It returns nil after Limit records, ctx's error when ctx ends, or
-// the first other error. For a record that kafkasync did not write, Run fills in only the message
-// fields that the record has. A known header with an invalid value is an error. With a group, a
-// record is committed only after fn has returned nil for it. fn may retain the message.
+// Run calls fn with each record. It returns nil after Limit records or at the end, ctx's error when
+// ctx ends, or the first other error. For a record that kafkasync did not write, Run fills in only
+// the message fields that the record has. A known header with an invalid value is an error. With a
+// group, a record is committed only after fn has returned nil for it. fn may retain the message.
 func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (err error) {
 	consumer, err := ck.NewConsumer(consumerConfig(opts))
 	if err != nil {
@@ -56,16 +62,17 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 	}()
 	defer rdkafka.RenewTokens(consumer, opts.Token)()
 
+	var unfinished ends
 	if opts.Group != "" {
 		err = consumer.Subscribe(opts.Topic, nil)
 	} else {
-		err = assignAllPartitions(ctx, consumer, opts)
+		unfinished, err = assignAllPartitions(ctx, consumer, opts)
 	}
 	if err != nil {
 		return fmt.Errorf("starting to read topic %s: %w", opts.Topic, err)
 	}
 
-	return pollRecords(ctx, consumer, opts, fn)
+	return pollRecords(ctx, consumer, opts, unfinished, fn)
 }
 
 func consumerConfig(opts Options) *ck.ConfigMap {
@@ -75,6 +82,7 @@ func consumerConfig(opts Options) *ck.ConfigMap {
 		"enable.auto.commit":                 opts.Group != "",
 		"enable.auto.offset.store":           false,
 		"allow.auto.create.topics":           false,
+		"enable.partition.eof":               opts.ToEnd, // the last offsets may be compacted away
 		"go.logs.channel.enable":             false,
 		"log_level":                          0, // the calls return the errors that matter
 		"topic.metadata.refresh.interval.ms": 10000,
@@ -104,23 +112,46 @@ func consumerConfig(opts Options) *ck.ConfigMap {
 
 // assignAllPartitions assigns all partitions at explicit offsets fetched from the brokers, so that
 // every record published after it returns is read.
-func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Options) error {
+func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Options) (unfinished ends, _ error) {
+	spans, err := fetchSpans(ctx, consumer, opts)
+	if err == nil {
+		err = narrowToTimes(consumer, opts, spans)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if opts.ToEnd {
+		unfinished = ends{}
+	}
+	var positions []ck.TopicPartition
+	for partition, s := range spans {
+		positions = append(positions, ck.TopicPartition{Topic: &opts.Topic, Partition: partition, Offset: ck.Offset(s.from)})
+		if opts.ToEnd && s.from < s.to {
+			unfinished[partition] = s.to
+		}
+	}
+	return unfinished, consumer.Assign(positions)
+}
+
+// fetchSpans returns, by partition, the offsets from the start that opts asks for to the end.
+func fetchSpans(ctx context.Context, consumer *ck.Consumer, opts Options) (map[int32]*span, error) {
 	timeout := int(metadataTimeout.Milliseconds())
 	metadata, err := consumer.GetMetadata(&opts.Topic, false, timeout)
 	if err != nil {
-		return fmt.Errorf("fetching the topic's partitions from Kafka at %s: %w", strings.Join(opts.Brokers, ","), err)
+		return nil, fmt.Errorf("fetching the topic's partitions from Kafka at %s: %w", strings.Join(opts.Brokers, ","), err)
 	}
 
 	topic := metadata.Topics[opts.Topic]
 	if topic.Error.Code() != ck.ErrNoError {
-		return topic.Error
+		return nil, topic.Error
 	}
 
-	var positions []ck.TopicPartition
+	spans := map[int32]*span{}
 	for _, p := range topic.Partitions {
 		low, high, err := fetchWatermarks(ctx, consumer, opts.Topic, p.ID)
 		if err != nil {
-			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
+			return nil, fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
 
 		at := high
@@ -129,9 +160,9 @@ func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Option
 		} else if opts.Start != nil {
 			at = max(low, opts.Start(p.ID, len(topic.Partitions), high))
 		}
-		positions = append(positions, ck.TopicPartition{Topic: &opts.Topic, Partition: p.ID, Offset: ck.Offset(at)})
+		spans[p.ID] = &span{at, high}
 	}
-	return consumer.Assign(positions)
+	return spans, nil
 }
 
 // fetchWatermarks returns a partition's start and end offsets. It retries, because the partitions
@@ -147,23 +178,38 @@ func fetchWatermarks(ctx context.Context, consumer *ck.Consumer, topic string, p
 	}
 }
 
-func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn func(kafkasync.Message) error) error {
-	for seen := 0; opts.Limit == 0 || seen < opts.Limit; {
+func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, unfinished ends, fn func(kafkasync.Message) error) error {
+	seen := 0
+	deliver := func(m kafkasync.Message) error {
+		if opts.Wants != nil && !opts.Wants(&m) {
+			return nil
+		}
+		seen++
+		return fn(m)
+	}
+
+	for (opts.Limit == 0 || seen < opts.Limit) && !unfinished.areReached() {
 		if ctx.Err() != nil {
 			return fmt.Errorf("reading topic %s: %w", opts.Topic, context.Cause(ctx))
 		}
 
 		switch e := consumer.Poll(int(pollTimeout.Milliseconds())).(type) {
 		case *ck.Message:
-			if err := deliverRecord(consumer, opts, e, fn); err != nil {
+			if e.TopicPartition.Error == nil && !unfinished.admit(e.TopicPartition) {
+				continue
+			}
+			if err := deliverRecord(consumer, opts, e, deliver); err != nil {
 				return err
 			}
-			seen++
+		case ck.PartitionEOF:
+			delete(unfinished, e.Partition)
 		case ck.Error:
 			// librdkafka looks for the coordinator of its group.id even if it joins no group.
 			harmless := opts.Group == "" && e.Code() == ck.ErrGroupAuthorizationFailed
 			permanent := rdkafka.IsCode(e, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed,
 				ck.ErrGroupAuthorizationFailed, ck.ErrAuthentication, ck.ErrAllBrokersDown)
+			// The retention has overtaken the reader, so that partition would never end.
+			permanent = permanent || opts.ToEnd && e.Code() == ck.ErrAutoOffsetReset
 			if e.IsFatal() || permanent && !harmless {
 				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
 			}
