@@ -41,18 +41,26 @@ type fixture struct {
 	address  string // the node's HTTP address
 	config   string // the node's config file
 	programs []*devstack.Program
+
+	bigint string // the pipeline's key
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+	return newFixtureWithBigint(t, "number")
+}
+
+func newFixtureWithBigint(t *testing.T, bigint string) *fixture {
+	t.Helper()
 	w := &fixture{
+		bigint:  bigint,
 		bin:     t.TempDir(),
 		url:     devtest.Database(t),
 		brokers: devtest.Kafka(t).Brokers(),
-		topic:   devtest.Topic(t),
+		topic:   strings.ToLower(devtest.Topic(t)), // also the name of an index
 	}
 	build(t, "..", w.bin, "./cmd/kafkasync")
-	build(t, ".", w.bin, "./searchindex", "./cache")
+	build(t, ".", w.bin, "./searchindex", "./cache", "./indexer")
 
 	var err error
 	if w.primary, err = pgxpool.New(t.Context(), w.url); err != nil {
@@ -60,6 +68,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 	t.Cleanup(w.primary.Close)
 	w.exec(t, string(readmeBlock(t, "sql")))
+	w.exec(t, "CREATE TABLE offers (id bigint PRIMARY KEY)") // shares the topic of products
 
 	w.address = w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
 		w.config = w.writeConfig(t, dir, ports[0])
@@ -90,6 +99,7 @@ func (f *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	path := filepath.Join(dir, "kafkasync.yaml")
 	rules := strings.Replace(string(readmeBlock(t, "yaml")), "- match: public.products\n",
 		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", f.topic, delay), 1)
+	rules += fmt.Sprintf("      - {match: public.offers, topic: %s, delay: %s}\n", f.topic, delay)
 	rules = strings.Replace(rules, "- match: public.categories\n",
 		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
 
@@ -102,9 +112,10 @@ kafka:
   topics: {partitions: 6}
 pipelines:
   - name: shop
+    bigint: %s
     source:
       postgres: {url: %q}
-%s`, filepath.Join(dir, "data"), port, f.brokers, f.url, rules)
+%s`, filepath.Join(dir, "data"), port, f.brokers, f.bigint, f.url, rules)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +166,7 @@ func (f *fixture) startExample(t *testing.T, name string, ports int, store strin
 	return f.run(t, name, ports, func(_ string, ports []int) []string {
 		env := []string{
 			"env", "DATABASE_URL=" + f.url, "KAFKA_BROKERS=" + f.brokers, "TOPIC=" + f.topic,
-			"CATEGORIES_TOPIC=" + f.topic + "-categories", "GROUP=" + name, "STORE=" + store,
+			"CATEGORIES_TOPIC=" + f.topic + "-categories", "GROUP=" + f.group(name), "STORE=" + store,
 		}
 		for _, port := range ports {
 			env = append(env, fmt.Sprintf("LISTEN=127.0.0.1:%d", port))
@@ -221,25 +232,45 @@ func (f *fixture) exec(t *testing.T, sql string, args ...any) {
 	}
 }
 
-// awaitConsumed waits until the consumer groups have handled all changes so far.
-func (f *fixture) awaitConsumed(t *testing.T, groups ...string) {
+// group returns the consumer group of an example. The fixtures share their Kafka.
+func (f *fixture) group(example string) string { return f.topic + "-" + example }
+
+func (f *fixture) position(ctx context.Context) (pos string, err error) {
+	err = f.primary.QueryRow(ctx, "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos)
+	return pos, err
+}
+
+// awaitPublished waits until all changes so far are in Kafka.
+func (f *fixture) awaitPublished(t *testing.T) {
 	t.Helper()
-	var pos string
-	if err := f.primary.QueryRow(t.Context(), "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos); err != nil {
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	defer cancel()
+
+	pos, err := f.position(ctx)
+	if err == nil {
+		err = consumer.Publisher{Nodes: []string{f.address}}.Await(ctx, pos)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// awaitConsumed waits until the examples have handled all changes so far.
+func (f *fixture) awaitConsumed(t *testing.T, examples ...string) {
+	t.Helper()
+	f.awaitPublished(t)
 
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
-	for _, group := range groups {
-		cfg := consumer.Config{Brokers: []string{f.brokers}, Topics: []string{f.topic}, Name: group}
-		if err := consumer.BarrierAt(ctx, cfg, consumer.Publisher{Nodes: []string{f.address}}, pos); err != nil {
+	for _, name := range examples {
+		cfg := consumer.Config{Brokers: []string{f.brokers}, Topics: []string{f.topic}, Name: f.group(name)}
+		if err := consumer.Barrier(ctx, cfg); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// backfill publishes the existing rows.
+// backfill publishes the existing rows of products, unless the flags name another table.
 func (f *fixture) backfill(t *testing.T, flags ...string) {
 	t.Helper()
 	args := []string{"backfill", "start", "shop", "-c", f.config, "--table", "public.products", "--watch"}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -43,35 +44,32 @@ func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
 	return row, nil
 }
 
-// invalidate removes the changed rows from the cache: at once, and again when the delayed copy of
-// the message arrives. It loads no row, so inserts, updates and deletes are handled alike.
-func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error {
-	var keys []string
-	for i := range batch {
-		if batch[i].Op == kafkasync.Truncated {
-			if err := c.clear(ctx); err != nil {
-				return err
-			}
-			continue
-		}
-
-		id, err := consumer.ID[int64](&batch[i])
-		if err != nil {
-			return err
-		}
-		keys = append(keys, key(id))
+// handle removes the changed rows from the cache: at once, and again when the delayed copy of the
+// message arrives. It loads no row, so inserts, updates and deletes are handled alike.
+func (c *cache) handle(ctx context.Context, batch []kafkasync.Message) error {
+	// After a truncate or a sweep, any row may be gone.
+	if slices.ContainsFunc(batch, func(m kafkasync.Message) bool { return m.Op == kafkasync.Truncated || m.Sweep > 0 }) {
+		return c.invalidateAll(ctx)
 	}
+	ids, err := consumer.IDs[int64](batch)
+	if err != nil {
+		return err
+	}
+	return c.invalidate(ctx, ids)
+}
 
-	if len(keys) == 0 {
-		return nil
+func (c *cache) invalidate(ctx context.Context, ids []int64) error {
+	keys := make([]string, len(ids))
+	for i, id := range ids {
+		keys[i] = key(id)
 	}
 	return c.redis.Unlink(ctx, keys...).Err()
 }
 
-// clear removes all rows from the cache after a TRUNCATE. Unlike other messages, a TRUNCATE is not
-// sent again after a delay. If a concurrent reader caches an old row after this call, the row
+// invalidateAll removes all rows from the cache. Unlike other messages, a truncate or a sweep is
+// not sent again after a delay. If a concurrent reader caches an old row after this call, the row
 // therefore stays until its next change, or until its TTL expires.
-func (c *cache) clear(ctx context.Context) error {
+func (c *cache) invalidateAll(ctx context.Context) error {
 	all := c.redis.Scan(ctx, 0, "product:*", 1000).Iterator()
 	for all.Next(ctx) {
 		if err := c.redis.Unlink(ctx, all.Val()).Err(); err != nil {

@@ -53,8 +53,9 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 
+	handlers := consumer.Tables{"public.products": consumer.HandlerFunc(products.handle)}
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return c.Run(ctx, consumer.HandlerFunc(products.invalidate)) })
+	group.Go(func() error { return c.Run(ctx, handlers.SkipOthers()) })
 	group.Go(func() error { return serveProducts(ctx, os.Getenv("LISTEN"), products) })
 	return group.Wait()
 }

@@ -83,9 +83,9 @@ func (c *counter) Handle(ctx context.Context, batch []kafkasync.Message) error {
 		m := &batch[i]
 		// Skip backfill rows and truncates.
 		change := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
-		// Also skip tombstones, and the second copy of a message that kafkasync sends after a
-		// delay.
-		if !change || m.Delayed > 0 || m.Value == nil {
+		// Also skip other tables, tombstones, and the second copy of a message that kafkasync sends
+		// after a delay.
+		if !change || m.Table != "public.products" || m.Delayed > 0 || m.Value == nil {
 			continue
 		}
 

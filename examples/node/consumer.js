@@ -8,6 +8,7 @@ import sqlite from "node-sqlite3-wasm";
 import pg from "pg";
 
 const { DATABASE_URL, GROUP, KAFKA_BROKERS, STORE, TOPIC } = process.env;
+const TABLE = "public.products";
 
 const primary = new pg.Pool({ connectionString: DATABASE_URL });
 const store = new sqlite.Database(STORE);
@@ -15,21 +16,27 @@ store.exec("CREATE TABLE IF NOT EXISTS products (id INTEGER PRIMARY KEY, row TEX
 store.exec("CREATE INDEX IF NOT EXISTS versions ON products (version)");
 
 // Parses a message. A delay message gets a higher version than its original, because it repairs a
-// load that came too early. An id above 2^53 needs `bigint: string` in kafkasync's config file.
+// load that came too early.
 function read({ headers, value }) {
   const version = 2n * BigInt(headers.seq.toString()) + (headers.delayed ? 1n : 0n);
-  return { op: headers.op.toString(), sweep: headers.sweep?.toString(), id: JSON.parse(value).id, version };
+  return { op: headers.op.toString(), sweep: headers.sweep?.toString(), id: readId(value), version };
 }
 
-// Skips tombstones, which only repeat a delete, and messages addressed to another consumer.
+// Ids are strings throughout, because a number above 2^53 is rounded. JSON.parse would do that too,
+// so the id is put in quotes first, unless `bigint: string` has done so.
+function readId(value) {
+  return JSON.parse(value.toString().replace(/([{,]"id":)(-?\d+)/, '$1"$2"')).id;
+}
+
+// Skips tombstones, which only repeat a delete, and messages for another table or consumer.
 function concernsUs({ headers, value }) {
-  return value !== null && (headers.for ?? GROUP).toString() === GROUP;
+  return value !== null && headers.table.toString() === TABLE && (headers.for ?? GROUP).toString() === GROUP;
 }
 
 // Loads the current rows from the primary. A message only says that a row has changed.
 async function load(ids) {
-  const { rows } = await primary.query("SELECT id, name, price::text FROM products WHERE id = ANY($1)", [ids]);
-  return new Map(rows.map(({ id, name, price }) => [Number(id), { name, price }]));
+  const { rows } = await primary.query("SELECT id::text, name, price::text FROM products WHERE id = ANY($1)", [ids]);
+  return new Map(rows.map(({ id, name, price }) => [id, { name, price }]));
 }
 
 async function apply(messages) {
@@ -55,7 +62,7 @@ async function apply(messages) {
 // message. They get the version of the backfill's start, so that later messages still replace them.
 async function sweep(before) {
   for (;;) {
-    const stale = store.all("SELECT id FROM products WHERE version < ? LIMIT 1000", [before]);
+    const stale = store.all("SELECT CAST(id AS TEXT) AS id FROM products WHERE version < ? LIMIT 1000", [before]);
     if (stale.length === 0) return;
     write(stale.map(({ id }) => ({ id, version: before })), await load(stale.map(({ id }) => id)), []);
   }

@@ -13,6 +13,7 @@ import psycopg
 from confluent_kafka import Consumer, KafkaException
 
 GROUP = os.environ["GROUP"]
+TABLE = "public.products"
 
 
 def read(record):
@@ -20,9 +21,10 @@ def read(record):
     if record.error():
         raise KafkaException(record.error())
     headers = {name: value.decode() for name, value in record.headers()}
-    if record.value() is None or headers.get("for", GROUP) != GROUP:
-        return None  # a tombstone, which follows its delete; or for another consumer
-    return headers, json.loads(record.value())["id"], 2 * int(headers["seq"]) + ("delayed" in headers)
+    if record.value() is None or headers["table"] != TABLE or headers.get("for", GROUP) != GROUP:
+        return None  # a tombstone, which follows its delete; or for another table or consumer
+    id = None if headers["op"] == "t" else int(json.loads(record.value())["id"])  # a string with `bigint: string`
+    return headers, id, 2 * int(headers["seq"]) + ("delayed" in headers)
 
 
 def load(primary, ids):

@@ -8,6 +8,7 @@ class Product < ActiveRecord::Base
 end
 
 class ProductStore
+  TABLE = "public.products"
   Message = Struct.new(:op, :id, :version, :sweep)
 
   # consumer is the name of the consumer group.
@@ -38,13 +39,14 @@ class ProductStore
 
   private
 
-  # Returns nil for a tombstone, which follows its delete, and for a message to another consumer.
+  # Returns nil for a tombstone, which follows its delete, and for another table or consumer.
   def read(headers, value)
-    return if value.nil? || headers.fetch("for", @consumer) != @consumer
+    return if value.nil? || headers["table"] != TABLE || headers.fetch("for", @consumer) != @consumer
 
     # A delay message repairs a load that came too early, so its version is higher.
     version = 2 * headers["seq"].to_i + (headers.key?("delayed") ? 1 : 0)
-    Message.new(headers["op"], JSON.parse(value)["id"], version, headers["sweep"])
+    id = JSON.parse(value)["id"]&.to_i # a string with `bigint: string`, and nil in a truncate
+    Message.new(headers["op"], id, version, headers["sweep"])
   end
 
   # Loads the current rows from the primary. A message only says that a row has changed.

@@ -66,6 +66,7 @@ func run(ctx context.Context) (err error) {
 		Brokers:     strings.Split(os.Getenv("KAFKA_BROKERS"), ","),
 		Topics:      []string{os.Getenv("TOPIC"), os.Getenv("CATEGORIES_TOPIC")},
 		Name:        os.Getenv("GROUP"),
+		DeadLetters: os.Getenv("GROUP") + "-dead",
 		Concurrency: concurrency,
 		Overtake:    true,
 		Primary: func(ctx context.Context, query string) (yes bool, err error) {
@@ -88,7 +89,7 @@ func run(ctx context.Context) (err error) {
 		return c.Run(ctx, consumer.Tables{
 			"public.products":   syncIndex("public.products", selectProducts, primary, products),
 			"public.categories": syncIndex("public.categories", selectCategories, primary, categories),
-		})
+		}.SkipOthers())
 	})
 	group.Go(func() error { return serve(ctx, os.Getenv("LISTEN"), routes) })
 	return group.Wait()
