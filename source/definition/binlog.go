@@ -18,6 +18,29 @@ type Binlog struct {
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// Restated lists the columns whose Type such statements may have changed.
 	Restated []Restatement `json:"restated,omitempty"`
+	// Added lists the ids of the columns that only such statements have shown.
+	Added []int `json:"added,omitempty"`
+	// Unseen lists those of Added that existed before, as a column that the user may not see does.
+	Unseen []int `json:"unseen,omitempty"`
+	// Unordered means that the order of the columns is unknown, because of such a column.
+	Unordered bool `json:"unordered,omitempty"`
+}
+
+// Guess records what was assumed of a table because the server showed it, while the stream was
+// behind. The binlog up to Until may show that the answer was too new.
+type Guess struct {
+	Until source.Position `json:"until"`
+
+	// Layout means that the catalog has named all columns.
+	Layout bool `json:"layout,omitempty"`
+	// UniqueIndex means that it has also chosen a unique index as the key.
+	UniqueIndex bool `json:"unique_index,omitempty"`
+	// Completed lists the columns whose character set or labels it has supplied.
+	Completed []string `json:"completed,omitempty"`
+	// Published lists the columns that messages have carried, with types that were never stored.
+	Published []string `json:"published,omitempty"`
+	// Spared is the cause of a gap that was not recorded, because the table was empty.
+	Spared string `json:"spared,omitempty"`
 }
 
 // Restatement is the type that a statement has given to a column.

@@ -30,6 +30,9 @@ type Set struct {
 	Position source.Position
 	// History holds the latest definitions that the binlog has outdated, oldest first.
 	History []Revision
+	// Guesses holds what MySQL's rows have taken from the catalog, by table. Deleting one that no
+	// longer matters needs no Save.
+	Guesses map[string]*Guess
 
 	storage Storage
 	tables  map[string]*Table
@@ -43,6 +46,7 @@ type storedSet struct {
 	Columns  [][]Column              `json:"columns"`
 	Tables   map[string]*storedTable `json:"tables"`
 	History  []storedRevision        `json:"history,omitempty"`
+	Guesses  map[string]*Guess       `json:"guesses,omitempty"`
 }
 
 type storedTable struct {
@@ -55,6 +59,11 @@ type storedRevision struct {
 	Before *storedTable `json:"table,omitempty"`
 }
 
+// NewSet returns an empty Set, whose Save replaces the stored definitions.
+func NewSet(storage Storage) *Set {
+	return &Set{storage: storage, tables: map[string]*Table{}, lists: map[string][]Column{}, unsaved: true}
+}
+
 // Load returns the stored definitions. There may be none.
 func Load(storage Storage) (*Set, error) {
 	stored, err := decode(storage.Definitions())
@@ -63,6 +72,8 @@ func Load(storage Storage) (*Set, error) {
 	}
 
 	s := &Set{Position: stored.Position, storage: storage, tables: make(map[string]*Table, len(stored.Tables)), lists: map[string][]Column{}}
+	s.Guesses = stored.Guesses
+
 	for _, columns := range stored.Columns {
 		s.lists[listKey(columns)] = columns
 	}
@@ -122,6 +133,16 @@ func (s *Set) Put(id string, t *Table) {
 	}
 }
 
+// PutGuess replaces a table's guess.
+func (s *Set) PutGuess(id string, g *Guess) {
+	if s.Guesses == nil {
+		s.Guesses = map[string]*Guess{}
+	}
+
+	s.Guesses[id] = g
+	s.unsaved = true
+}
+
 // DeleteFunc removes the definitions whose ids match.
 func (s *Set) DeleteFunc(matches func(id string) bool) {
 	before := len(s.tables)
@@ -155,7 +176,7 @@ func (s *Set) Save(ctx context.Context) error {
 }
 
 func (s *Set) toStored() storedSet {
-	stored := storedSet{Position: s.Position, Tables: make(map[string]*storedTable, len(s.tables))}
+	stored := storedSet{Position: s.Position, Guesses: s.Guesses, Tables: make(map[string]*storedTable, len(s.tables))}
 	indexes := map[*Column]int{} // by the first column of a shared list
 
 	shareColumns := func(t *Table) *storedTable {

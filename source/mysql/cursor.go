@@ -205,7 +205,7 @@ func (cur *cursor) isCurrentEventBefore(e *binlog.TransactionEnd) bool {
 	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.Offset
 }
 
-// CurrentTransaction implements migration.Cursor.
+// CurrentTransaction implements history.Cursor.
 func (cur *cursor) CurrentTransaction() binlog.Position {
 	p := binlog.Position{Kind: cur.at.Kind}
 	switch p.Kind {

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
-	"github.com/kafkasync/kafkasync/source/mysql/migration"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/mysql/shadow"
@@ -36,7 +36,7 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker, definitions *migration.Follower) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker, definitions *history.Tables) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.Selector,
@@ -45,13 +45,12 @@ func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured 
 		tx:             &cur.tx,
 		catalog:        client,
 		coverage:       coverage,
-		definitions:    definitions,
+		history:        definitions,
 		log:            cur.log,
-		guesses:        map[string]catalogGuess{},
 		sideEffects:    map[uncapturedTable]string{},
 	}
 	statements.copies = shadow.NewWatcher(statements.normalizeName)
-	tables := newTableCache(from.Flavour == MariaDB, captured.Selector, client, statements)
+	tables := newTableCache(definitions, client, coverage)
 	statements.tables = tables
 
 	coverage.CheckPublishable = tables.checkPublishable
@@ -227,7 +226,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.
-			err = dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
+			err = dec.coverage.StopPublishingTable(ctx, d.name, d.skipErr)
 		}
 		if err != nil {
 			return err
@@ -250,8 +249,8 @@ func insertsRows(e *events.Event) bool {
 // addRows decodes the rows of an event and adds them to the batch. If a row cannot be read, that
 // row and the rest of the event are skipped.
 //
-// A table definition from the catalog may be newer than the rows. If the rows do not fit such a
-// definition, the table is skipped until the binlog has a new definition.
+// Columns that are not from the table map may be wrong. If the rows do not fit them, the table is
+// skipped until it has a new definition.
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
@@ -285,10 +284,10 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
 		}
 
-	case d.fromCatalog && (callbackErr == nil || errors.Is(err, errNullInPrimaryKey)):
+	case !d.description.Logged && (callbackErr == nil || errors.Is(err, errNullInPrimaryKey)):
 		dec.rowsAlreadyBatched = 0
 		dec.tables.markDefinitionStale(d, err)
-		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
+		return dec.coverage.StopPublishingTable(ctx, d.name, d.skipErr)
 	}
 
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -336,7 +335,7 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 		}
 
 		isNull := c.Old != nil && c.Old[at].Kind == source.Null || c.New != nil && c.New[at].Kind == source.Null
-		if isNull && d.fromCatalog && slices.Contains(d.table.PrimaryKey, d.table.Columns[at]) {
+		if isNull && !d.description.Logged && slices.Contains(d.table.PrimaryKey, d.table.Columns[at]) {
 			return errNullInPrimaryKey
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
-	"github.com/kafkasync/kafkasync/source/mysql/migration"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/shadow"
 )
 
@@ -29,11 +29,10 @@ type statementHandler struct {
 	captured       *capture.State
 	coverage       *capture.Tracker
 	copies         *shadow.Watcher
-	definitions    *migration.Follower
+	history        *history.Tables
 	cascades       *cascades
 	log            *slog.Logger
 
-	guesses map[string]catalogGuess // by table
 	// sideEffects caches the results of describeSideEffects for uncaptured tables.
 	sideEffects map[uncapturedTable]string
 }
@@ -103,7 +102,6 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	h.tables.invalidateIf(changed)
 	clear(h.sideEffects)
 
-	h.checkForMisdecodedRows(ctx, s)
 	if err := h.followMigration(ctx, &s); err != nil {
 		return err
 	}
@@ -138,24 +136,6 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 	}
 }
 
-// markTablePublishable starts or resumes capturing a table at the decoder's position. Together with
-// stopPublishingTable, it implements tableObserver.
-func (h *statementHandler) markTablePublishable(ctx context.Context, table string, loggedKey []string) error {
-	if len(loggedKey) > 0 { // first, so that a table that was skipped gets only one gap
-		if err := h.definitions.ObserveKey(ctx, table, loggedKey); err != nil {
-			return err
-		}
-	}
-	return h.coverage.StartOrResumeCapturingTable(ctx, table)
-}
-
-func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
-	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
-	// is ever published again, it is backfilled, which corrects such rows anyway.
-	delete(h.guesses, table)
-	return h.coverage.StopPublishingTable(ctx, table, why)
-}
-
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
 func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement, online shadow.Effect) error {
@@ -168,22 +148,25 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 	}
 
 	for i, table := range h.normalizeNames(s.Tables) {
+		changes, swapped := online.Swapped[table]
 		if !h.selector.Captures(table) {
+			if s.Proven || s.Verb == ddl.Rename && old[i] != table { // it may be the parent of a cascade
+				h.history.ObserveNewTable(ctx, table)
+			}
 			continue
 		}
 
-		changes, swapped := online.Swapped[table]
 		err := h.coverage.TakeTopicFromRenamedTable(ctx, table)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
 			if s.Proven || !h.coverage.IsStored(table) {
-				h.definitions.ObserveNewTable(table)
+				h.history.ObserveNewTable(ctx, table)
 			}
 			err = h.coverage.OnTableCreated(ctx, table, s.Proven)
 		case old[i] == table:
 		case swapped && h.coverage.IsStored(table):
-			err = h.followChange(ctx, migration.Change{Table: table, Statements: changes, Copied: true})
+			err = h.followChange(ctx, history.Change{Table: table, Statements: changes, Copied: true})
 		default:
 			err = h.captureUnderNewName(ctx, table, first[i], known[i])
 		}
@@ -239,7 +222,7 @@ func (h *statementHandler) primaryKeysOf(dropped capture.RemovedTables) map[stri
 	keys := map[string][]string{}
 	for _, table := range tables {
 		keys[table] = nil
-		if info := h.definitions.Describe(table); info != nil {
+		if info := h.history.InTransaction(table); info != nil {
 			keys[table] = info.Definition().PrimaryKey
 		}
 	}
@@ -252,8 +235,7 @@ func (h *statementHandler) removeTables(ctx context.Context, gone capture.Remove
 	}
 
 	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.Has(table) })
-	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
-	h.definitions.ObserveRemoval(gone.Has)
+	h.history.ObserveRemoval(ctx, gone.Has)
 	return h.coverage.MarkTablesAsDropped(ctx, gone)
 }
 
@@ -269,8 +251,8 @@ func (h *statementHandler) captureUnderNewName(ctx context.Context, table, origi
 	}
 
 	delete(h.tables.published, table) // the entry describes the replaced table
-	h.definitions.ObserveNewTable(table)
-	h.definitions.ReadNewTables(ctx) // before the gap starts a backfill
+	h.history.ObserveNewTable(ctx, table)
+	h.history.ReadNewTables(ctx) // before the gap starts a backfill
 	return h.coverage.CaptureTableUnderNewName(ctx, table, originalName)
 }
 
@@ -310,7 +292,7 @@ func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, nam
 
 		d, err := h.tables.buildDefinitionFromCatalog(info, name)
 		if h.tables.shouldSkipTable(name, err) {
-			return h.stopPublishingTable(ctx, name, err)
+			return h.coverage.StopPublishingTable(ctx, name, err)
 		}
 		if err != nil {
 			return err

@@ -4,18 +4,20 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
-	"github.com/kafkasync/kafkasync/source/mysql/migration"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 )
 
 // followMigration finds what a statement does to the rows of tables that keep their names.
 func (h *statementHandler) followMigration(ctx context.Context, s *ddl.Statement) error {
-	for _, table := range h.normalizeNames(s.Discard) {
-		if h.selector.Captures(table) {
-			h.coverage.QueueGapOfKind(ctx, source.GapMigration, capture.CauseDiscarded, table)
-		}
+	discarded := slicesx.Filter(h.normalizeNames(s.Discard), h.selector.Captures)
+	if s.ClearsPartitions {
+		h.coverage.QueueGapOfKind(ctx, source.GapPartition, capture.CausePartitionCleared, discarded...)
+	} else {
+		h.coverage.QueueGapOfKind(ctx, source.GapMigration, capture.CauseDiscarded, discarded...)
 	}
 
 	for _, table := range h.normalizeNames(s.Repaired) {
@@ -27,12 +29,12 @@ func (h *statementHandler) followMigration(ctx context.Context, s *ddl.Statement
 	if s.Change == nil {
 		return nil
 	}
-	return h.followChange(ctx, migration.Change{Table: h.normalizeName(s.Change.Table), Statements: []*ddl.TableChange{s.Change}})
+	return h.followChange(ctx, history.Change{Table: h.normalizeName(s.Change.Table), Statements: []*ddl.TableChange{s.Change}})
 }
 
-func (h *statementHandler) followChange(ctx context.Context, c migration.Change) error {
+func (h *statementHandler) followChange(ctx context.Context, c history.Change) error {
 	c.Published = h.tables.published[c.Table]
-	return h.definitions.ObserveChange(ctx, c)
+	return h.history.ObserveChange(ctx, c)
 }
 
 // followRepair handles REPAIR TABLE, which drops the rows that it cannot recover. InnoDB repairs
@@ -72,8 +74,12 @@ func (h *statementHandler) isRenamedTable(ctx context.Context, name string, know
 // followDroppedViews takes the names in DROP VIEW out of the list of captured tables. With IF
 // EXISTS, the statement may also name a table, which stays.
 func (h *statementHandler) followDroppedViews(ctx context.Context, names []string) error {
+	if others := slicesx.WithoutFunc(names, h.coverage.Exists); len(others) > 0 { // a sequence logs rows
+		h.history.ObserveRemoval(ctx, func(table string) bool { return slices.Contains(others, table) })
+	}
+
 	var gone capture.RemovedTables
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !h.coverage.Exists(name) }) {
+	for _, name := range slicesx.Filter(names, h.coverage.Exists) {
 		t, err := h.catalog.Find(ctx, name)
 		if err != nil {
 			return err

@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
-	"github.com/kafkasync/kafkasync/source/mysql/migration"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -60,7 +60,7 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 	captured := capture.NewState(sourcetest.Columns{}, skips, log)
 	cur := &cursor{at: binlog.Position{Kind: kind}, log: log}
 	coverage := captured.NewTracker(memory, readableTables{}, &cur.at, &capture.Listing{})
-	definitions := migration.NewFollower(new(definition.Set), migration.Options{Cursor: cur, Gaps: coverage, Log: log})
+	definitions := history.New(definition.NewSet(memory), history.Options{Selector: captured.Selector, Cursor: cur, Gaps: coverage, Log: log})
 	return newDecoder(server.Info{Flavour: MySQL}, cur, nil, captured, coverage, definitions)
 }
 

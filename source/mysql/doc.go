@@ -19,6 +19,16 @@
 //     the end of a transaction. GTIDs are valid on every server of a replication topology; a file
 //     and an offset only on the server that they name.
 //
+// # Where a table's definition comes from
+//
+// Package history is the one answer to what a table looks like at the stream's position, for the
+// decoder, the migrations and the cascades. It takes the table map if that names the columns. By
+// default it does not, and the answer is the definition in Raft, with the statements since applied
+// to it. The catalog comes last, because it may already show a later ALTER TABLE: it supplies a
+// first definition, and what a statement leaves open. Each prediction is checked against the next
+// table map and the next reading of the catalog. A difference is a gap unless it is harmless, and
+// so is a statement which shows that the catalog was too new.
+//
 // # What can go wrong
 //
 // A crash before the checkpoint is stored repeats changes, but loses none. What cannot be read is
@@ -29,9 +39,6 @@
 //   - The server goes silent, or stops being the primary, and its binlog never grows (monitor.go).
 //   - The server sends a transaction before a replica has it. A failover would lose it, so the
 //     checkpoint waits (semisync.go).
-//   - The binlog lacks column names. The catalog has them, but may already show a later ALTER TABLE
-//     (tables_guess.go). Rows that it does not fit are read by the stored definition (package
-//     migration).
 //   - DDL changes values, keys or rows without logging them (decoder_migration.go).
 //   - MariaDB logs when a statement began, not when it committed (binlog.CommitTimes).
 //   - A session logs a statement instead of its rows (decoder_statement.go).
@@ -52,8 +59,9 @@
 //   - binlog: positions and commit times
 //   - server: connections, roles and errors
 //   - dump: the connection that carries the binlog
-//   - catalog: the definitions of tables
-//   - migration: what DDL does to a table's consumers
+//   - catalog: the tables as they are now
+//   - migration: what DDL does to a table's definition and consumers
+//   - history: the tables as they are at the stream's position
 //   - backfill: the existing rows of tables
 //   - query: the queries of stores
 //   - capture: which tables are captured, and their gaps

@@ -65,5 +65,8 @@ func QueryCheck(r source.Reader, s source.Stream) func(context.Context) (bool, e
 	return s.(*stream).dialer.Pin(r.(*backfill.Reader).Session).IsRunningQuery
 }
 
+// NextCheck returns when a stream next compares definitions with the catalog, or else the zero time.
+func NextCheck(s source.Stream) time.Time { return s.(*stream).history.FlushDeadline() }
+
 // CascadeLimits returns the limits of the streams that are opened later, for a test to change.
 func (s *Source) CascadeLimits() *cascade.Limits { return &s.cascadeLimits }

@@ -71,6 +71,7 @@ func migrationCases() []migrationCase {
 			"names", false,
 			alter("RENAME COLUMN name TO aside", "RENAME COLUMN aside TO Name", "DROP other", "ADD color int FIRST"),
 		},
+		{"after_new_name", false, alter("ADD project int AFTER owner, CHANGE other owner varchar(20)", "ADD due date")},
 
 		{"replaced", true, alter("ADD name_new text", "DROP name", "RENAME COLUMN name_new TO name")},
 		{"added_again", true, alter("DROP name, ADD NAME varchar(20) DEFAULT 'x'")},
@@ -78,6 +79,7 @@ func migrationCases() []migrationCase {
 		{"rounded", true, alter("MODIFY price decimal(8, 1)")},
 		{"rounded_and_back", true, alter("MODIFY price decimal(8, 1)", "MODIFY price decimal(8, 2)")},
 		{"expression", true, alter("MODIFY twice int AS (code * 3)")},
+		{"recomputed", true, alter("ADD shown varchar(20) AS (concat(price, ''))", "MODIFY price decimal(9, 3)")},
 		{"label", true, alter("MODIFY state enum('NEW', 'done')")},
 		{
 			"filled", true,
@@ -356,9 +358,7 @@ func TestMigration_ResendsNothingForMissingDefinitions(t *testing.T) {
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newSwapDatabase(t, server)
 		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
-		if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
-			t.Fatal(err)
-		}
+		p.forgetDefinitions(t)
 
 		db.run(t, "UPDATE t SET name = 'x'", "ALTER TABLE t CHANGE name title varchar(30), MODIFY id bigint, ADD color int")
 		for range 2 { // the second stream finds the definitions of the first
@@ -440,6 +440,45 @@ func TestMigration_IsJudgedOnceCatalogIsReachableAgain(t *testing.T) {
 		p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
 		db.catchUp(t, p)
 		p.wantGaps(t, "t")
+	})
+}
+
+func TestMigration_RecordsKindOfGap(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		const partitions = " PARTITION BY LIST (id) (PARTITION p VALUES IN (1), PARTITION q VALUES IN (2))"
+		cases := map[string]struct {
+			sql  string
+			want source.GapKind
+		}{
+			"retyped":   {"ALTER TABLE $ MODIFY n char(5)", source.GapColumns},
+			"dropped":   {"ALTER TABLE $ DROP PARTITION p", source.GapPartition},
+			"truncated": {"ALTER TABLE $ TRUNCATE PARTITION p", source.GapPartition},
+			"shortened": {"ALTER TABLE $ REORGANIZE PARTITION p INTO (PARTITION p VALUES IN (3))", source.GapMigration},
+			"unlogged": {
+				"SET sql_log_bin = 0; ALTER TABLE $ MODIFY n char(5); SET sql_log_bin = 1; UPDATE $ SET n = 'x'", source.GapMissed,
+			},
+		}
+
+		db := newDatabase(t, server, "CREATE TABLE done (id int PRIMARY KEY)")
+		for table := range cases {
+			db.run(t, "CREATE TABLE "+table+" (id int PRIMARY KEY, n int)"+partitions, "INSERT INTO "+table+" VALUES (1, 1), (2, 2)")
+		}
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
+
+		db.run(t, "UPDATE unlogged SET n = 3")
+		db.catchUp(t, p)
+		for table, c := range cases {
+			db.run(t, strings.ReplaceAll(c.sql, "$", table))
+		}
+		db.catchUp(t, p)
+
+		p.wantResent(t, slices.Collect(maps.Keys(cases))...)
+		for _, g := range p.memory.Gaps() {
+			if want := cases[strings.TrimPrefix(g.Table, db.prefix())].want; g.Kind != want {
+				t.Errorf("got the gap %+v, want the kind %q", g, want)
+			}
+		}
 	})
 }
 

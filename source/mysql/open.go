@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -72,6 +73,11 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 
+	st.history.ForgetUnneeded()
+	if from.Origin.Server != st.serverID {
+		st.history.SuspectAll()
+	}
+
 	tables := slices.DeleteFunc(listed.Tables, st.coverage.ReserveTopicOrSkip)
 	s.tables.Store(&tables)
 	s.streamServer.Store(new(s.dialer.Pin(c)))
@@ -87,7 +93,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 func (s *stream) syncStoredTables(ctx context.Context, listed *capture.Listing) error {
 	defer s.catalog.Close()
 
-	if err := s.definitions.Start(ctx, listed.Tables, listed.End); err != nil {
+	if err := s.history.Start(ctx, listed.Tables, listed.End); err != nil {
 		return err
 	}
 	if err := s.coverage.SyncWithConfigRules(ctx); err != nil {
@@ -134,9 +140,14 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 
+	defined, err := s.storeFirstDefinitions(ctx, c, memory, tables, at)
+	if err != nil {
+		return "", err
+	}
+
 	covered := capture.InitialCapturedTables(memory.CapturedTables(), tables)
 	for some := range slices.Chunk(covered, maxDescribedTables) {
-		if err := s.skipUnpublishableTables(ctx, c, some, at.Encode()); err != nil {
+		if err := s.skipUnpublishableTables(ctx, c, defined, some, at.Encode()); err != nil {
 			return "", err
 		}
 	}
@@ -149,21 +160,53 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	return at.Encode(), nil
 }
 
+// storeFirstDefinitions stores the definitions for a stream that begins at a position. Those of an
+// interrupted first start are for an earlier one.
+func (s *Source) storeFirstDefinitions(ctx context.Context, c *server.Session, memory source.PipelineState, tables []string, at binlog.Position) (*history.Tables, error) {
+	defined := history.New(definition.NewSet(memory), history.Options{
+		MariaDB:  s.dialer.MariaDB,
+		Selector: s.selector,
+		Catalog:  &catalog.Client{Server: s.dialer.Pin(c)},
+		Cursor:   &cursor{at: at, log: s.log},
+		Log:      s.log,
+	})
+	if err := defined.Start(ctx, tables, at); err != nil {
+		return nil, err
+	}
+
+	_, err := defined.Flush(ctx, true)
+	return defined, err
+}
+
 // maxDescribedTables is how many tables are looked up together. Their results are held in memory.
 const maxDescribedTables = 500
 
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
-// rows arrive.
-func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
-	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
-	catalog.PrefetchDescribe(ctx, c, source.TablesOf(covered))
+// rows arrive. It asks the catalog why, because a definition does not show hidden columns.
+func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, defined *history.Tables, covered []source.Coverage, at source.Position) error {
+	t := newTableCache(defined, nil, nil)
+
+	doubtful := slices.DeleteFunc(source.TablesOf(covered), func(table string) bool {
+		info := defined.Latest(table)
+		if info == nil {
+			return false
+		}
+
+		_, err := t.buildDefinitionFromCatalog(info, table)
+		return err == nil
+	})
+	catalog.PrefetchDescribe(ctx, c, doubtful)
 
 	for i := range covered {
+		if covered[i].Until != "" || !slices.Contains(doubtful, covered[i].Table) {
+			continue
+		}
+
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)
 		if err != nil {
 			return err
 		}
-		if info == nil || covered[i].Until != "" {
+		if info == nil {
 			continue
 		}
 

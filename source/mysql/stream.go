@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
-	"github.com/kafkasync/kafkasync/source/mysql/migration"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -24,15 +25,15 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	dump        *dump.Dump
-	decoder     *decoder
-	cursor      *cursor             // shared with the decoder
-	coverage    *capture.Tracker    // likewise
-	catalog     *catalog.Client     // likewise
-	definitions *migration.Follower // likewise
-	cascades    *cascades           // likewise
-	semiSync    *semiSync
-	dialer      *server.Dialer
+	dump     *dump.Dump
+	decoder  *decoder
+	cursor   *cursor          // shared with the decoder
+	coverage *capture.Tracker // likewise
+	catalog  *catalog.Client  // likewise
+	history  *history.Tables  // likewise
+	cascades *cascades        // likewise
+	semiSync *semiSync
+	dialer   *server.Dialer
 
 	waiting *events.Event // the event that did not fit into the last batch, or nil
 	held    atomic.Int64  // see source.BatchLinger.HeldBytes
@@ -68,23 +69,25 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 	client := &catalog.Client{Server: pinned}
 	cur := &cursor{at: from.At.Clone(), log: s.log}
 	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
-	definitions := migration.NewFollower(stored, migration.Options{Selector: s.selector, Catalog: client, Cursor: cur, Gaps: coverage, Log: s.log})
+	definitions := history.New(stored, history.Options{
+		MariaDB: s.dialer.MariaDB, Selector: s.selector, Catalog: client, Cursor: cur, Gaps: coverage, Log: s.log,
+	})
 	acked := newSemiSync(from.Role.SemiSync)
 	marks := &markHistory{earlier: from.Origin.Mark}
 
 	return &stream{
-		dialer:      s.dialer,
-		serverID:    pinned.Server.UUID,
-		memory:      memory,
-		readAhead:   &s.resumer.ReadAhead,
-		dump:        d,
-		cursor:      cur,
-		decoder:     newDecoder(pinned.Server, cur, client, s.captured, coverage, definitions),
-		definitions: definitions,
-		coverage:    coverage,
-		catalog:     client,
-		semiSync:    acked,
-		marks:       marks,
+		dialer:    s.dialer,
+		serverID:  pinned.Server.UUID,
+		memory:    memory,
+		readAhead: &s.resumer.ReadAhead,
+		dump:      d,
+		cursor:    cur,
+		decoder:   newDecoder(pinned.Server, cur, client, s.captured, coverage, definitions),
+		history:   definitions,
+		coverage:  coverage,
+		catalog:   client,
+		semiSync:  acked,
+		marks:     marks,
 		monitor: &monitor{
 			dialer:      s.dialer,
 			server:      pinned,
@@ -255,13 +258,30 @@ func (s *stream) takeCheckpoint() (binlog.TransactionEnd, bool) {
 // In the other order, a crash would leave a new definition without the gap that it has caused.
 // Unless now is true, it may put the writes off until flushDeadline.
 func (s *stream) flush(ctx context.Context, now bool) (bool, error) {
-	if err := s.definitions.Advance(ctx); err != nil {
+	s.history.Advance(ctx)
+	if err := s.settleDefinitions(ctx); err != nil {
 		return false, err
 	}
+
 	if stored, err := s.coverage.Flush(ctx, now); err != nil || !stored {
 		return false, err
 	}
-	return s.definitions.Flush(ctx, now)
+	return s.history.Flush(ctx, now)
+}
+
+// settleDefinitions adopts what the catalog has shown up to the stream's position, unless a
+// transaction is open. A corrected definition may make a skipped table publishable.
+func (s *stream) settleDefinitions(ctx context.Context) error {
+	if s.cursor.tx.open {
+		return nil
+	}
+
+	corrected, err := s.history.Settle(ctx)
+	skipped := slices.DeleteFunc(corrected, func(table string) bool { return !s.decoder.captured.IsSkipped(table) })
+	if err != nil || len(skipped) == 0 || !s.coverage.CaughtUp {
+		return err
+	}
+	return s.coverage.ResumeFixedTables(ctx, s.cursor.at, func(table string) bool { return slices.Contains(skipped, table) })
 }
 
 // flushDeadline returns when flush has more to do, or else the zero time.
@@ -269,7 +289,7 @@ func (s *stream) flushDeadline() time.Time {
 	if deadline := s.coverage.FlushDeadline(); !deadline.IsZero() {
 		return deadline
 	}
-	return s.definitions.FlushDeadline()
+	return s.history.FlushDeadline()
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -322,8 +342,8 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		return err
 	}
 
-	s.definitions.ObserveListing(l.Tables)
-	s.definitions.ReadNewTables(ctx) // before a new table's gap starts a backfill
+	s.history.ObserveListing(l.Tables)
+	s.history.ReadNewTables(ctx) // before a new table's gap starts a backfill
 	return s.coverage.CaptureNewlyVisibleTables(ctx, l)
 }
 
@@ -359,6 +379,10 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			return nil, err
 		}
 		s.waiting = nil
+
+		if err := s.settleDefinitions(ctx); err != nil {
+			return nil, err
+		}
 
 		// Check for newly visible tables after each event, not each batch: the check works only
 		// between transactions, and under load every batch ends inside a transaction.

@@ -53,8 +53,8 @@ func TestStream_ReadsCompressedMariaDBEvents(t *testing.T) {
 	p.wantLines(t, "t c id=1", "t c id=2", "t u id=3 <- id=1", "t d <- id=2", "t t")
 }
 
-// If the binlog lacks the names of columns, they are read from the server's catalog, which
-// describes the present.
+// If the binlog lacks the names of columns, they come from the stored definition, or else from the
+// server's catalog, which describes the present.
 func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
@@ -97,9 +97,7 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 			p.close(t)
 
 			// Without stored definitions, its rows are skipped.
-			if err := p.memory.SaveDefinitions(t.Context(), ""); err != nil {
-				t.Fatal(err)
-			}
+			p.forgetDefinitions(t)
 			p = db.openStream(t, s, before, p.memory)
 			db.run(t, "CREATE TABLE t (n int, kind int, id int PRIMARY KEY, code int)", "INSERT INTO t VALUES (2, 3, 1, 4)")
 			p.wantLines(t, "t c id=1 n=2 kind=3 code=4")
@@ -121,6 +119,13 @@ func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 			wantWrongIDsCorrected(t, server)
 			wantReadWithoutClientPrivilege(t, server)
 		})
+	}
+}
+
+func (r *streamReader) forgetDefinitions(t *testing.T) {
+	t.Helper()
+	if err := r.memory.SaveDefinitions(t.Context(), ""); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -148,7 +153,7 @@ func wantHiddenColumnsSkipped(t *testing.T, server *devstack.MySQL) {
 }
 
 // wantMismatchedRowsOmitted reads an ENUM value that has since been removed from the column
-// definition.
+// definition, without a stored definition.
 func wantMismatchedRowsOmitted(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server,
@@ -167,14 +172,15 @@ func wantMismatchedRowsOmitted(t *testing.T, server *devstack.MySQL) {
 		"COMMIT",
 		"ALTER TABLE orders MODIFY status enum('new', 'paid')",
 		"UPDATE orders SET status = 'new'")
+	p.forgetDefinitions(t)
 
 	p = db.resumeStream(t, wanted, p.pos, p.memory)
 	p.wantLines(t, "u c id=1", "orders u id=1 status=new <- id=1 status=paid")
 	p.wantResent(t, "orders")
 }
 
-// wantWrongIDsCorrected reads a row from before a column was replaced. The column count and types
-// still match, but a different column is the id.
+// wantWrongIDsCorrected reads a row from before a column was replaced, without a stored definition.
+// The column count and types still match, but a different column is the id.
 func wantWrongIDsCorrected(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (legacy_id int, id int PRIMARY KEY)", "INSERT INTO t VALUES (7, 1)")
@@ -183,6 +189,7 @@ func wantWrongIDsCorrected(t *testing.T, server *devstack.MySQL) {
 
 	p.close(t)
 	db.run(t, "UPDATE t SET legacy_id = 8", "ALTER TABLE t DROP COLUMN legacy_id, ADD COLUMN n int", "UPDATE t SET n = 5")
+	p.forgetDefinitions(t)
 
 	p = db.resumeStream(t, wanted, p.pos, p.memory)
 	p.wantLines(t, "t u id=8 <- id=7", "t u id=1 <- id=1")
@@ -261,9 +268,10 @@ func TestStream_ResolvesAmbiguousTypesFromCatalog(t *testing.T) {
 
 	from := p.pos
 	db.run(t, "DELETE FROM t", "DROP TABLE t")
-	// The open stream has the table's definition cached; a new stream cannot get it any more.
 	p.wantLines(t, "t d <- id=7f9c24e8-3b12-4fef-91e0-56a2d5a5a500 a=::1")
 
+	// Without the stored definition, a new stream cannot get the types any more.
+	p.forgetDefinitions(t)
 	p = db.resumeStream(t, wanted, from, p.memory)
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u VALUES (1)")
 	p.wantLines(t, "u c id=1")

@@ -12,11 +12,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // tableDefinition is a table as described by a table map event.
@@ -25,21 +26,25 @@ type tableDefinition struct {
 	name       string        // "" if it is not captured
 	table      *source.Table // nil if its rows are skipped
 	layout     *rows.Layout
-	key        []int    // indexes of the message key in table.Columns
-	loggedKey  []string // the primary key, if the binlog names it
-	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
-	// newer than the rows.
-	fromCatalog bool
-	skipErr     error // why the table is skipped as unpublishable
+	key        []int // indexes of the message key in table.Columns
+	skipErr    error // why the table is skipped as unpublishable
+
+	description *history.Description // from which it was built; nil if it is not captured
 }
 
-// tableCache caches the definitions of the tables in the binlog. A table map event precedes the
-// rows of each statement. It nearly always repeats an earlier one, so definitions are cached by the
-// event's bytes.
+// isCurrent reports whether the definition also serves a table map with the same bytes.
+func (d *tableDefinition) isCurrent(tableID uint64) bool {
+	return d.description == nil || d.description.Covers(tableID)
+}
+
+// tableCache applies the rules to the tables that package history describes. A table map event
+// precedes the rows of each statement. It nearly always repeats an earlier one, so the results are
+// cached by the event's bytes.
 type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
-	catalog  *catalog.Client // supplies the table metadata that the binlog lacks, once per schema change
+	history  *history.Tables
+	catalog  *catalog.Client // says whether the rules fit a table as it is now
 	observer tableObserver
 
 	format []byte // the current file's format description event
@@ -54,28 +59,29 @@ type tableCache struct {
 // tableObserver is told about each captured table that has rows in the binlog, and whether the rows
 // can be published.
 type tableObserver interface {
-	// markTablePublishable is called when the binlog has rows of a table that can be published.
-	markTablePublishable(ctx context.Context, table string, loggedKey []string) error
-	stopPublishingTable(ctx context.Context, table string, why error) error
-	// storedDefinition returns a table's columns at the stream's position, or nil.
-	storedDefinition(table string) *rows.TableInfo
-	// recordCatalogDefinition is called when a table's definition had to be read from the
-	// catalog. BinlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
-	// that a unique index substitutes for the primary key.
-	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd)
+	// StartOrResumeCapturingTable is called when the binlog has rows of a table that can be published.
+	StartOrResumeCapturingTable(ctx context.Context, table string) error
+	StopPublishingTable(ctx context.Context, table string, why error) error
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-func newTableCache(mariaDB bool, selector source.Selector, c *catalog.Client, r tableObserver) *tableCache {
-	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
+func newTableCache(tables *history.Tables, c *catalog.Client, r tableObserver) *tableCache {
+	t := &tableCache{
+		mariaDB:   tables.MariaDB,
+		selector:  tables.Selector,
+		history:   tables,
+		catalog:   c,
+		observer:  r,
+		byTableID: map[uint64]*tableDefinition{},
+		published: map[string]*source.Table{},
+	}
 	t.invalidate()
 	return t
 }
 
-// invalidate drops all cached definitions. The next table map is decoded again, with a catalog
-// query if it lacks column names.
+// invalidate drops all cached definitions. The next table map is decoded again.
 func (t *tableCache) invalidate() { t.known = map[string]*tableDefinition{} }
 
 // invalidateIf drops the cached definitions of the tables for which changed returns true.
@@ -127,7 +133,7 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 	id := parseTableID(body)
 
 	d, ok := t.known[string(body[fixed:])]
-	if !ok {
+	if !ok || !d.isCurrent(id) {
 		name, err := parseTableName(body)
 		if err != nil {
 			return err
@@ -176,17 +182,26 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event, name 
 		return &tableDefinition{}, nil
 	}
 
-	d, err := t.buildDefinition(ctx, e, name)
+	m, err := t.parseTableMap(e)
+	if err != nil {
+		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
+	}
+	described, err := t.history.Describe(ctx, name, m)
+	if err != nil {
+		return nil, err
+	}
+
+	d, err := t.buildDefinition(ctx, m, described, name)
 	switch {
 	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
-		return &tableDefinition{name: name, skipErr: err}, t.observer.stopPublishingTable(ctx, name, err)
+		return &tableDefinition{name: name, skipErr: err, description: described}, t.observer.StopPublishingTable(ctx, name, err)
 	case err != nil || d.table == nil:
 		return d, err
 	}
 
 	t.published[name] = d.table
-	return d, t.observer.markTablePublishable(ctx, name, d.loggedKey)
+	return d, t.observer.StartOrResumeCapturingTable(ctx, name)
 }
 
 // shouldSkipTable reports whether to skip a table that failed with err, so that the other tables
@@ -202,42 +217,15 @@ func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	return !unpublishable.FixableInConfig || !slices.Contains(t.selector.MissingNamedTables(nil), table)
 }
 
-// buildDefinition builds the definition of a captured table from the binlog and the catalog. It
-// returns an UnpublishableError if the table cannot be published.
-func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name string) (*tableDefinition, error) {
-	m, err := t.parseTableMap(e)
-	if err != nil {
-		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
-	}
-
-	info, named, err := rows.TableInfoOf(m, t.mariaDB)
-	if err != nil {
-		return nil, err
-	}
-
-	if !named {
-		return t.buildDefinitionWithoutNames(ctx, m, name)
-	}
-
-	complete := !info.NeedsCatalog()
-	if !complete {
-		if err := t.completeFromCatalog(ctx, info, name); err != nil {
-			return nil, err
-		}
-	}
-
-	d, err := t.buildLayout(ctx, m, info, name, complete)
-	if err == nil {
-		d.loggedKey = info.Definition().PrimaryKey
-	}
-	return d, err
-}
-
-// buildLayout builds the definition of rows that have the columns in info. complete means that all
-// of info comes from the binlog.
-func (t *tableCache) buildLayout(ctx context.Context, m *replication.TableMapEvent, info *rows.TableInfo, name string, complete bool) (*tableDefinition, error) {
-	if t.mariaDB && info.IsSequence() {
-		return &tableDefinition{name: name}, nil // its only row is the state of NEXTVAL
+// buildDefinition builds the definition of a captured table. It returns an UnpublishableError if
+// the table cannot be published.
+func (t *tableCache) buildDefinition(ctx context.Context, m *replication.TableMapEvent, described *history.Description, name string) (*tableDefinition, error) {
+	info := described.Info
+	switch {
+	case described.Mismatch != nil:
+		return nil, unknownColumnsFault(name, described.Mismatch.Error())
+	case t.mariaDB && info.IsSequence():
+		return &tableDefinition{name: name, description: described}, nil // its only row is the state of NEXTVAL
 	}
 
 	var catalogErr error
@@ -257,7 +245,7 @@ func (t *tableCache) buildLayout(ctx context.Context, m *replication.TableMapEve
 	}
 
 	if d.layout, err = rows.NewLayout(m, info, ordinals); err != nil {
-		if !complete {
+		if !described.Logged {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
 		return nil, &capture.UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
@@ -272,11 +260,34 @@ func (t *tableCache) buildLayout(ctx context.Context, m *replication.TableMapEve
 
 	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
-	d.fromCatalog = !complete
+	d.description = described
 	d.table.Types = d.layout.Types(info)
+	if !described.Named {
+		d.table.Lossy = info.ColumnsWithLossyLabels()
+	}
 
 	d.layout.IgnoreColumns(t.selector.IgnoredColumns(name, d.table.PrimaryKey))
 	return d, nil
+}
+
+// unknownColumnsFault returns the fault for rows whose columns neither the binlog nor a definition
+// describes.
+func unknownColumnsFault(table, why string) error {
+	return &capture.UnpublishableError{Err: server.StopFault(
+		fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
+			"and the current table definition cannot be used instead: %s", table, why),
+		"the changes of "+table+" that were written before the table was altered",
+		server.AdviceToSetVariable("binlog_row_metadata = 'FULL'")+". This setting prevents the problem from recurring. "+
+			"The table's rows are resent automatically, unless backfills are disabled",
+	)}
+}
+
+// markDefinitionStale makes the decoder skip the rows that refer to a definition. It is called when
+// rows do not fit columns that are not from their table map.
+func (t *tableCache) markDefinitionStale(d *tableDefinition, why error) {
+	name := d.table.Name
+	delete(t.published, name)
+	*d = tableDefinition{loggedName: name, name: name, skipErr: unknownColumnsFault(name, why.Error()), description: d.description}
 }
 
 // checkPublishable returns an UnpublishableError if a table no longer exists or its current

@@ -2,9 +2,7 @@ package capture
 
 import (
 	"context"
-	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -28,7 +26,7 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 		return nil, err
 	}
 
-	end, err := EndOfBinlog(ctx, c)
+	end, err := c.EndOfBinlog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -53,35 +51,7 @@ func findViews(ctx context.Context, prober rowProber, names, listed []string) (v
 	return views, nil
 }
 
-// EndOfBinlog returns a position that includes every transaction which a query has seen so far.
-//
-// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID from
-// gtid_owned to gtid_executed. A transaction is visible after the second step, so its GTID may be
-// in either variable. gtid_owned is read first, so that a GTID that moves between the two reads is
-// not missed.
-func EndOfBinlog(ctx context.Context, c *server.Session) (end binlog.Position, err error) {
-	var owned gtid.Set
-	if !c.MariaDB && c.Server.GTID {
-		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
-			return end, err
-		}
-	}
-
-	end, err = c.CurrentPosition(ctx)
-	end.Set = end.Set.Union(owned)
-	return end, err
-}
-
-// queryOwnedGTIDs returns gtid_owned as a set.
-func queryOwnedGTIDs(ctx context.Context, c *server.Session) (set gtid.Set, err error) {
-	ids, err := c.QueryCommittingGTIDs(ctx)
-	if err != nil {
-		return set, err
-	}
-
-	for i, id := range ids {
-		ids[i], _, _ = strings.Cut(id, "#")
-	}
-	set, err = gtid.ParseSet(strings.Join(ids, ","))
-	return set, server.Classify(err, "reading gtid_owned")
+// EndOfBinlog is server.Session.EndOfBinlog.
+func EndOfBinlog(ctx context.Context, c *server.Session) (binlog.Position, error) {
+	return c.EndOfBinlog(ctx)
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
@@ -26,11 +25,11 @@ const (
 	causeReplaced  = "another table took the table's name, and the binlog does not prove that it has the same rows"
 	CauseDiscarded = source.CauseMigration + "rows may have come or gone without being logged: " +
 		"ALTER TABLE has changed a partition, the tablespace or the engine, or has IGNORE or an unknown clause"
-	CauseRepaired        = source.CauseMigration + "rows may be gone, because REPAIR TABLE drops those that it cannot recover"
-	CauseStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
+	CausePartitionCleared = source.CauseMigration + "the rows of a dropped or truncated partition are gone"
+	CauseRepaired         = source.CauseMigration + "rows may be gone, because REPAIR TABLE drops those that it cannot recover"
+	CauseStatementLogged  = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
 		"a session has binlog_format=STATEMENT or MIXED"
 	CauseTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
-	CauseMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
 	CauseRollback  = "changes of the table were published before the binlog showed that they were rolled back"
 	CauseMissedXA  = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
 	CauseUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
@@ -287,20 +286,21 @@ func (t *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 }
 
 // RequestBackfill queues the gap that a migration has caused. It does nothing for a shadow table,
-// for a skipped table, which already has a gap, and for a table whose consumers hold no rows.
-func (t *Tracker) RequestBackfill(ctx context.Context, table string, v definition.Verdict) error {
-	if !t.stored.isStoredAsCaptured(table) || t.stored.isTableSkipped(table) || t.Shadows.Has(table) {
-		return nil
+// and for a skipped table, which already has a gap. Unless evenIfEmpty is true, it only reports a
+// table that has no rows now.
+func (t *Tracker) RequestBackfill(ctx context.Context, g source.Gap, evenIfEmpty bool) (isEmpty bool, _ error) {
+	if !t.stored.isStoredAsCaptured(g.Table) || t.stored.isTableSkipped(g.Table) || t.Shadows.Has(g.Table) {
+		return false, nil
 	}
 
-	if t.CaughtUp && !v.RemovesRows {
-		if empty, err := t.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
-			return err
+	if t.CaughtUp && !evenIfEmpty {
+		if empty, err := t.catalog.FindEmptyTables(ctx, []string{g.Table}); err != nil || len(empty) > 0 {
+			return len(empty) > 0, err
 		}
 	}
 
-	t.QueueGapOfKind(ctx, source.GapMigration, v.Gap, table)
-	return nil
+	t.QueueGapOfKind(ctx, g.Kind, g.Cause, g.Table)
+	return false, nil
 }
 
 // MaxCached bounds each cache, because a server may have any number of tables.

@@ -72,32 +72,43 @@ func (cl *Client) IsView(ctx context.Context, name string) (bool, error) {
 	return t != nil && !t.IsBaseTable(), err
 }
 
-// DescribeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
-// position is nil if the user lacks the privilege to read it.
-func (cl *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
+// EndOfBinlog returns a position that includes every transaction which a query has seen so far.
+func (cl *Client) EndOfBinlog(ctx context.Context) (binlog.Position, error) {
 	c, err := cl.session(ctx)
 	if err != nil {
-		return nil, nil, err
+		return binlog.Position{}, err
 	}
+	return c.EndOfBinlog(ctx)
+}
 
-	_, info, err := Describe(ctx, c, table)
-	if err == nil && info != nil && c.MariaDB {
-		err = addHiddenColumns(ctx, c, table, info)
-	}
+// LoggedColumns are the columns that the rows of a table have in the binlog now.
+type LoggedColumns struct {
+	Info   *rows.TableInfo // nil if the user sees no such table
+	Hidden int             // how many of the last columns are not in information_schema
+	End    binlog.Position // includes every statement whose result Info may show
+}
+
+// DescribeLoggedColumns is like Describe, for a binlog that does not name its columns.
+func (cl *Client) DescribeLoggedColumns(ctx context.Context, table string) (now LoggedColumns, _ error) {
+	c, err := cl.session(ctx)
 	if err != nil {
-		return nil, nil, err
+		return now, err
 	}
 
-	if c.MariaDB { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
-		at, err := c.CurrentPosition(ctx)
-		return info, &binlog.TransactionEnd{At: at}, err
+	var t *Table
+	if t, now.Info, err = Describe(ctx, c, table); err != nil || t == nil {
+		return now, err
 	}
 
-	end, err := c.BinlogEnd(ctx)
-	if server.IsMissingPrivilege(err) {
-		return info, nil, nil
+	if c.MariaDB {
+		if err := addHiddenColumns(ctx, c, table, now.Info); err != nil {
+			return now, err
+		}
+		now.Hidden = len(now.Info.Columns) - len(t.Columns)
 	}
-	return info, &end, err
+
+	now.End, err = c.EndOfBinlog(ctx)
+	return now, err
 }
 
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the

@@ -38,6 +38,27 @@ func (cl *Client) ReadAtPosition(ctx context.Context, tables []string, awaitDDL 
 	return readUntilStable(ctx, c, tables)
 }
 
+// ReadBeforePosition is like ReadAtPosition with awaitDDL, but reads each table only once. The
+// result holds at the position only for the tables that no unread statement up to there changes.
+func (cl *Client) ReadBeforePosition(ctx context.Context, tables []string) (map[string]*Table, binlog.Position, error) {
+	c, err := cl.connectWithLockTimeout(ctx)
+	if err != nil {
+		return nil, binlog.Position{}, err
+	}
+	defer c.Close()
+
+	if tables, err = withoutLockedTables(ctx, c, tables); err != nil {
+		return nil, binlog.Position{}, err
+	}
+	found, err := readTables(ctx, c, tables)
+	if err != nil {
+		return nil, binlog.Position{}, err
+	}
+
+	end, err := c.EndOfBinlog(ctx)
+	return found, end, err
+}
+
 // AwaitDDL makes sure that the catalog shows the statements on a name that were read. It returns
 // false if the name stays locked.
 func (cl *Client) AwaitDDL(ctx context.Context, name string) (bool, error) {

@@ -8,6 +8,8 @@ type TableChange struct {
 	UniqueKeys [][]string // likewise, of new unique indexes; "" stands for an expression
 	DropsIndex bool       // an index is dropped, which may be a unique one
 	Charset    string     // the character set to which all text columns are converted
+	// SetsDefaultCharset means that text columns which are restated later may get another one.
+	SetsDefaultCharset bool
 	// Lenient means that a value which does not fit its new type is adjusted. Under a strict
 	// sql_mode, such a value fails the statement.
 	Lenient bool
@@ -65,7 +67,7 @@ func (p *parser) parseAlter() Statement {
 	}
 
 	a.parseClauses()
-	if a.change.ChangesLayout() || a.change.UniqueKeys != nil || a.change.DropsIndex {
+	if a.change.ChangesLayout() || a.change.UniqueKeys != nil || a.change.DropsIndex || a.change.SetsDefaultCharset {
 		a.statement.Change = &a.change
 	}
 	return a.statement
@@ -230,6 +232,10 @@ func (a *alterParser) parseColumnDefinition(c ColumnChange) bool {
 		return false
 	}
 
+	if d.HasLabels() {
+		d.Arguments = d.storedLabels()
+	}
+
 	c.Type, c.First, c.After = &d.ColumnType, d.first, d.after
 	a.change.Columns = append(a.change.Columns, c)
 
@@ -292,7 +298,11 @@ func (a *alterParser) parsePartitionClause() bool {
 			}
 		}
 
-	case a.accept("DROP", "PARTITION"), a.accept("TRUNCATE", "PARTITION"), a.accept("REPAIR", "PARTITION"), a.accept("DISCARD"), a.accept("IMPORT"):
+	case a.accept("DROP", "PARTITION"), a.accept("TRUNCATE", "PARTITION"):
+		a.statement.ClearsPartitions = len(a.statement.Discard) == 0
+		a.discardRows()
+
+	case a.accept("REPAIR", "PARTITION"), a.accept("DISCARD"), a.accept("IMPORT"):
 		a.discardRows()
 
 	case a.accept("CONVERT", "TABLE"):
@@ -324,6 +334,10 @@ func (a *alterParser) parseTableOption() bool {
 	if a.accept("ENGINE") {
 		a.acceptPunct("=")
 		return containsWord(storingEngines, a.parseValue())
+	}
+
+	if a.peekKeyword("CHARACTER", "CHAR", "CHARSET", "COLLATE") && a.change.Charset == "" {
+		a.change.SetsDefaultCharset = true
 	}
 
 	twoWords := a.accept("CHARACTER", "SET") || a.accept("CHAR", "SET") || a.accept("DATA", "DIRECTORY") || a.accept("INDEX", "DIRECTORY")

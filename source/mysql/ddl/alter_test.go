@@ -29,6 +29,12 @@ func TestParse_DescribesChangesOfColumnsAndKeys(t *testing.T) {
 			PrimaryKey: []string{"a", "b"}, DropsIndex: true,
 		},
 		"CONVERT TO CHARACTER SET utf8 COLLATE utf8_bin": {Charset: "utf8mb3"},
+		"DEFAULT CHARSET = latin1":                       {SetsDefaultCharset: true},
+
+		"ADD a int COLUMN_FORMAT DEFAULT FIRST": {Columns: []ColumnChange{{New: "a", Type: typeOf("int"), First: true}}},
+		"ADD a enum('x ', ' y')":                {Columns: []ColumnChange{{New: "a", Type: typeOf("enum('x', ' y')")}}},
+		"ADD a enum('x', 0x41)":                 {Columns: []ColumnChange{{New: "a", Type: typeOf("enum")}}},
+		"ADD a set(x'41')":                      {Columns: []ColumnChange{{New: "a", Type: typeOf("set")}}},
 	} {
 		want.Table = "shop.t"
 
@@ -92,7 +98,11 @@ func TestParseColumnType_KeepsWhatLimitsValues(t *testing.T) {
 		"character varying(5) CHARSET `UTF8` COLLATE utf8_bin":            "varchar(5) charset utf8mb3 collate utf8_bin",
 		"enum('a', 'it''s', '') DEFAULT 'a' CHECK (x IS NOT NULL)":        "enum(a,'it''s','')",
 		"int GENERATED ALWAYS AS (`a` + 1) STORED":                        "int as ('a + 1')",
-		"serial": "bigint unsigned not null auto_increment",
+		"timestamp(6) GENERATED ALWAYS AS ROW END":                        "timestamp(6) as ('ROW END')",
+		"float(25)": "double",
+		"BIT":       "bit(1)",
+		"year(4)":   "year",
+		"serial":    "bigint unsigned not null auto_increment",
 	} {
 		if got := ParseColumnType(sql).String(); got != want {
 			t.Errorf("%s: got %s, want %s", sql, got, want)

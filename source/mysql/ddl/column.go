@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -69,6 +70,7 @@ type column struct {
 	checked         bool // it has a CHECK or a foreign key
 	first           bool
 	after           string
+	hasOddArguments bool // some are no plain strings, as a label in hex
 }
 
 // parseColumn parses a column's definition. The result has no Name if no type comes next.
@@ -79,12 +81,9 @@ func (p clauseParser) parseColumn() (c column) {
 
 	p.parseTypeName(&c)
 	if p.acceptPunct("(") {
-		for len(p.rest) > 0 && !p.acceptPunct(")") {
-			if !p.acceptPunct(",") {
-				c.Arguments = append(c.Arguments, p.parseValue())
-			}
-		}
+		p.parseArguments(&c)
 	}
+	c.normalizeArguments()
 
 	for !p.atEndOfClause() {
 		p.parseColumnAttribute(&c)
@@ -92,16 +91,58 @@ func (p clauseParser) parseColumn() (c column) {
 	return c
 }
 
-// parseTypeName resolves the synonyms that frameworks write. Any other one passes for a type of
-// its own.
+func (p clauseParser) parseArguments(c *column) {
+	for len(p.rest) > 0 && !p.acceptPunct(")") {
+		isString := p.rest[0].kind == stringToken
+		c.Arguments = append(c.Arguments, p.parseValue())
+
+		isOneToken := p.acceptPunct(",") || p.peekPunct(")")
+		c.hasOddArguments = c.hasOddArguments || !isString || !isOneToken
+	}
+}
+
+// normalizeArguments gives one spelling to the types that servers and statements spell in several.
+func (c *column) normalizeArguments() {
+	switch {
+	case c.Name == "year":
+		c.Arguments = nil
+	case (c.Name == "bit" || c.Name == "binary") && c.Arguments == nil:
+		c.Arguments = []string{"1"}
+	case c.Name == "float" && len(c.Arguments) == 1: // the bits of precision
+		const singlePrecision = 24
+		if bits, _ := strconv.Atoi(c.Arguments[0]); bits > singlePrecision {
+			c.Name = "double"
+		}
+		c.Arguments = nil
+	}
+}
+
+// storedLabels returns the labels of a statement as the server stores them, or nil if only the
+// catalog can tell.
+func (c *column) storedLabels() []string {
+	if c.hasOddArguments {
+		return nil
+	}
+	return slicesx.Map(c.Arguments, func(label string) string { return strings.TrimRight(label, " ") })
+}
+
+// parseTypeName resolves the common synonyms. Any other one passes for a type of its own.
 func (p clauseParser) parseTypeName(c *column) {
 	switch {
-	case p.accept("INTEGER"):
+	case p.accept("INTEGER"), p.accept("INT4"):
 		c.Name = "int"
+	case p.accept("INT8"):
+		c.Name = "bigint"
 	case p.accept("BOOL"), p.accept("BOOLEAN"):
 		c.Name = "tinyint"
 	case p.accept("NUMERIC"), p.accept("DEC"):
 		c.Name = "decimal"
+	case p.accept("REAL"):
+		c.Name = "double"
+	case p.accept("GEOMCOLLECTION"):
+		c.Name = "geometrycollection"
+	case p.accept("NVARCHAR"), p.accept("NATIONAL", "VARCHAR"):
+		c.Name, c.Charset = "varchar", "utf8mb3"
 	case p.accept("CHARACTER", "VARYING"), p.accept("CHAR", "VARYING"):
 		c.Name = "varchar"
 	case p.accept("CHARACTER"):
@@ -137,6 +178,8 @@ func (p clauseParser) parseColumnAttribute(c *column) {
 		c.AutoIncrement = true
 	case p.accept("SERIAL", "DEFAULT", "VALUE"):
 		c.makeSerial()
+	case p.accept("AS", "ROW"):
+		c.Expression = "ROW " + strings.ToUpper(p.parseValue()) // START or END
 	case p.accept("AS"):
 		c.Expression = p.parseExpression()
 
@@ -151,6 +194,7 @@ func (p clauseParser) parseColumnAttribute(c *column) {
 		p.parseTableName()
 		c.checked = true
 
+	case p.accept("COLUMN_FORMAT", "DEFAULT"), p.accept("STORAGE", "DEFAULT"), p.accept("SET", "DEFAULT"): // no value follows
 	case p.accept("FIRST"):
 		c.first = true
 	case p.accept("AFTER"):

@@ -62,6 +62,7 @@ type Statement struct {
 	Change *TableChange // nil if the statement changes no column or key
 
 	MayDropForeignKey bool // of Altered
+	ClearsPartitions  bool // Discard loses only the rows of dropped or truncated partitions
 
 	DroppedViews []string // the names in DROP VIEW or DROP SEQUENCE
 

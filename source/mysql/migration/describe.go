@@ -2,23 +2,21 @@ package migration
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/kafkasync/kafkasync/source/definition"
+	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// Describe returns a table's columns at the stream's position, for a binlog that does not name
-// them. It returns nil if they are unknown. A text column that a statement has just added or
-// restated may lack its character set, and then cannot be decoded.
-func (f *Follower) Describe(table string) *rows.TableInfo {
-	t := f.definitionInTransaction(table)
-	if t == nil {
-		return nil
-	}
+// Describe returns the columns of a definition in the form that decoding rows needs. incomplete
+// names those whose character set or labels a statement has left open.
+func Describe(t *definition.Table) (info *rows.TableInfo, incomplete []string) {
+	info = new(rows.TableInfo)
 
-	info := new(rows.TableInfo)
 	for i, column := range t.Columns {
 		is := latestType(t, &t.Columns[i])
-		described := rows.DescribeColumn(column.Name, is.Name, "", is.Charset)
+		described := rows.DescribeColumn(column.Name, is.Name, "", statedCharset(is))
 		described.Unsigned = is.Unsigned
 		described.RowEnd = column.Expression == "ROW END"
 
@@ -29,11 +27,43 @@ func (f *Follower) Describe(table string) *rows.TableInfo {
 			described.Fraction = argument(is, 0, 0)
 		}
 		info.Columns = append(info.Columns, described)
+
+		if isText(is) && described.Charset == "" && len(described.Elements) == 0 {
+			incomplete = append(incomplete, column.Name)
+		}
 	}
 
 	names := info.Definition().Columns
 	for _, name := range primaryKeyOf(t) {
 		info.PrimaryKey = append(info.PrimaryKey, slices.Index(names, name))
 	}
-	return info
+	return info, incomplete
+}
+
+// statedCharset returns "" for a column that gets a default of its table or database.
+func statedCharset(t ddl.ColumnType) string {
+	if t.Charset == "default" {
+		return ""
+	}
+	return t.Charset
+}
+
+// decodesAlike reports whether a predicted type has decoded the rows of the real type correctly, as
+// far as it could. The table map shows another kind of type, and the catalog supplies what a
+// statement leaves open.
+func decodesAlike(predicted, is ddl.ColumnType) bool {
+	if predicted.Name != is.Name {
+		return true
+	}
+
+	if predicted.HasLabels() {
+		// The catalog shows ? for a character that it cannot.
+		isSame := func(was, label string) bool { return was == label || strings.Contains(label, "?") }
+		shared := min(len(predicted.Arguments), len(is.Arguments))
+		return slices.EqualFunc(predicted.Arguments[:shared], is.Arguments[:shared], isSame)
+	}
+
+	isUTF8 := func(t ddl.ColumnType) bool { return strings.HasPrefix(t.Charset, "utf8") }
+	hasSameBytes := statedCharset(predicted) == "" || predicted.Charset == is.Charset || isUTF8(predicted) && isUTF8(is)
+	return hasSameBytes && predicted.Unsigned == is.Unsigned
 }

@@ -1,3 +1,13 @@
+// Package migration finds what DDL does to the definition of a table, and whether the table's rows
+// have then changed for its consumers. It keeps no state: package history does.
+//
+// A statement decides names and keys at once (statement.go). It does not say which type results,
+// because that depends on the server's defaults and synonyms, so it only marks the columns that it
+// restates. The catalog later shows those types (types.go, generated.go), and whether the rest of
+// the prediction was right (catalog.go).
+//
+// A definition can decode rows (describe.go). Without one, the catalog does, and later statements
+// are judged against that guess (guess.go).
 package migration
 
 import (
@@ -12,45 +22,137 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
-// judge takes the definition of one table through a migration, and keeps the first verdict that
-// calls for a gap. It talks to no server, and changes no Table that it is given.
-type judge struct {
-	selector source.Selector
-	name     string
-	table    *definition.Table
-	verdict  definition.Verdict
+// Verdict is the gap that a migration calls for, if it has a Cause.
+type Verdict struct {
+	Cause string
+	// Kind is GapMissed if the table, or rows of it, were not what we took them for.
+	Kind source.GapKind
+	// ChangesIDs means that later deletes do not name the rows as consumers have them.
+	ChangesIDs bool
 }
 
-// doubt records a gap whose cause no comparison of definitions shows.
-func (j *judge) doubt(format string, args ...any) {
-	j.verdict.Gap = cmp.Or(j.verdict.Gap, source.CauseMigration+fmt.Sprintf(format, args...))
+// IsMisread reports whether earlier rows may have been decoded wrongly.
+func (v Verdict) IsMisread() bool { return v.Cause != "" && v.Kind == source.GapMissed }
+
+// add keeps the first cause of the gravest kind.
+func (v *Verdict) add(kind source.GapKind, cause string) {
+	ascending := []source.GapKind{source.GapColumns, source.GapMigration, source.GapMissed}
+	if v.Cause == "" || slices.Index(ascending, kind) > slices.Index(ascending, v.Kind) {
+		v.Cause, v.Kind = cause, kind
+	}
+}
+
+// Judge takes the definition of one table through a migration. It changes no Table that it is
+// given.
+type Judge struct {
+	Table   *definition.Table // nil if it is unknown
+	Verdict Verdict
+
+	selector source.Selector
+	name     string
+	// unexplained is set while it judges differences that no statement in the binlog has made.
+	unexplained bool
+}
+
+// NewJudge returns a judge of the table with a name and a definition.
+func NewJudge(selector source.Selector, name string, t *definition.Table) *Judge {
+	return &Judge{Table: t, selector: selector, name: name}
+}
+
+const causeUnexplained = "the table differs from what the statements in the binlog have made of it, " +
+	"as after DDL with sql_log_bin = 0: "
+
+// doubt records a gap for a change of columns or keys.
+func (j *Judge) doubt(format string, args ...any) {
+	if why := fmt.Sprintf(format, args...); j.unexplained {
+		j.Verdict.add(source.GapMissed, causeUnexplained+why)
+	} else {
+		j.Verdict.add(source.GapColumns, source.CauseMigration+why)
+	}
+}
+
+// doubtIDs is doubt for a change after which deletes name the rows by other ids.
+func (j *Judge) doubtIDs(format string, args ...any) {
+	j.doubt(format, args...)
+	j.Verdict.ChangesIDs = true
 }
 
 // moveTo compares the table with its next definition, and continues with that one.
-func (j *judge) moveTo(after *definition.Table, types definition.Converter) {
-	before := j.table.Clone()
+func (j *Judge) moveTo(after *definition.Table, types definition.Converter) {
+	before := j.Table.Clone()
 	respell(before, after)
 
 	after.Key = j.messageKey(after)
 	after.Inherit(before)
+	j.Table = after
 
 	rule := definition.RuleOf(j.selector, j.name, after, primaryKeyOf(after))
-	j.verdict.Gap = cmp.Or(j.verdict.Gap, definition.Compare(before, after, rule, types).Gap)
-	j.table = after
+	rule.OnlyStores = rule.OnlyStores && !j.unexplained // no statement starts their pass
+
+	why := strings.TrimPrefix(definition.Compare(before, after, rule, types).Gap, source.CauseMigration)
+	switch {
+	case why == "":
+	case slices.Equal(keyColumns(before), keyColumns(after)):
+		j.doubt("%s", why)
+	default:
+		j.doubtIDs("%s", why)
+	}
+}
+
+// keyColumns returns a text for each column of the message key, which has all that decides its ids.
+func keyColumns(t *definition.Table) (described []string) {
+	for _, id := range t.Key {
+		c := cmp.Or(t.ColumnWithID(id), new(definition.Column))
+		described = append(described, fmt.Sprint(id, c.Type, c.Expression))
+	}
+	return described
 }
 
 // moveToSameValues is moveTo for a definition whose types describe the same values as before.
-func (j *judge) moveToSameValues(after *definition.Table) {
+func (j *Judge) moveToSameValues(after *definition.Table) {
 	j.moveTo(after, func(string, string) definition.Conversion { return definition.KeepsText })
 }
 
-func (j *judge) messageKey(t *definition.Table) []int {
+func (j *Judge) messageKey(t *definition.Table) []int {
 	return t.KeyOf(j.selector, j.name, primaryKeyOf(t))
 }
 
+// FollowRule applies the table's current rule, and reports whether that has got another key.
+func (j *Judge) FollowRule() bool {
+	if key := j.messageKey(j.Table); key == nil || slices.Equal(key, j.Table.Key) {
+		return false
+	}
+
+	j.moveToSameValues(j.Table.Clone())
+	return true
+}
+
+// FollowKey applies the key that the binlog names for the table's rows, and reports whether that is
+// another one. Only the binlog shows a unique index which has served as the key for a while.
+func (j *Judge) FollowKey(primaryKey []string) bool {
+	ids := idsOf(j.Table, primaryKey)
+	if slices.Contains(ids, 0) || slices.Equal(ids, j.Table.Binlog.PrimaryKey) {
+		return false
+	}
+
+	after := j.Table.Clone()
+	after.Binlog.PrimaryKey = ids
+	j.moveToSameValues(after)
+	return true
+}
+
+// CompareEarlierKey judges the key that the binlog names for rows that are older than the table's
+// definition.
+func (j *Judge) CompareEarlierKey(primaryKey []string) {
+	if slices.Contains(idsOf(j.Table, primaryKey), 0) {
+		j.doubtIDs("rows were published under a key whose columns the table no longer has")
+	}
+	j.FollowKey(primaryKey)
+}
+
 // retype judges a restated column, once its resulting type and expression are known.
-func (j *judge) retype(r definition.Restatement, to ddl.ColumnType, expression string) {
-	after := j.table.Clone()
+func (j *Judge) retype(r definition.Restatement, to ddl.ColumnType, expression string) {
+	after := j.Table.Clone()
 	column := after.ColumnWithID(r.Column)
 	from := ddl.ParseColumnType(column.Type)
 	column.Type, column.Expression = to.String(), expression
@@ -58,13 +160,16 @@ func (j *judge) retype(r definition.Restatement, to ddl.ColumnType, expression s
 	if r.Copied && from.Collation != to.Collation && isInUniqueKey(after, r.Column) {
 		j.loseRows("column %q of a unique index has another collation", column.Name)
 	}
+	if !computesAlike(from, to) {
+		j.doubtReadersOf(r.Column)
+	}
 	j.moveTo(after, func(string, string) definition.Conversion { return convert(from, to, !r.Lenient) })
 }
 
 // loseRows records that the copy of an online schema change may lack rows.
-func (j *judge) loseRows(why, column string) {
-	j.doubt("the table's copy may lack rows that had become duplicates: "+why, column)
-	j.verdict.RemovesRows = true
+func (j *Judge) loseRows(why, column string) {
+	const cause = source.CauseMigration + "the table's copy may lack rows that had become duplicates: "
+	j.Verdict.add(source.GapMigration, cause+fmt.Sprintf(why, column))
 }
 
 func isInUniqueKey(t *definition.Table, id int) bool {

@@ -116,26 +116,26 @@ func TestJudge_FindsGapExactlyIfConsumerIsStale(t *testing.T) {
 			meant:   map[string]int{},
 		}
 		m.noteNames()
-		j := &judge{selector: defaultRule{}, name: "shop.t"}
-		j.define(m.inCatalog())
+		j := NewJudge(defaultRule{}, "shop.t", nil)
+		j.Define(m.inCatalog())
 
 		var steps []string
 		for len(steps) < 6 && !m.stale {
 			steps = append(steps, m.alter())
-			j.apply(ddl.Parse("ALTER TABLE t "+steps[len(steps)-1], "shop", ddl.Dialect{}).Change, false)
+			j.Apply(ddl.Parse("ALTER TABLE t "+steps[len(steps)-1], "shop", ddl.Dialect{}).Change, false)
 
 			want := slicesx.Map(m.columns, func(c modelColumn) string { return c.name })
-			if got := idsOf(j.table, want); len(j.table.Columns) != len(want) || !slices.Equal(got, idsInOrder(j)) {
-				t.Fatalf("seed %d: %q: got the columns %+v, want %q", seed, steps, j.table.Columns, want)
+			if got := idsOf(j.Table, want); len(j.Table.Columns) != len(want) || !slices.Equal(got, idsInOrder(j)) {
+				t.Fatalf("seed %d: %q: got the columns %+v, want %q", seed, steps, j.Table.Columns, want)
 			}
 
 			if m.IntN(3) == 0 {
-				j.confirm(m.inCatalog())
+				j.Confirm(m.inCatalog(), true)
 			}
 		}
 
-		j.confirm(m.inCatalog())
-		if got := j.verdict.Gap; (got != "") != m.stale {
+		j.Confirm(m.inCatalog(), true)
+		if got := j.Verdict.Cause; (got != "") != m.stale {
 			t.Fatalf("seed %d: %q: got the gap %q, want one: %t", seed, steps, got, m.stale)
 		}
 		outcomes[m.stale]++
@@ -146,8 +146,8 @@ func TestJudge_FindsGapExactlyIfConsumerIsStale(t *testing.T) {
 	}
 }
 
-func idsInOrder(j *judge) (ids []int) {
-	for _, c := range j.table.Columns {
+func idsInOrder(j *Judge) (ids []int) {
+	for _, c := range j.Table.Columns {
 		ids = append(ids, c.ID)
 	}
 	return ids
@@ -174,14 +174,14 @@ func FuzzJudge(f *testing.F) {
 			return
 		}
 
-		j := &judge{selector: defaultRule{}, name: "shop.t"}
-		j.define(shown)
-		j.apply(change, copied)
-		j.apply(change, copied)
-		j.confirm(shown)
+		j := NewJudge(defaultRule{}, "shop.t", nil)
+		j.Define(shown)
+		j.Apply(change, copied)
+		j.Apply(change, copied)
+		j.Confirm(shown, true)
 
-		if b := j.table.Binlog; b.Unconfirmed || len(b.Restated) > 0 || len(j.table.Columns) != len(shown.Columns) {
-			t.Errorf("%q: got %+v, want the catalog's definition without marks", clauses, j.table)
+		if b := j.Table.Binlog; b.Unconfirmed || len(b.Restated) > 0 || len(j.Table.Columns) != len(shown.Columns) {
+			t.Errorf("%q: got %+v, want the catalog's definition without marks", clauses, j.Table)
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
-// apply follows a statement. It judges names and keys at once, and marks the restated columns for
-// confirm. copied means that the statement has changed the copy of an online schema change.
-func (j *judge) apply(change *ddl.TableChange, copied bool) {
+// Apply follows a statement. It judges names and keys at once, and marks the restated columns for
+// Confirm. copied means that the statement has changed the copy of an online schema change.
+func (j *Judge) Apply(change *ddl.TableChange, copied bool) {
 	after, restated := j.applyColumns(change.Columns)
 	after.Binlog.Unconfirmed = true
 
@@ -24,7 +24,7 @@ func (j *judge) apply(change *ddl.TableChange, copied bool) {
 	for _, column := range after.Columns {
 		to, isRestated := restated[column.ID]
 		if !isRestated && change.Charset != "" {
-			to = latestType(j.table, &column)
+			to = latestType(j.Table, &column)
 		}
 		if change.Charset != "" && isText(to) {
 			to.Charset, to.Collation, isRestated = change.Charset, "", true
@@ -38,39 +38,38 @@ func (j *judge) apply(change *ddl.TableChange, copied bool) {
 
 // applyColumns returns the table with its new names and order of columns, and the types that the
 // clauses restate, by id.
-func (j *judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Table, restated map[int]ddl.ColumnType) {
-	after = j.table.Clone()
-	restated = map[int]ddl.ColumnType{}
-	lastID := highestID(j.table)
-
-	// The server drops first, wherever the clause stands.
+//
+// Wherever a clause stands, the server first drops, then renames, and only then adds and moves
+// columns. So two columns can swap their names, and AFTER means a name of the result.
+func (j *Judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Table, restated map[int]ddl.ColumnType) {
+	after = j.Table.Clone()
 	for _, c := range clauses {
 		if dropped := findColumn(after, c.Old); dropped != nil && c.New == "" {
 			after.Columns = withoutColumn(after.Columns, dropped.ID)
 		}
 	}
-	kept := after.Clone() // the other clauses mean these names, so that two columns can swap theirs
 
-	for _, c := range clauses {
-		old := cmp.Or(findColumn(kept, c.Old), findColumn(after, c.Old))
-
-		switch {
-		case c.New == "":
-		case c.Old == "" && c.Optional && findColumn(after, c.New) != nil:
-		case c.Old == "":
-			lastID++
-			after.Columns = append(after.Columns, newColumn(c, lastID))
-			place(after, lastID, c)
-		case old != nil:
-			id := old.ID
-			after.ColumnWithID(id).Name = c.New
-			if c.Type != nil {
-				restated[id] = *c.Type
-			}
-			place(after, id, c)
-		case !c.Optional:
-			j.doubt("a statement has changed column %q, whose earlier definition is unknown", c.Old)
+	ids := idsOf(after, slicesx.Map(clauses, func(c ddl.ColumnChange) string { return c.Old }))
+	for i, c := range clauses {
+		if ids[i] != 0 && c.New != "" {
+			after.ColumnWithID(ids[i]).Name = c.New
 		}
+	}
+
+	restated = map[int]ddl.ColumnType{}
+	for i, c := range clauses {
+		id := ids[i]
+		if id == 0 && c.New != "" {
+			id = j.addColumn(after, c)
+		}
+		if id == 0 || c.New == "" {
+			continue
+		}
+
+		if c.Old != "" && c.Type != nil {
+			restated[id] = *c.Type
+		}
+		place(after, id, c)
 	}
 
 	after.Binlog.Restated = slices.DeleteFunc(after.Binlog.Restated, func(r definition.Restatement) bool {
@@ -79,7 +78,35 @@ func (j *judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Tabl
 	return after, restated
 }
 
+// addColumn follows a clause whose column the table did not have before the statement. It returns
+// the column's id, or 0 if the clause does nothing.
+func (j *Judge) addColumn(after *definition.Table, c ddl.ColumnChange) (id int) {
+	if added := findColumn(after, c.Old); added != nil { // MariaDB can restate what a clause has added
+		added.Name = c.New
+		return added.ID
+	}
+
+	exists := findColumn(j.Table, c.New) != nil || findColumn(after, c.New) != nil
+	if c.Optional && (c.Old != "" || exists) {
+		return 0
+	}
+
+	id = 1 + max(highestID(j.Table), highestID(after))
+	after.Columns = append(after.Columns, newColumn(c, id))
+	after.Binlog.Added = slices.Concat(after.Binlog.Added, []int{id})
+
+	if c.Old != "" {
+		after.Binlog.Unseen = slices.Concat(after.Binlog.Unseen, []int{id})
+		after.Binlog.Unordered = true
+	}
+	return id
+}
+
 func newColumn(c ddl.ColumnChange, id int) definition.Column {
+	if c.Old != "" {
+		return definition.Column{Name: c.New, ID: id} // whose earlier type is unknown
+	}
+
 	t := *c.Type
 	t.Expression = ""
 	return definition.Column{Name: c.New, ID: id, Type: t.String(), Expression: c.Type.Expression}
@@ -99,6 +126,8 @@ func place(t *definition.Table, id int, c ddl.ColumnChange) {
 	t.Columns = withoutColumn(t.Columns, id)
 
 	previous := idsOf(t, []string{c.After})[0]
+	t.Binlog.Unordered = t.Binlog.Unordered || c.After != "" && previous == 0
+
 	at := 1 + slices.IndexFunc(t.Columns, func(other definition.Column) bool { return other.ID == previous })
 	t.Columns = slices.Insert(t.Columns, at, moved)
 }
@@ -129,11 +158,11 @@ func remainingColumns(t *definition.Table, key []int) []int {
 
 // checkUniqueKeysOfCopy looks for a unique index that has lost some of its columns. MySQL keeps the
 // index on the others, and the tools leave out the rows that then collide.
-func (j *judge) checkUniqueKeysOfCopy(after *definition.Table) {
-	for _, key := range slices.Concat(j.table.Binlog.UniqueKeys, [][]int{j.table.Binlog.PrimaryKey}) {
+func (j *Judge) checkUniqueKeysOfCopy(after *definition.Table) {
+	for _, key := range slices.Concat(j.Table.Binlog.UniqueKeys, [][]int{j.Table.Binlog.PrimaryKey}) {
 		left := remainingColumns(after, key)
 
-		for _, column := range j.table.Columns {
+		for _, column := range j.Table.Columns {
 			if len(left) > 0 && slices.Contains(key, column.ID) && !slices.Contains(left, column.ID) {
 				j.loseRows("a unique index has lost column %q", column.Name)
 			}
@@ -143,8 +172,8 @@ func (j *judge) checkUniqueKeysOfCopy(after *definition.Table) {
 
 // mark records a restated column. If an earlier statement has given it another type, the catalog
 // will never show that one, so it is judged by its text.
-func (j *judge) mark(r definition.Restatement) {
-	earlier := restatementOf(j.table, r.Column)
+func (j *Judge) mark(r definition.Restatement) {
+	earlier := restatementOf(j.Table, r.Column)
 
 	switch {
 	case earlier == nil:
@@ -156,15 +185,19 @@ func (j *judge) mark(r definition.Restatement) {
 		r.Copied = r.Copied || earlier.Copied // for a collation that the text does not show
 	}
 
-	after := j.table.Clone()
+	after := j.Table.Clone()
 	others := slices.DeleteFunc(after.Binlog.Restated, func(other definition.Restatement) bool { return other.Column == r.Column })
 	after.Binlog.Restated = append(others, r)
-	j.table = after
+	j.Table = after
 }
 
-func (j *judge) retypeByText(r definition.Restatement, next ddl.ColumnType) {
-	column := j.table.ColumnWithID(r.Column)
+func (j *Judge) retypeByText(r definition.Restatement, next ddl.ColumnType) {
+	column := j.Table.ColumnWithID(r.Column)
 	from, to := ddl.ParseColumnType(column.Type), ddl.ParseColumnType(r.Type)
+
+	if slices.Contains(j.Table.Binlog.Unseen, r.Column) {
+		return // Confirm judges it
+	}
 
 	expression := column.Expression
 	if to.Expression != next.Expression {

@@ -33,6 +33,39 @@ func (sess *Session) CurrentPosition(ctx context.Context) (binlog.Position, erro
 	}
 }
 
+// EndOfBinlog returns a position that includes every transaction which a query has seen so far.
+//
+// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID from
+// gtid_owned to gtid_executed. A transaction is visible after the second step, so its GTID may be
+// in either variable. gtid_owned is read first, so that a GTID that moves between the two reads is
+// not missed.
+func (sess *Session) EndOfBinlog(ctx context.Context) (end binlog.Position, err error) {
+	var owned gtid.Set
+	if !sess.MariaDB && sess.Server.GTID {
+		if owned, err = sess.queryOwnedGTIDs(ctx); err != nil {
+			return end, err
+		}
+	}
+
+	end, err = sess.CurrentPosition(ctx)
+	end.Set = end.Set.Union(owned)
+	return end, err
+}
+
+// queryOwnedGTIDs returns gtid_owned as a set.
+func (sess *Session) queryOwnedGTIDs(ctx context.Context) (set gtid.Set, err error) {
+	ids, err := sess.QueryCommittingGTIDs(ctx)
+	if err != nil {
+		return set, err
+	}
+
+	for i, id := range ids {
+		ids[i], _, _ = strings.Cut(id, "#")
+	}
+	set, err = gtid.ParseSet(strings.Join(ids, ","))
+	return set, Classify(err, "reading gtid_owned")
+}
+
 // QueryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
 // in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
 // MariaDB has no equivalent.
