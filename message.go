@@ -64,6 +64,9 @@ type Message struct {
 	// For names the consumer that a backfill is meant for; all others skip the message. "" means
 	// all consumers.
 	For string
+	// Routine is set on the messages of a routine repair, including its sweep. Such a backfill
+	// follows a partition that has left its table, or a cascade that was not followed.
+	Routine bool
 
 	// Extra holds the headers that this release does not know, which a newer release may have
 	// written. They follow the known headers. Code that republishes a message must keep them.
@@ -105,6 +108,9 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	if m.For != "" {
 		add("for", append(buf, m.For...))
 	}
+	if m.Routine {
+		add("routine", append(buf, '1'))
+	}
 	if m.Sweep != 0 {
 		add("sweep", strconv.AppendInt(buf, m.Sweep, 10))
 	}
@@ -127,7 +133,7 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Pos = string(value)
 	case "for":
 		m.For = string(value)
-	case "seq", "ts", "delay", "delayed", "sweep", "xid":
+	case "seq", "ts", "delay", "delayed", "sweep", "xid", "routine":
 		return m.setNumericHeader(key, value)
 	}
 	return nil
@@ -151,6 +157,8 @@ func (m *Message) setNumericHeader(key string, value []byte) error {
 		maxValue = math.MaxInt64 / int64(time.Millisecond)
 	case "xid":
 		maxValue = math.MaxUint32
+	case "routine":
+		maxValue = 1
 	}
 
 	n, ok := parseDigits(value)
@@ -163,6 +171,8 @@ func (m *Message) setNumericHeader(key string, value []byte) error {
 		m.Seq = n
 	case "sweep":
 		m.Sweep = n
+	case "routine":
+		m.Routine = n == 1
 	case "xid":
 		m.Xid = uint32(n)
 	case "ts":

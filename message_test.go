@@ -43,6 +43,10 @@ func messages() map[string]kafkasync.Message {
 			m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0
 			m.Sweep, m.For = 1_700_000_000_000_001, "indexer"
 		}),
+		"routine": with(func(m *kafkasync.Message) {
+			m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0
+			m.Routine = true
+		}),
 		"limits": with(func(m *kafkasync.Message) {
 			m.Seq, m.Pipeline, m.Table = 1<<53-1, "größe", "public.\"größe\""
 			m.Committed, m.Delay, m.Xid = time.UnixMilli(0).UTC(), 7*24*time.Hour, math.MaxUint32
@@ -51,7 +55,7 @@ func messages() map[string]kafkasync.Message {
 }
 
 // The order of the kinds in the golden file.
-var kinds = []string{"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "limits"}
+var kinds = []string{"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "routine", "limits"}
 
 func TestAppendHeaders_MatchesGoldenFile(t *testing.T) {
 	var got strings.Builder
@@ -165,6 +169,7 @@ func TestSetHeader_RejectsInvalidValues(t *testing.T) {
 			"4294967296",
 			`header xid has the invalid value "4294967296": expected a whole number from 0 to 4294967295`,
 		},
+		{"routine", "2", `header routine has the invalid value "2": expected a whole number from 0 to 1`},
 		{"ts", "now", `header ts has the invalid value "now": expected a whole number from 0 to 9007199254740991`},
 		{"delay", "5m", `header delay has the invalid value "5m": expected a whole number from 0 to 9223372036854`},
 		{

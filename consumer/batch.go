@@ -38,7 +38,7 @@ type undecodable struct {
 	err     error
 }
 
-// add decodes a record into the batch. It drops a message that is addressed to another consumer.
+// add decodes a record into the batch. It drops a message that is not meant for this consumer.
 // Otherwise deduplication could keep that message and discard one that this consumer needs.
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
@@ -46,6 +46,7 @@ func (b *batch) add(d *decoder, r *group.Record) {
 
 	switch {
 	case m.For != "" && m.For != d.consumer:
+	case m.Routine && d.skipRoutine:
 	case d.skipForeign && errors.Is(err, group.ErrForeign):
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
@@ -125,7 +126,8 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 		}
 
 		newer.Sweep = max(newer.Sweep, older.Sweep)
-		older.Topic = "" // marks it for removal below
+		newer.Routine = newer.Routine && older.Routine // a handler may skip routine messages
+		older.Topic = ""                               // marks it for removal below
 
 		if b.mergedFrom == nil {
 			b.mergedFrom = map[int64]int64{}
@@ -147,6 +149,7 @@ type decoder struct {
 	partition   int32
 	consumer    string // Config.Name
 	skipForeign bool   // Config.SkipForeign
+	skipRoutine bool   // see Config.WithoutRoutineRepairs
 	arena       []byte // unused remainder of the block that copy allocates from
 }
 

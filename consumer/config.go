@@ -104,12 +104,21 @@ type Config struct {
 
 	pool     *group.Pool // nil if the consumer has its own admin clients
 	delivery group.Delivery
+
+	skipRoutine bool // see WithoutRoutineRepairs
 }
 
 // WithPool returns a copy of c whose consumer shares the Kafka admin clients in pool instead of
 // opening its own. It is for kafkasync's internal use, where one process runs many consumers.
 func (c Config) WithPool(pool *group.Pool) Config {
 	c.pool = pool
+	return c
+}
+
+// WithoutRoutineRepairs returns a copy of c whose consumer skips the messages that have Routine set.
+// It is for kafkasync's stores, which repair themselves by a pass.
+func (c Config) WithoutRoutineRepairs() Config {
+	c.skipRoutine = true
 	return c
 }
 

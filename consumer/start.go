@@ -206,7 +206,7 @@ func (m *groupMember) newPartition(s partitionStart) *partition {
 		onGapCalledAt: m.lastRead[key].onGapCalledAt,
 		stop:          make(chan struct{}),
 
-		decode:  decoder{topic: key.Topic, partition: key.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign},
+		decode:  decoder{topic: key.Topic, partition: key.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign, skipRoutine: m.cfg.skipRoutine},
 		rows:    group.NewMessageIndexByRow(),
 		buffers: m.buffers,
 

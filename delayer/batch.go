@@ -74,8 +74,8 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 
 // add appends a message, or returns false if the batch is full. If the batch already has a message
 // for the same row, the older of the two is dropped, and the rest keep their order. A message
-// addressed to a single consumer (Message.For) is not deduplicated. Other consumers skip such a
-// message, so it must not replace one that they need.
+// addressed to a single consumer (Message.For) is not deduplicated, nor is a routine one. Some
+// consumers skip such a message, so it must not replace one that they need.
 func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 	size := messageWireSize(&msg.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
@@ -89,7 +89,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 	b.size += size
 	b.hasProbe = b.hasProbe || msg.isLogAppendTime
 
-	if msg.For == "" {
+	if msg.For == "" && !msg.Routine {
 		if other, ok := b.rows.Find(b.messages, &msg.Message); ok {
 			b.collapsed[msg.Topic]++
 			if b.messages[other].Seq > msg.Seq {

@@ -101,3 +101,19 @@ func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
 		t.Errorf("got the notices %q, want %q", got, want)
 	}
 }
+
+func TestSaveCapturedTables_MigrationDoesNotReplaceGapOfRecreatedTable(t *testing.T) {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	covered := []source.Coverage{{Table: "t"}}
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(
+			l.SaveCapturedTables(ctx, covered, []source.Gap{{Table: "t", To: "1", Kind: source.GapRecreated}}),
+			l.SaveCapturedTables(ctx, covered, []source.Gap{{Table: "t", To: "2", Kind: source.GapMigration}}),
+		)
+	})
+
+	if got := n.Status().Pipelines[0].Gaps; len(got) != 2 || got[0].Kind != source.GapRecreated {
+		t.Errorf("got the gaps %+v, want both", got)
+	}
+}

@@ -195,7 +195,7 @@ func (l *Lease) CapturedTables() []source.Coverage {
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx,
-		state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
+		state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: l.sparingRecreated(gaps)})
 	if err != nil {
 		return fmt.Errorf("storing the captured tables of pipeline %q: %w", l.pipeline, err)
 	}
@@ -204,6 +204,32 @@ func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverag
 	defer l.mu.Unlock()
 	l.capturedTables = r.Covered
 	return nil
+}
+
+// sparingRecreated returns a copy of gaps, none of which replaces the open gap of a recreated table.
+// The sweep would otherwise no longer wait for the restore that is loading that table. The state
+// machine cannot have this rule, because it must replay the logs of releases that lacked it.
+func (l *Lease) sparingRecreated(gaps []source.Gap) []source.Gap {
+	if len(gaps) == 0 {
+		return nil
+	}
+
+	recreatedAt := map[string]source.Position{}
+	for _, p := range l.node.Status().Pipelines {
+		for _, g := range p.Gaps {
+			if p.Name == l.pipeline && g.Kind == source.GapRecreated {
+				recreatedAt[g.Table] = g.To
+			}
+		}
+	}
+
+	gaps = slices.Clone(gaps)
+	for i := range gaps {
+		if g := &gaps[i]; g.From == "" && g.Guarded() && g.Kind != source.GapRecreated {
+			g.From = recreatedAt[g.Table]
+		}
+	}
+	return gaps
 }
 
 // RegisterDelayedTopic records that messages in p.Topic may ask to be resent after

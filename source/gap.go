@@ -9,6 +9,9 @@ type Gap struct {
 	To    Position
 	Cause string  // text for an operator; no code may depend on it
 	Kind  GapKind `json:",omitempty"`
+	// Since is the Unix time at which a routine gap was recorded, or the first one that it has
+	// replaced. The pipeline sets it. It is 0 for other gaps.
+	Since int64 `json:",omitempty"`
 }
 
 // GapKind says what a Gap stands for, as far as its repair depends on that. The values are stored.
@@ -54,6 +57,22 @@ func (g Gap) Routine() bool {
 // Guarded reports whether the delete guard applies to the gap's sweep. It does unless the log or
 // the catalog has shown why rows are gone.
 func (g Gap) Guarded() bool { return g.Kind != GapColumns && !g.Routine() }
+
+// Outranks reports whether the gap's repair is more guarded or more urgent than that of another
+// gap, which therefore must not take its place.
+func (g Gap) Outranks(other Gap) bool { return g.rank() > other.rank() }
+
+func (g Gap) rank() int {
+	switch {
+	case g.Guarded():
+		return 3
+	case !g.Routine():
+		return 2
+	case g.Kind != GapUnfollowed:
+		return 1
+	}
+	return 0
+}
 
 // StartsPass reports whether the stores that join the table need a pass because of the gap. Stores
 // notice DDL by themselves, and learn of a missed cascade by an Alteration.

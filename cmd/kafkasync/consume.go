@@ -174,6 +174,9 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	if m.For != "" {
 		fmt.Fprintf(&line, "  for %s", quoteIfUnprintable([]byte(m.For)))
 	}
+	if m.Routine {
+		line.WriteString("  routine")
+	}
 	if m.Sweep != 0 {
 		line.WriteString("  ends a backfill")
 	}
@@ -239,6 +242,7 @@ type jsonMessage struct {
 	Delay   int64  `json:"delay,omitempty"`
 	Delayed int64  `json:"delayed,omitempty"`
 	For     string `json:"for,omitempty"`
+	Routine bool   `json:"routine,omitempty"`
 	Sweep   int64  `json:"sweep,omitempty"`
 }
 
@@ -256,6 +260,7 @@ func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 		Delay:     m.Delay.Milliseconds(),
 		Delayed:   m.Delayed.Milliseconds(),
 		For:       m.For,
+		Routine:   m.Routine,
 		Sweep:     m.Sweep,
 	}
 

@@ -288,7 +288,7 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	properties := map[string]string{"session.timeout.ms": "10000"}
 	maps.Copy(properties, s.cfg.Kafka)
 
-	return consumer.Config{
+	cfg := consumer.Config{
 		Brokers:     s.cfg.Brokers,
 		Kafka:       properties,
 		Token:       s.cfg.Token,
@@ -300,6 +300,10 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 		SkipForeign: true,
 		Logger:      s.cfg.Logger,
 	}
+	if gen.Definition.Queue { // it has no passes
+		return cfg
+	}
+	return cfg.WithoutRoutineRepairs()
 }
 
 // probeTarget checks that the target is reachable and can store documents.

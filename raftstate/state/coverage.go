@@ -16,7 +16,10 @@ const maxGaps = 16
 // addGaps returns a copy of a list of gaps (ranges of missed changes) with new gaps
 // appended. It ignores duplicates, because a pipeline that stops before learning that its gap was
 // stored submits the gap again. A gap without a start position covers all earlier gaps of its
-// table, and replaces them.
+// table, and replaces those that do not outrank it.
+//
+// The others stay beside it. If it inherited their kind instead, a routine gap that recurs during
+// their repair would need another such repair, and so on without end.
 func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
 
@@ -35,16 +38,19 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 		}
 
 		if g.From == "" {
-			for _, i := range own {
-				replaced[i] = true
-			}
-			own = nil
+			own = slices.DeleteFunc(own, func(i int) bool {
+				replaced[i] = !all[i].Outranks(g)
+				if replaced[i] && g.Routine() {
+					g.Since = min(g.Since, all[i].Since)
+				}
+				return replaced[i]
+			})
 		}
 
 		all = append(all, g)
 		own = append(own, len(all)-1)
 		if len(own) > maxGaps {
-			all[own[0]].To = all[own[1]].To
+			all[own[0]] = joinGaps(all[own[0]], all[own[1]])
 			replaced[own[1]] = true
 			own = slices.Delete(own, 1, 2)
 		}
@@ -58,6 +64,18 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 		}
 	}
 	return kept
+}
+
+// joinGaps returns one gap that stands for two successive ones.
+func joinGaps(first, second source.Gap) source.Gap {
+	joined := first
+	if second.Outranks(first) {
+		joined = second
+	}
+
+	joined.From = first.From
+	joined.To = second.To
+	return joined
 }
 
 // replaceCapturedTables replaces the list of captured tables, and updates their gaps (missed
@@ -195,7 +213,11 @@ func appendEncodedGaps(b []byte, gaps []source.Gap) []byte {
 		b = codec.PutString(b, string(g.From))
 		b = codec.PutString(b, string(g.To))
 		b = codec.PutString(b, g.Cause)
-		return codec.PutString(b, string(g.Kind))
+		b = codec.PutString(b, string(g.Kind))
+		if g.Routine() {
+			b = codec.PutInt(b, g.Since)
+		}
+		return b
 	})
 }
 
@@ -206,6 +228,9 @@ func (r *commandReader) readGaps(hasKinds bool) []source.Gap {
 			g.Kind = source.GapKind(r.Text())
 		} else {
 			g.Kind = KindOfOldGap(g.Cause)
+		}
+		if g.Routine() {
+			g.Since = r.Int()
 		}
 		return g
 	})

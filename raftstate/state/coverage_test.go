@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -70,8 +71,52 @@ func TestAddGaps_MergesOldestGapsAboveLimit(t *testing.T) {
 	}
 }
 
-// insertGap adds one gap as earlier releases did, before addGaps accepted several.
-// Old and new nodes run side by side, so the results must match.
+func TestAddGaps_KeepsTheStrictestOfATable(t *testing.T) {
+	type kinds = []source.GapKind
+	for _, c := range []struct{ added, want kinds }{
+		{kinds{source.GapRecreated, source.GapColumns, source.GapCascade}, kinds{source.GapRecreated, source.GapColumns, source.GapCascade}},
+		{kinds{source.GapCascade, source.GapColumns, source.GapMissed}, kinds{source.GapMissed}},
+		{kinds{source.GapInitial, source.GapPartition, source.GapPartition}, kinds{source.GapInitial, source.GapPartition}},
+		{kinds{source.GapCascade, source.GapUnfollowed}, kinds{source.GapCascade, source.GapUnfollowed}},
+		{kinds{source.GapUnfollowed, source.GapCascade}, kinds{source.GapCascade}},
+	} {
+		var gaps []source.Gap
+		for i, kind := range c.added {
+			gaps = addGaps(gaps, source.Gap{Table: "t", To: source.Position(strconv.Itoa(i)), Kind: kind})
+		}
+
+		if got := slicesx.Map(gaps, func(g source.Gap) source.GapKind { return g.Kind }); !slices.Equal(got, c.want) {
+			t.Errorf("after %q: got the gaps %q, want %q", c.added, got, c.want)
+		}
+	}
+}
+
+func TestAddGaps_RoutineGapKeepsTheAgeOfTheOneItReplaces(t *testing.T) {
+	first := source.Gap{Table: "t", To: "1", Kind: source.GapPartition, Since: 100}
+	second := source.Gap{Table: "t", To: "2", Kind: source.GapPartition, Since: 200}
+
+	decoded, err := Decode(Encode(SetCapturedTables{Gaps: []source.Gap{first, second}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := addGaps(nil, decoded.(SetCapturedTables).Gaps...); len(got) != 1 || got[0].To != "2" || got[0].Since != 100 {
+		t.Errorf("got %+v, want the second gap with the time of the first", got)
+	}
+}
+
+func TestAddGaps_GapAboveLimitKeepsItsGuard(t *testing.T) {
+	gaps := []source.Gap{{Table: "t", To: "1", Kind: source.GapCascade, Since: 100}}
+	for i := range maxGaps {
+		gaps = addGaps(gaps, gap("t", fmt.Sprint(i+1), fmt.Sprint(i+2)))
+	}
+
+	if want := gap("t", "", "2"); gaps[0] != want {
+		t.Errorf("got %+v as the oldest, want %+v", gaps[0], want)
+	}
+}
+
+// insertGap adds one gap as earlier releases did, before addGaps accepted several. Their logs are
+// replayed, so the results must match.
 func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	if slices.Contains(gaps, g) {
 		return gaps

@@ -81,6 +81,8 @@ func DefinitionsEpochBucket() Bucket[uint64] { return newNumberBucket("definitio
 
 // KindOfOldGap returns the kind of a gap that was stored without one. The texts are those that were
 // stored, so they must not follow a rewording in package source.
+//
+// Each of the results is guarded, even for a cascade: such a gap may have replaced any other.
 func KindOfOldGap(cause string) source.GapKind {
 	switch {
 	case cause == "the rows that were there at the first start":
@@ -89,8 +91,6 @@ func KindOfOldGap(cause string) source.GapKind {
 		return source.GapRecreated
 	case strings.HasPrefix(cause, "after a migration, "):
 		return source.GapMigration
-	case strings.HasPrefix(cause, "a cascade of a foreign key was not followed: "):
-		return source.GapCascade
 	}
 	return source.GapMissed
 }

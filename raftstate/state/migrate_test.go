@@ -101,7 +101,7 @@ func TestDecode_GivesOldGapsTheirKinds(t *testing.T) {
 		"the rows that were there at the first start":            source.GapInitial,
 		"the table was dropped and created again":                source.GapRecreated,
 		"after a migration, the rows have new ids":               source.GapMigration,
-		"a cascade of a foreign key was not followed: a restart": source.GapCascade,
+		"a cascade of a foreign key was not followed: a restart": source.GapMissed,
 		"the slot was lost":                                      source.GapMissed,
 	} {
 		const gapOfTable = "0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33"

@@ -189,7 +189,8 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 
 	return func(p source.Position) bool {
 		at, err := server.ParsePosition(p)
-		return err == nil && at.System == head.System && at.LSN > mark
+		// After a failover, the checkpoint can lie past the end of the new primary's WAL.
+		return err == nil && p != checkpoint && at.System == head.System && at.LSN > mark
 	}, nil
 }
 

@@ -213,6 +213,8 @@ type Gap struct {
 	// Fault is the error of the waiting or failed backfill that should resend the missed rows; null
 	// if there is no such backfill. If Fault is set, Fix holds the error's full text.
 	Fault *kafkasync.Fault `json:"fault"`
+	// Turn is set while a routine gap waits for its turn.
+	Turn *Turn `json:"turn,omitempty"`
 	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
 	Count int `json:"count,omitempty"`
 }

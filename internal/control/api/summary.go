@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -176,13 +177,22 @@ func summarizeGaps(gaps []Gap) []Gap {
 		if g.Count > 0 || g.Fault != nil || g.ShouldListAsProblem() {
 			return "", Gap{}
 		}
-		return g.Table, Gap{Pipeline: g.Pipeline, From: g.From, To: g.To, Kind: g.Kind, Cause: g.Cause, Closing: g.Closing}
+
+		kind := Gap{Pipeline: g.Pipeline, From: g.From, To: g.To, Kind: g.Kind, Cause: g.Cause, Closing: g.Closing}
+		if g.Turn != nil { // the tables of a group must wait for the same thing
+			kind.Fix = g.Turn.Remedy("")
+		}
+		return g.Table, kind
 	}
 
 	return FoldTenants(gaps, describe, func(pattern string, group []*Gap) Gap {
 		sum := *group[0]
 		sum.Table = pattern
 		sum.Count = len(group)
+		if sum.Turn != nil {
+			sum.Turn = slices.MinFunc(group, func(a, b *Gap) int { return a.Turn.Since.Compare(b.Turn.Since) }).Turn
+			sum.Fix = sum.Turn.Remedy(StartBackfill{Pipeline: sum.Pipeline, Table: pattern}.CommandLine())
+		}
 		return sum
 	})
 }

@@ -33,6 +33,7 @@ func (l *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Genera
 					Name:    gen.Name,
 					Group:   l.stores.Group(name, gen.Name),
 					Table:   gen.Definition.Table,
+					Queue:   gen.Definition.Queue,
 					Started: gen.HasStartedLoading(),
 					Trace:   gen.Trace,
 					Tenants: gen.Definition.Tenants,

@@ -69,6 +69,9 @@ func (l *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[strin
 	for name, known := range l.stores.SharedRecords() {
 		for _, gen := range known.ActiveGenerations() {
 			d := &gen.Definition
+			if b.IsRoutine() && !d.Queue {
+				continue
+			}
 			if d.Pipeline == pipeline && d.IsRootTable(b.Table) && (b.For == "" || b.For == l.stores.Group(name, gen.Name)) {
 				found[name] = known
 			}

@@ -52,6 +52,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
+	stored.Pacing = n.newPacing(p, router)
 	wake := make(chan struct{}, 1)
 	buckets := &leasedBuckets{raft: n.raft, pipeline: p.Name}
 	tracker := n.newDependencyTracker(p, router, source, buckets, log)
@@ -79,6 +80,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		QueuePartitions: newQueuePartitionsFunc(stored, stored.Mode, wake),
 		Dependents:      tracker,
 		SkipsOddRows:    heals,
+
+		NewCaughtUpCheck: source.NewCaughtUpCheck,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err

@@ -13,17 +13,20 @@ type Timing struct {
 	ReleaseDelayAfter time.Duration // see delays.New
 	CheckTopicsEvery  time.Duration // see pipeline.Config
 	Retention         time.Duration // see embedded.Config
+	RoutineEvery      time.Duration // see backfill.Pacing
 	Backfill          backfill.Timing
 }
 
 // DefaultTiming returns the default intervals.
 func DefaultTiming() Timing {
 	const interval, retention = time.Minute, time.Hour
+	const routineEvery = time.Hour
 	return Timing{
 		RecoverAfter:      interval,
 		ReleaseDelayAfter: interval,
 		CheckTopicsEvery:  interval,
 		Retention:         retention,
+		RoutineEvery:      routineEvery,
 		Backfill:          backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
 	}
 }

@@ -28,6 +28,7 @@ type Repository struct {
 	Pipeline string
 	Mode     backfill.AutoStartMode // says which backfills start automatically
 	Rate     int                    // maximum rows per second; 0: no limit
+	Pacing   backfill.Pacing
 	Raft     Raft
 
 	mu      sync.Mutex

@@ -14,64 +14,78 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// addBackfills adds the backfills and the gaps (missed changes) to the status. Each gap names the
-// backfill that is repairing it, or the command that would.
+// addBackfills adds the backfills, the gaps (missed changes) and their repairs to the status.
 func (c *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
-		closedBy := map[source.Gap]*backfill.Backfill{}
-		mode := c.Pipelines.BackfillMode(p.Name)
-
-		// the end of each table's cooldown, before which no automatic backfill starts
-		notBefore := map[string]time.Time{}
 		all := c.backfillsOf(p)
 		for i := range all {
 			one := &all[i]
-			if one.IsCompletionSummary() {
-				if one.RepairsLostChanges() {
-					notBefore[one.Table] = one.EarliestNextAutoBackfill()
-				}
 
-				repairs := c.recentlyRepairedGaps(p.Name, one)
-				if len(repairs) > 0 {
-					status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
-				}
-				status.Repairs = append(status.Repairs, repairs...)
-				continue
+			var repairs []api.Repair
+			if one.State == backfill.Done {
+				repairs = c.recentlyRepairedGaps(p.Name, one)
 			}
-
-			status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
-			if one.State == backfill.Done { // a finished backfill does not cover a gap that was recorded again later
-				status.Repairs = append(status.Repairs, c.recentlyRepairedGaps(p.Name, one)...)
-				continue
+			if !one.IsCompletionSummary() || len(repairs) > 0 {
+				status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 			}
-
-			for _, g := range one.Gaps {
-				closedBy[g] = one
-			}
+			status.Repairs = append(status.Repairs, repairs...)
 		}
 
-		status.Gaps = slices.Grow(status.Gaps, len(p.Gaps))
-		for _, g := range p.Gaps {
-			shown := GapStatusOf(p.Name, g, mode)
-			one, known := closedBy[g]
-			if known {
-				shown.Fix = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix)
-				shown.Closing = one.State == backfill.Running && one.Error == ""
-				shown.Fault = one.Fault
-			}
-
-			betweenStages := known && one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
-			left := time.Until(notBefore[g.Table])
-			if (!known || betweenStages) && shown.Closing && left > 0 {
-				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
-					"the start is delayed because the previous backfill has just ended",
-					human.Seconds(left.Seconds()))
-			}
-			status.Gaps = append(status.Gaps, shown)
+		if len(p.Gaps) > 0 {
+			c.addGaps(status, p, all)
 		}
 	}
 
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// addGaps adds the gaps of a pipeline to the status. Each names the backfill that is repairing it,
+// what that backfill waits for, or the command that would start it.
+func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []backfill.Backfill) {
+	closedBy := map[source.Gap]*backfill.Backfill{}
+	summaries := map[string]*backfill.Backfill{}
+	for i := range all {
+		switch one := &all[i]; {
+		case one.IsCompletionSummary():
+			summaries[one.Table] = one
+		case one.State != backfill.Done: // a finished backfill does not cover a gap that was recorded again later
+			for _, g := range one.Gaps {
+				closedBy[g] = one
+			}
+		}
+	}
+
+	mode := c.Pipelines.BackfillMode(p.Name)
+	waits := c.routineWaits(p, all)
+	m := c.Pipelines.Find(p.Name)
+	awaitsLog := m != nil && m.Status.RepairAwaitsLog()
+
+	status.Gaps = slices.Grow(status.Gaps, len(p.Gaps))
+	for _, g := range p.Gaps {
+		shown := GapStatusOf(p.Name, g, mode)
+		one, known := closedBy[g]
+		if known {
+			shown.Fix = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix)
+			shown.Closing = one.State == backfill.Running && one.Error == ""
+			shown.Fault = one.Fault
+		}
+
+		betweenStages := known && one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
+		cooldown := time.Until(cmp.Or(summaries[g.Table], &backfill.Backfill{}).CooldownEnd([]source.Gap{g}))
+
+		switch w, waitsForTurn := waits[g.Table]; {
+		case !shown.Closing || known && !betweenStages:
+		case g.Routine() && waitsForTurn && !w.IsNext:
+			showWait(&shown, w)
+		case cooldown > 0:
+			shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
+				"the start is delayed because the previous backfill has just ended",
+				human.Seconds(cooldown.Seconds()))
+		case awaitsLog && !known && g.To != "":
+			shown.Fix = "wait: a backfill will resend the table once the pipeline has published the older changes"
+		}
+		status.Gaps = append(status.Gaps, shown)
+	}
 }
 
 // recentlyRepairedGaps returns the gaps (missed changes) that a backfill has repaired, if it ended
@@ -169,6 +183,9 @@ func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	case one.State == backfill.Running && one.Recent.IsUnfinished():
 		return fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table",
 			one.ID, one.Recent.Rows)
+	case one.State == backfill.Running && !one.Sent.IsZero() && !slices.ContainsFunc(one.Gaps, source.Gap.Guarded):
+		return fmt.Sprintf("wait: backfill %d has resent %d rows, and will purge stale rows once the pipeline has published the older changes",
+			one.ID, one.Rows)
 	case one.State == backfill.Running && !one.Sent.IsZero():
 		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
 			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)

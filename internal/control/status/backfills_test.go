@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -46,7 +47,7 @@ func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing
 
 		var status api.Status
 		r := New(Config{
-			Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}},
+			Pipelines: supervisor.Pipelines{{Name: "shop", Status: pipeline.NewStatus("shop"), Backfills: &raftstore.Repository{Mode: backfill.All}}},
 		})
 		r.addBackfills(&status, raftstate.Status{
 			Pipelines: []raftstate.Pipeline{{
@@ -144,7 +145,7 @@ func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
 
 		var status api.Status
 		r := New(Config{
-			Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}},
+			Pipelines: supervisor.Pipelines{{Name: "shop", Status: pipeline.NewStatus("shop"), Backfills: &raftstore.Repository{Mode: backfill.All}}},
 		})
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{p}})
 		fix, progress := status.Gaps[0].Fix, status.Backfills[0].Progress()

@@ -306,12 +306,9 @@ func (c *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 
 	for _, p := range state.Pipelines {
 		f := all[p.Name]
-		for _, g := range p.Gaps {
-			if supervisor.HasMissedChanges(g) {
-				f.GapsOpen++
-			}
-		}
-		f.Backfills = countBackfills(c.backfillsOf(p))
+		backfills := c.backfillsOf(p)
+		f.GapsOpen = countOpenGaps(p.Gaps, backfills, c.Pipelines.BackfillMode(p.Name))
+		f.Backfills = countBackfills(backfills)
 		f.Paused = !p.Paused.IsZero()
 		all[p.Name] = f
 	}

@@ -74,7 +74,8 @@ func (l *allowList) allowPipelines() {
 	l.allow(api.Throttle{}, "Since")
 	l.allow(api.Delay{}, "Topic DelayMS Waiting NextDue LateSeconds Lost Deserted Acknowledged")
 
-	l.allow(api.Gap{}, "Pipeline Table From To Kind Closing Count")
+	l.allow(api.Gap{}, "Pipeline Table From To Kind Closing Turn Count")
+	l.allow(api.Turn{}, "Since NotBefore Unread")
 	l.allow(api.Notice{}, "Pipeline Table Since Count")
 	l.allow(api.Repair{}, "Pipeline Table From To Rows Began Ended State Count")
 	l.allow(api.Backfill{}, "ID Pipeline Table For Rate Why State Rows Total Began Ended FirstFill Count")

@@ -119,7 +119,8 @@ func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 	out.gaugeIfKnown("pipeline_lag_seconds", p.LagSeconds, "Age of the oldest unpublished change. "+
 		"While the pipeline cannot read the WAL or binlog, this is the time since it was last caught up. Only the leader reports it.")
 	out.gauge("pipeline_gaps_open", float64(f.GapsOpen),
-		"Number of open gaps. A gap is a range of a table's changes that were not published to Kafka.")
+		"Number of open gaps. A gap is a range of a table's changes that were not published to Kafka. "+
+			"A routine gap counts only if nothing will repair it.")
 	out.gauge("pipeline_slot_retained_bytes", float64(f.RetainedBytes),
 		"Bytes of WAL that the server retains for the pipeline's replication slot.")
 

@@ -19,6 +19,9 @@
 //
 // If the source can tell which rows were written during a gap, its repair sends those first.
 //
+// A repair starts only once the changes before it are published. That of a routine gap also waits
+// for its turn: see Pacing.
+//
 // A touch backfill republishes the rows that a change to another table affects, such as all
 // products of a renamed category. It also sends the rows of partitions that come or go.
 //
@@ -66,6 +69,11 @@ type Publisher interface {
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
 	PublishedInsertCount(table string) uint64
+
+	// AwaitLogEnd returns once Kafka has every change that was committed before the call, and
+	// AwaitGaps once the gaps up to then are stored too. Both may be called beside other methods.
+	AwaitLogEnd(ctx context.Context) error
+	AwaitGaps(ctx context.Context) error
 }
 
 // Router turns a row into its messages. It is implemented by *route.Router.
@@ -82,10 +90,12 @@ type Router interface {
 	IsUnpublishedTable(table string) bool
 	// TablesRepublishedByChangeTo returns the tables that a table's touches affect.
 	TablesRepublishedByChangeTo(table string) []string
+	// HasTombstones reports whether a table's topic is compacted.
+	HasTombstones(table string) bool
 }
 
-// Config holds the dependencies and settings of a Runner. Rate, Again, Children, SweepIsGuarded,
-// Held, PageRead, Wake, Horizons, Dependents and Timing are optional.
+// Config holds the dependencies and settings of a Runner. Rate, Pacing, Again, Children,
+// SweepIsGuarded, Held, PageRead, Wake, Horizons, Dependents and Timing are optional.
 type Config struct {
 	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
@@ -93,6 +103,7 @@ type Config struct {
 	Repository Repository
 	Mode       AutoStartMode
 	Rate       int // maximum rows per second of the whole pipeline; 0: no limit
+	Pacing     Pacing
 
 	// Refresh returns the interval at which all rows of a table are republished; 0: never.
 	Refresh func(table string) time.Duration
@@ -177,17 +188,18 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 		Config:           r.cfg,
 		estimateRowCount: c.estimateRowCount,
 		backfills:        map[backfillKey]*activeBackfill{},
-		txWaiter:         newTxWaiter(r.cfg.Source, r.cfg.Logger),
-		readyToBackfill:  map[source.Gap]bool{},
+		txWaiter:         newTxWaiter(r.cfg.Source, out, r.cfg.Logger),
 		backoffs:         map[string]backoff{},
 		scanCooldowns:    map[string]time.Time{},
 		recentScans:      pace.NewAccount(recentShare),
 	}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
+	w.gapWatch = newGapWatch(out, r.cfg.Logger)
 
 	var settling sync.WaitGroup
 	defer settling.Wait()
 	settling.Go(func() { s.txWaiter.run(ctx) })
+	settling.Go(func() { w.gapWatch.run(ctx) })
 
 	var lastTurn time.Time
 	for ctx.Err() == nil {

@@ -219,10 +219,14 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 		return err
 	}
 
+	// Compaction could replace a change by a message that stores skip.
+	routine := bf.IsRoutine() && !c.Router.HasTombstones(bf.Table)
+
 	for i := range p.messages {
 		m := &p.messages[i]
 		m.Seq = firstSeq + int64(i)
 		m.For = bf.For
+		m.Routine = routine
 		// A message with a Delay is delivered a second time after that delay, in case the consumer
 		// first loaded the row from a lagging replica. Backfilled rows skip this delay message,
 		// unless the replica may still lack a recent change. There are two such cases:

@@ -248,3 +248,77 @@ func TestManualBackfill_KeepsGapIfOldTransactionIsOpen(t *testing.T) {
 		})
 	}
 }
+
+// Changes that follow the repair have higher sequence numbers, so old values would win.
+func TestRepair_DoesNotOvertakeOlderChanges(t *testing.T) {
+	for _, mode := range []backfill.AutoStartMode{backfill.All, backfill.Off} {
+		t.Run(string(mode), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimulation(10)
+				w.logLag = 20 * time.Minute
+				w.record(items, source.GapMigration)
+				if mode == backfill.Off {
+					w.requestBackfill(t, items)
+				}
+
+				defer w.run(t, func(c *backfill.Config) { c.Mode = mode })()
+				advance(19 * time.Minute)
+				if got := w.publishedCount(); got != 0 || w.hasError() {
+					t.Errorf("got %d messages and %+v, want none before the older changes, and no error", got, w.View())
+				}
+
+				w.waitFor(t, 2*time.Minute, "the gap is closed", w.gapsClosed)
+			})
+		})
+	}
+}
+
+func TestInitialSnapshot_DoesNotWaitForTheStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.logLag = time.Hour
+		w.record(items, source.GapInitial)
+
+		defer w.run(t, nil)()
+		w.waitFor(t, time.Minute, "the rows are sent", w.gapsClosed)
+	})
+}
+
+// Each gap is replaced before the stream has reached it.
+func TestRepair_StartsAlthoughGapsRecurFasterThanTheStream(t *testing.T) {
+	for _, kind := range []source.GapKind{source.GapMissed, source.GapCascade} {
+		t.Run("kind="+string(kind), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimulation(10)
+				w.logLag = 5 * time.Second
+
+				defer w.run(t, nil)()
+				for range 20 {
+					w.record(items, kind)
+					advance(time.Second)
+				}
+
+				if err := w.checkAllRowsThenSweep(0); err != nil || len(w.View().Gaps) != 1 {
+					t.Errorf("got %v and the gaps %+v, want a repair, and the newest gap open", err, w.View().Gaps)
+				}
+			})
+		})
+	}
+}
+
+func TestRepair_ServesGapThatReplacesAnotherDuringTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.logLag = 5 * time.Second
+		w.record(items, source.GapMigration)
+
+		defer w.run(t, nil)()
+		advance(time.Second)
+		w.record(items, source.GapMigration)
+
+		w.waitFor(t, time.Minute, "the gap is closed", w.gapsClosed)
+		if got := w.sweeps(); got != 1 {
+			t.Errorf("got %d resends, want one for both gaps", got)
+		}
+	})
+}

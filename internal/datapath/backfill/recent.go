@@ -111,12 +111,12 @@ func (s *schedule) isSendingRecentRows() bool {
 }
 
 // mustPostponeWholeTable reports whether a repair's second stage must wait for the first stage of
-// another table, or for the cooldown that its own first stage has ignored.
+// another table, or for the cooldown, which its own first stage ignores.
 func (s *schedule) mustPostponeWholeTable(b *activeBackfill, now time.Time) bool {
 	if b.Why != GapRepair || b.Recent.IsUnfinished() {
 		return false
 	}
-	return s.sendingRecent || b.Since == 0 && b.Recent.Exists() && now.Before(s.cooldownEnd(b.Table))
+	return s.sendingRecent || b.Since == 0 && (b.ID == 0 || b.Recent.Exists()) && now.Before(s.cooldownEnd(b.Table))
 }
 
 // repairIfSmall skips the first stage if the whole table fits into one page, which costs less than

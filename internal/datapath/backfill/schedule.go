@@ -30,12 +30,12 @@ type schedule struct {
 	sendingRecent bool              // see isSendingRecentRows; as of the filling of queue
 
 	txWaiter                   *txWaiter
-	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
-	txWaitFault                *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
-	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
-	gapsBecameReady            bool                // since Runner.Run last looked
-	readyGaps                  gapsByTable         // the same by table, from the oldest to the newest
-	tablesAwaitingTransactions map[string]bool     // tables whose gaps wait for open transactions
+	txWaitStarted              time.Time        // when the pending txWaiter request was sent; zero if none
+	txWaitFault                *kafkasync.Fault // why txWaiter is blocked, if an operator can fix it
+	readyGaps                  gapsByTable      // those that txWaiter has passed, the oldest first
+	gapsBecameReady            bool             // since Runner.Run last looked
+	tablesAwaitingTransactions map[string]bool  // tables with gaps that txWaiter has not passed
+	outrun                     map[string]bool  // see keepReadyGaps
 
 	covered      map[string]bool          // captured tables; false if interrupted
 	refreshEvery map[string]time.Duration // the captured tables with a periodic backfill
@@ -77,6 +77,7 @@ type activeBackfill struct {
 	sweepPostponedReason string // why the sweep is postponed, as last stored
 	insertCount          uint64 // the table's insert count as of quietSince; see mayHaveRecentInserts
 	quietSince           time.Time
+	lossFound            lossFound // see explainLoss
 
 	end        tableEnd    // see hasCopiedAllPreexistingRows
 	recentTurn *recentTurn // not stored yet
@@ -122,7 +123,7 @@ func (s *schedule) poll(ctx context.Context) {
 // reloadBackfillsFromRaft updates the schedule from the backfills and gaps that the cluster has
 // stored.
 func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
-	s.lastFullBackfill = make(map[string]*Backfill, len(s.lastFullBackfill))
+	s.lastFullBackfill = lastFullBackfills(view.Backfills)
 	stored := map[backfillKey]bool{}
 	refreshed := map[string]bool{}
 	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
@@ -135,9 +136,6 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
 		if bf.State == Done {
-			if last := s.lastFullBackfill[bf.Table]; bf.canRepairGaps() && (last == nil || !bf.Ended.Before(last.Ended)) {
-				s.lastFullBackfill[bf.Table] = bf
-			}
 			continue
 		}
 
@@ -160,11 +158,12 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 	s.pruneBackfills(ctx, view)
 	s.indexBackfills()
 
-	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
+	now, later := s.gapsNeedingBackfill(s.dueGaps(view, taken), taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
 	s.scheduleGapBackfills(now)
 	s.saveBlockedBackfills(ctx, later)
+	s.restartOutrankedRepairs()
 	s.planRecentStages()
 	s.startPeriodicBackfills(ctx, refreshed)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,6 +65,9 @@ type simulation struct {
 	noSweep   bool          // a sweep cannot be published yet
 	maxAge    time.Duration // rows that were read longer ago cannot be published; 0: no limit
 	early     error         // a row was read before its number was reserved
+
+	logLag  time.Duration // how long the stream takes to publish the log's present end
+	logAsks int           // number of waits for that
 
 	view   backfill.View
 	lastID uint64
@@ -310,6 +314,18 @@ func (o outlet) ReplicationLag() time.Duration {
 	defer o.mu.Unlock()
 	return o.behind
 }
+
+func (o outlet) AwaitLogEnd(ctx context.Context) error {
+	o.mu.Lock()
+	lag := o.logLag
+	o.logAsks++
+	o.mu.Unlock()
+
+	wait.For(ctx, lag)
+	return context.Cause(ctx)
+}
+
+func (o outlet) AwaitGaps(ctx context.Context) error { return o.AwaitLogEnd(ctx) }
 
 // The cluster.
 

@@ -81,6 +81,9 @@ type Backfill struct {
 	// backfills.
 	Took  time.Duration `json:"took,omitempty"`
 	Ended time.Time     `json:"ended,omitzero"`
+
+	// LastRoutine is the table's last routine repair. Each complete backfill hands it on.
+	LastRoutine RoutineRepair `json:"last_routine,omitzero"`
 }
 
 // endsWithSweep reports whether the backfill ends with a sweep, which tells consumers to
@@ -104,6 +107,12 @@ func (b *Backfill) touchesRelatives() bool { return b.isTouchWithWhereClause() |
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
 	return b.State == Done || b.State == Canceled || b.State == Failed
+}
+
+// isUnfinishedRepair reports whether the backfill will close the gaps that its table had at its
+// start.
+func (b *Backfill) isUnfinishedRepair() bool {
+	return !b.hasEnded() && b.canRepairGaps() && b.Why != Refresh
 }
 
 // resetProgress makes the backfill start over at the table's first row.
@@ -191,6 +200,8 @@ func (b *Backfill) completionSummary(ended time.Time) Backfill {
 		Took:     b.Took,
 		Ended:    ended,
 		Recent:   b.Recent,
+
+		LastRoutine: b.LastRoutine,
 	}
 }
 
@@ -219,4 +230,25 @@ func (b *Backfill) IsInitialLoad() bool {
 // that keeps missing changes would be resent continuously.
 func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
+}
+
+// CooldownEnd returns when the table may be resent automatically for some gaps, if b is its last
+// full backfill. It is zero if there is no cooldown. A routine repair delays no other kind.
+func (b *Backfill) CooldownEnd(gaps []source.Gap) time.Time {
+	if !b.RepairsLostChanges() || b.IsRoutine() && !areRoutine(gaps) {
+		return time.Time{}
+	}
+	return b.EarliestNextAutoBackfill()
+}
+
+// lastFullBackfills returns, by table, the last complete backfill of all rows for all consumers.
+func lastFullBackfills(all []Backfill) map[string]*Backfill {
+	last := map[string]*Backfill{}
+	for i := range all {
+		b := &all[i]
+		if known := last[b.Table]; b.HasResentTable() && (known == nil || !b.Ended.Before(known.Ended)) {
+			last[b.Table] = b
+		}
+	}
+	return last
 }

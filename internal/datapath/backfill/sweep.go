@@ -34,6 +34,9 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 func (w *worker) markComplete(b *activeBackfill) {
 	complete := b.Backfill
 	w.turn.complete = &complete
+	if b.canRepairGaps() {
+		b.LastRoutine = w.schedule.lastRoutineRepair(&b.Backfill)
+	}
 
 	switch {
 	case b.Why == Requested:
@@ -196,6 +199,18 @@ func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bo
 	why := w.reasonToPostponeSweep(b)
 	if why == nil {
 		return false
+	}
+
+	switch w.explainLoss(b) {
+	case explained:
+		return false
+	case undecided:
+		b.notBefore = w.schedule.retryTime(pollInterval)
+		if first {
+			w.turn.saveLater(nil)
+		}
+		return true
+	case unexplained:
 	}
 
 	if w.mustRestartBackfill(b) {

@@ -31,6 +31,7 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
+	gapWatch *gapWatch
 	turn     *turn // the current one
 	batch    batch
 	// unindexed holds the tables on which a touch query has timed out. Such a query selects the

@@ -82,7 +82,8 @@ func (q *queue) addMissedRows(e *tableDependency, rows map[string]struct{}) {
 // missed changes, it requests a full comparison of the generation with its query.
 //
 // It returns the missed changes that also need a backfill. A table needs one if a rule in the
-// config file matches it, or if its rows are the documents of a generation.
+// config file matches it, or if its rows are the documents of a generation. After a routine gap,
+// only a queue needs those rows.
 func (t *Tracker) HandleMissedChanges(
 	ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap,
 ) (needBackfill []source.Gap, err error) {
@@ -108,12 +109,19 @@ func (t *Tracker) HandleMissedChanges(
 	}
 
 	for _, g := range gaps {
-		isRoot := func(gen Generation) bool { return concerns(&gen, g) && gen.nameOf(g.Table) == gen.Table }
-		if t.matchesConfiguredTableRule(g.Table) || slices.ContainsFunc(generations, isRoot) {
+		needsRows := func(gen Generation) bool {
+			return concerns(&gen, g) && gen.nameOf(g.Table) == gen.Table && (gen.Queue || !g.Routine())
+		}
+		if t.matchesConfiguredTableRule(g.Table) || slices.ContainsFunc(generations, needsRows) {
 			needBackfill = append(needBackfill, g)
 		}
 	}
 	return needBackfill, nil
+}
+
+// Forwards reports whether the generation forwards the table's messages to a queue.
+func (gen *Generation) Forwards(table string) bool {
+	return gen.Queue && gen.nameOf(table) == gen.Table
 }
 
 // reconcileAfterGaps requests one pass for those gaps that are in a generation's joined tables. The

@@ -22,6 +22,7 @@ type Generation struct {
 	Store, Name string
 	Group       string        // its consumer group, to which messages can be addressed
 	Table       string        // the root table, which has one document per row
+	Queue       bool          // its target is a queue, which has no passes
 	Started     bool          // it may have loaded documents
 	Trace       *source.Trace // the query's dependencies; nil until the query is analyzed
 

@@ -36,6 +36,8 @@ const (
 // queue behind the rows. Its methods may be called until the run ends. Publish must not be called
 // concurrently.
 type BackfillPublisher struct {
+	logEnd
+
 	open            func(context.Context) (sink.Sink, error)
 	lease           Lease
 	seq             *sequenceAllocator
@@ -54,6 +56,7 @@ func (p *Pipeline) newBackfillPublisher(
 	lease Lease, stream *publisher, topicIDs map[string]string, fail func(error),
 ) *BackfillPublisher {
 	return &BackfillPublisher{
+		logEnd:          logEnd{source: p.cfg.Source, newCheck: p.cfg.NewCaughtUpCheck, progress: p.status, start: lease.Position()},
 		open:            p.cfg.OpenSink,
 		lease:           lease,
 		seq:             stream.seq,

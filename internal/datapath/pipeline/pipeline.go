@@ -70,6 +70,8 @@ type Config struct {
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
+	// NewCaughtUpCheck is that of source.Server. BackfillPublisher.AwaitLogEnd needs it.
+	NewCaughtUpCheck func(context.Context, source.Position) (passed func(source.Position) bool, err error)
 	// QueueTouchQuery queues a touch backfill, which republishes rows that a change to another
 	// table affects, such as the order of a changed order line. RunBackfills executes the backfill.
 	// If QueueTouchQuery fails, a gap (missed changes) is recorded for the whole affected table

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -152,16 +153,28 @@ func (l *runLease) recordGaps(ctx context.Context, gaps []source.Gap) error {
 }
 
 func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if !l.router.HasTouchRules() {
-		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
+	if l.router.HasTouchRules() {
+		gaps = l.withTouchedTables(covered, gaps)
 	}
 
-	var all []source.Gap
-	known := map[source.Gap]bool{} // without their causes
+	gaps = slices.Clone(gaps)
+	for i := range gaps {
+		if gaps[i].Routine() {
+			gaps[i].Since = time.Now().Unix()
+		}
+	}
+	return l.Lease.SaveCapturedTables(ctx, covered, gaps)
+}
+
+// withTouchedTables returns the gaps of published tables, and those that follow from them in the
+// tables that they touch.
+func (l *runLease) withTouchedTables(covered []source.Coverage, gaps []source.Gap) (all []source.Gap) {
+	strictest := map[source.Gap]source.Gap{} // by table and range
 	add := func(g source.Gap) {
 		key := source.Gap{Table: g.Table, From: g.From, To: g.To}
-		if !known[key] && !l.router.IsUnpublishedTable(g.Table) {
-			known[key] = true
+		known, isKnown := strictest[key]
+		if (!isKnown || g.Outranks(known)) && !l.router.IsUnpublishedTable(g.Table) {
+			strictest[key] = g
 			all = append(all, g)
 		}
 	}
@@ -176,16 +189,23 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 		if g.Kind == source.GapInitial {
 			continue
 		}
+
+		kind := g.Kind // or each routine gap would resend the touched table at once
+		if g.Guarded() {
+			kind = source.GapMissed
+		}
+
 		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {
 			if captured[table] {
 				add(source.Gap{
 					Table: table,
 					From:  g.From,
 					To:    g.To,
+					Kind:  kind,
 					Cause: "changes to the related table " + g.Table + " were missed (touches)",
 				})
 			}
 		}
 	}
-	return l.Lease.SaveCapturedTables(ctx, covered, all)
+	return all
 }

@@ -109,10 +109,14 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 }
 
 // gapSource is a source that finds a gap whenever it is opened.
-type gapSource struct{ *sourcetest.Memory }
+type gapSource struct {
+	*sourcetest.Memory
+
+	kind source.GapKind
+}
 
 func (s gapSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	gaps := []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}
+	gaps := []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost", Kind: s.kind}}
 	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), gaps); err != nil {
 		return nil, err
 	}
@@ -120,6 +124,14 @@ func (s gapSource) Open(ctx context.Context, from source.Position, memory source
 }
 
 func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
+	for kind, want := range map[source.GapKind]source.GapKind{
+		source.GapMigration: source.GapMissed, source.GapColumns: source.GapColumns, source.GapCascade: source.GapCascade,
+	} {
+		t.Run(string(kind), func(t *testing.T) { testGapOfRelatedTable(t, kind, want) })
+	}
+}
+
+func testGapOfRelatedTable(t *testing.T, kind, want source.GapKind) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
@@ -129,7 +141,7 @@ func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 		}
 
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open,
+			Name: "shop", Source: gapSource{db, kind}, OpenSink: sinkFunc(accept).open,
 			Router: touchingRouter{}, Logger: discardLogger(),
 		})
 		if err != nil {
@@ -142,7 +154,10 @@ func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 
 		if len(c.gaps) != 2 || c.gaps[0].Table != sourcetest.Items || c.gaps[1].Table != sourcetest.Lines ||
 			c.gaps[1].From != "1" || c.gaps[1].To != "2" {
-			t.Errorf("got the gaps %+v, want that of the items, and the same of their lines", c.gaps)
+			t.Fatalf("got the gaps %+v, want that of the items, and the same of their lines", c.gaps)
+		}
+		if g := c.gaps[1]; g.Kind != want || g.Routine() != (g.Since == time.Now().Unix()) {
+			t.Errorf("got %+v, want the kind %q, with the time if that is routine", g, want)
 		}
 
 		if _, err := r.stop(); !errors.Is(err, errDone) {

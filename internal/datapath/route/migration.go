@@ -40,3 +40,10 @@ func (r *Router) NoticePolicy(table string) source.NoticePolicy {
 	}
 	return r.findRule(table).Notices
 }
+
+// HasTombstones reports whether a table's deletes are followed by tombstones, so that its topic is
+// compacted.
+func (r *Router) HasTombstones(table string) bool {
+	rule := r.findRule(table)
+	return rule != nil && rule.Tombstones
+}

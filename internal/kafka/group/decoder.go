@@ -53,6 +53,8 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 			err = m.SetHeader("delayed", h.Value)
 		case "sweep":
 			err = m.SetHeader("sweep", h.Value)
+		case "routine":
+			err = m.SetHeader("routine", h.Value)
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":

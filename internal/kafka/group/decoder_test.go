@@ -58,6 +58,7 @@ func TestDecoder_ReadsEveryHeaderIntoItsField(t *testing.T) {
 		Delay:     time.Minute,
 		Sweep:     5,
 		For:       "indexer",
+		Routine:   true,
 		Xid:       1 << 31,
 	}
 	written, _ := want.AppendHeaders(nil, nil)

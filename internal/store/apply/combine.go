@@ -178,7 +178,7 @@ func (h *Handler) Tail(ctx context.Context, read overtake.TailFunc, options tail
 		}
 
 		m.Value = nil
-		return ok && (m.For == "" || m.For == group)
+		return ok && !m.Routine && (m.For == "" || m.For == group)
 	})
 	if err != nil { // not fatal: the consumer reports Kafka errors
 		h.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+

@@ -298,3 +298,9 @@ func (d *Definition) IsRootTable(table string) bool {
 	name, _ := d.Tenants.Generalize(table)
 	return name == d.Table
 }
+
+// NeedsRepairOf reports whether a gap in the store's table leaves the store stale until its repair.
+// The store's own load replaces the initial snapshot, and a pass replaces a routine repair.
+func (d *Definition) NeedsRepairOf(g source.Gap) bool {
+	return g.Kind != source.GapInitial && (d.Queue || !g.Routine())
+}

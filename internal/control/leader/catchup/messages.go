@@ -192,18 +192,15 @@ func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tabl
 	}
 
 	return cl.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
-		var tenants *source.Tenants
+		var d record.Definition
 		if known.Live != nil {
-			tenants = known.Live.Definition.Tenants
+			d = known.Live.Definition
 		}
 
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
-			switch name, owner := tenants.Generalize(g.Table); {
-			case name != table || g.Kind == source.GapInitial:
-				// Ignore the gaps of other tables. Also ignore this table's pending initial
-				// snapshot, because the store's own initial load or reindex has already sent all
-				// rows.
+			switch name, owner := d.Tenants.Generalize(g.Table); {
+			case name != table || !d.NeedsRepairOf(g):
 			case owner != "" && isStuckTenant(known.Live, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
 				return false, cl.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",

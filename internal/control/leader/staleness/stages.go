@@ -196,8 +196,7 @@ func (r *stageReader) inGap(work *pipelineWork, ends []int64, published bool) []
 }
 
 func hasMissedChanges(view *backfill.View, d *record.Definition) bool {
-	// The generation's own load has sent the rows of the initial snapshot.
-	missed := func(g source.Gap) bool { return d.IsRootTable(g.Table) && g.Kind != source.GapInitial }
+	missed := func(g source.Gap) bool { return d.IsRootTable(g.Table) && d.NeedsRepairOf(g) }
 	captured := func(c source.Coverage) bool { return c.Until == "" && d.IsRootTable(c.Table) }
 
 	return slices.ContainsFunc(view.Gaps, missed) || !slices.ContainsFunc(view.Covered, captured)

@@ -37,17 +37,34 @@ func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
 // GapSum is a group of gaps (missed changes) that were recorded together.
 type GapSum struct {
 	Pipeline, Cause, Tables string
-	Closing                 bool
+	Closing, AwaitsTurn     bool
 }
 
 // SummarizeGaps groups the gaps that are neither an initial snapshot nor listed as a problem.
 func SummarizeGaps(all []api.Gap) (sums []GapSum) {
-	for _, gaps := range groupBy(all, func(g *api.Gap) (GapSum, bool) {
-		return GapSum{Pipeline: g.Pipeline, Cause: g.Cause, Closing: g.Closing}, !g.IsInitialSnapshot() && !g.ShouldListAsProblem()
-	}) {
-		sums = append(sums, GapSum{gaps[0].Pipeline, gaps[0].Cause, human.ListUpTo(distinctTables(gaps), 3), gaps[0].Closing})
+	kindOf := func(g *api.Gap) (GapSum, bool) {
+		kind := GapSum{Pipeline: g.Pipeline, Cause: g.Cause, Closing: g.Closing, AwaitsTurn: g.Turn != nil}
+		return kind, !g.IsInitialSnapshot() && !g.ShouldListAsProblem()
+	}
+
+	for _, gaps := range groupBy(all, kindOf) {
+		sum, _ := kindOf(gaps[0])
+		sum.Tables = human.ListUpTo(distinctTables(gaps), 3)
+		sums = append(sums, sum)
 	}
 	return sums
+}
+
+// tablesLongAwaitingTurn lists the tables whose consumers have waited for a routine repair for over
+// a day.
+func tablesLongAwaitingTurn(all []api.Gap, now time.Time) []string {
+	var overdue []*api.Gap
+	for i := range all {
+		if turn := all[i].Turn; turn != nil && !turn.Unread && now.Sub(turn.Since) > 24*time.Hour {
+			overdue = append(overdue, &all[i])
+		}
+	}
+	return distinctTables(overdue)
 }
 
 // distinctTables lists each table once, although a table may have several gaps.

@@ -72,6 +72,7 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	loading := loadingStoreNames(s)
 	unmeasured := unmeasuredStoreNames(s)
 	unchecked := uncheckedStoreNames(s)
+	overdue := tablesLongAwaitingTurn(s.Gaps, now)
 
 	const published = "New changes are being published, but "
 	switch {
@@ -88,6 +89,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = published + "store " + loading[0] + " is still loading"
 	case pendingBackfillsText(s) != "":
 		v.Text = published + pendingBackfillsText(s)
+	case len(overdue) > 0:
+		v.Text = published + "consumers may hold stale rows of " + human.ListUpTo(overdue, 3) + " until a routine repair"
 	case len(unmeasured) > 0:
 		v.Text = published + "the staleness of " + human.ListUpTo(unmeasured, 3) + " is not known yet"
 	case len(unchecked) > 0:
@@ -107,7 +110,7 @@ func pendingBackfillsText(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
 		switch {
-		case !g.Closing:
+		case !g.Closing || g.Turn != nil:
 		case g.IsInitialSnapshot():
 			return "the existing rows are still being sent"
 		default:

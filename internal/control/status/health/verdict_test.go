@@ -46,6 +46,21 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			"All is well: 2 pipelines publish every change", 0, false,
 		},
 		{
+			"a routine gap waits for its turn",
+			api.Status{Pipelines: well, Gaps: []api.Gap{{Table: "public.t", Closing: true, Turn: &api.Turn{Since: earlier}}}},
+			"All is well: pipeline shop publishes every change", 0, false,
+		},
+		{
+			"it has waited for a day",
+			api.Status{Pipelines: well, Gaps: []api.Gap{{Table: "public.t", Closing: true, Turn: &api.Turn{Since: yesterday}}}},
+			"New changes are being published, but consumers may hold stale rows of public.t until a routine repair", 0, false,
+		},
+		{
+			"its table has no consumer",
+			api.Status{Pipelines: well, Gaps: []api.Gap{{Table: "public.t", Closing: true, Turn: &api.Turn{Since: yesterday, Unread: true}}}},
+			"All is well: pipeline shop publishes every change", 0, false,
+		},
+		{
 			"one starts",
 			api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}},
 			"Pipeline shop is starting", 0, false,

@@ -1,0 +1,118 @@
+package node_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/node"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// gapRecorder lets a scenario record gaps in place of the source.
+type gapRecorder struct {
+	state atomic.Pointer[source.PipelineState] // of the newest run
+}
+
+type recordingSource struct {
+	database.Source
+
+	recorder *gapRecorder
+}
+
+func (s recordingSource) Open(ctx context.Context, from source.Position, state source.PipelineState) (source.Stream, error) {
+	s.recorder.state.Store(&state)
+	return s.Source.Open(ctx, from, state)
+}
+
+func (r *gapRecorder) install(s *simStoreCluster) {
+	s.prepareNode = func(parts *node.Dependencies) {
+		open := parts.NewSource
+		parts.NewSource = func(c *config.Config, p config.Pipeline, sel source.Selector, heals bool, log *slog.Logger) (database.Source, error) {
+			db, err := open(c, p, sel, heals, log)
+			return recordingSource{db, r}, err
+		}
+	}
+}
+
+func (r *gapRecorder) record(s *simStoreCluster, kind source.GapKind) {
+	s.t.Helper()
+	state := *r.state.Load()
+	gaps := []source.Gap{{Table: "public.items", To: s.db.EndPosition(), Kind: kind, Cause: "a test"}}
+	if err := state.SaveCapturedTables(s.t.Context(), state.CapturedTables(), gaps); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func hasNoGap(status api.Status) bool { return len(status.Gaps) == 0 }
+
+// awaitTurn waits for a healthy status whose only gap waits for its turn, and says why.
+func (s *simStoreCluster) awaitTurn(fix string) {
+	s.t.Helper()
+	s.await(time.Minute, "a gap that says "+fix, func(status api.Status) bool {
+		return healthy(status) && len(status.Gaps) == 1 && strings.Contains(status.Gaps[0].Fix, fix)
+	})
+
+	metrics := s.rawRequest(s.status().Cluster.Leader, http.MethodGet, "/metrics", nil)
+	if want := `kafkasync_pipeline_gaps_open{pipeline="shop"} 0`; !strings.Contains(string(metrics), want) {
+		s.t.Errorf("got no %s, so an alert would fire", want)
+	}
+}
+
+func TestRoutineGap_WaitsForConsumerAndTurnButStoreDoesNot(t *testing.T) {
+	var gaps gapRecorder
+	simulateStore(t, storeSetup{prepare: gaps.install}, func(s *simStoreCluster) {
+		s.await(time.Minute, "the initial snapshot", hasNoGap)
+		before := s.documents(allItems)
+
+		gaps.record(s, source.GapPartition)
+		s.runStoreWait(api.WaitForStore{})
+		sleep(30 * time.Second)
+		s.awaitTurn("once a consumer group reads its topic")
+		s.awaitStore(time.Second, "no staleness", func(one api.Store) bool { return one.StaleSeconds >= 0 && one.StaleSeconds < 5 })
+
+		// No pass is requested here, so only the repair's messages could show the store this change.
+		s.db.commitUnlogged(steps(sourcetest.Update, 1, 1, "unlogged"))
+		if _, err := s.kafka.Reset(s.t.Context(), "indexer", "items", consumer.Latest()); err != nil {
+			s.t.Fatal(err)
+		}
+		s.await(time.Minute, "the repair", hasNoGap)
+		s.expectUnchanged(before, 5*time.Second)
+
+		s.insert(1)
+		gaps.record(s, source.GapPartition)
+		s.kill(s.status().Cluster.Leader)
+		s.await(time.Minute, "the time of the next repair", func(status api.Status) bool {
+			return len(status.Gaps) == 1 && strings.Contains(status.Gaps[0].Fix, "in its turn, from 2000-01-01 01:0")
+		})
+
+		s.mustCommand("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
+		s.await(time.Minute, "the operator's repair", hasNoGap)
+	})
+}
+
+func TestRepair_StatusSaysThatOlderChangesGoFirst(t *testing.T) {
+	var gaps gapRecorder
+	simulateStore(t, storeSetup{prepare: gaps.install}, func(s *simStoreCluster) {
+		s.await(time.Minute, "the initial snapshot", hasNoGap)
+
+		s.kafka.latency.Store(int64(10 * time.Second))
+		s.insert(1)
+		gaps.record(s, source.GapColumns)
+		s.await(5*time.Second, "the wait", func(status api.Status) bool {
+			return len(status.Gaps) == 1 && strings.Contains(status.Gaps[0].Fix, "once the pipeline has published the older changes")
+		})
+
+		s.kafka.latency.Store(0)
+		s.await(time.Minute, "the repair", hasNoGap)
+	})
+}

@@ -1,0 +1,225 @@
+package backfill
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// routineShare is the share of the pipeline's rate that routine repairs use on average.
+	routineShare = 0.01
+	// unlimitedRate stands in for the rate of a pipeline that has no limit.
+	unlimitedRate = 20_000
+	// unfollowedFactor prolongs Pacing.Every for cascades that were only detected, because most of
+	// those have changed no row.
+	unfollowedFactor = 24
+)
+
+// Pacing spaces out the repairs of routine gaps. Its results depend only on what the cluster has
+// stored, so they survive a failover. All fields are optional.
+type Pacing struct {
+	Rate  int           // as Config.Rate
+	Every time.Duration // the least time between two routine repairs of a table; default 1 hour
+
+	// IsExempt reports whether a routine gap waits for no turn.
+	IsExempt func(source.Gap) bool
+	// Readers returns a function that reports whether anything would read a table's routine repair.
+	Readers func() (isRead func(table string) bool)
+}
+
+// isPrompt reports whether the repair of a gap needs no turn.
+func (p *Pacing) isPrompt(g source.Gap) bool {
+	return !g.Routine() || p.IsExempt != nil && p.IsExempt(g)
+}
+
+// isPaced reports whether a backfill is a routine repair that has needed a turn.
+func (p *Pacing) isPaced(b *Backfill) bool {
+	return b.IsRoutine() && !slices.ContainsFunc(b.Gaps, p.isPrompt)
+}
+
+// RoutineRepair is what Pacing must know of a finished routine repair.
+type RoutineRepair struct {
+	Sent time.Time `json:"sent"`
+	Rows int64     `json:"rows"`
+}
+
+// Wait describes a table whose only gaps are routine ones, and wait for their turn.
+type Wait struct {
+	Since     time.Time // of the oldest gap that no resend has followed
+	NotBefore time.Time // an older gap of another table may prolong the wait
+	Unread    bool      // the table gets no turn, because nothing reads it
+	IsNext    bool      // the table has its turn now
+}
+
+// Waits returns the tables that wait for their turn. The repair of at most one may start.
+func (p *Pacing) Waits(view *View, now time.Time) map[string]Wait {
+	waiting := p.waitingGaps(view)
+	if len(waiting) == 0 {
+		return nil
+	}
+
+	isRead := func(string) bool { return true }
+	if p.Readers != nil {
+		isRead = p.Readers()
+	}
+
+	last := lastFullBackfills(view.Backfills)
+	pauseEnd := p.pauseEnd(last)
+	waits := make(map[string]Wait, len(waiting))
+	next := ""
+
+	for table, gaps := range waiting {
+		w := p.waitOf(gaps, cmp.Or(last[table], &Backfill{}))
+		w.NotBefore = timex.Later(w.NotBefore, pauseEnd)
+		w.Unread = !isRead(table)
+		waits[table] = w
+
+		isOldest := next == "" || cmp.Or(w.Since.Compare(waits[next].Since), cmp.Compare(table, next)) < 0
+		if isOldest && !w.Unread && !now.Before(w.NotBefore) {
+			next = table
+		}
+	}
+
+	if next != "" && !p.isTurnTaken(view.Backfills) {
+		w := waits[next]
+		w.IsNext = true
+		waits[next] = w
+	}
+	return waits
+}
+
+// waitingGaps returns the gaps of the tables that have only routine ones, and no repair yet.
+func (p *Pacing) waitingGaps(view *View) gapsByTable {
+	waiting := gapsByTable{}
+	for _, g := range view.Gaps {
+		if !p.isPrompt(g) {
+			waiting[g.Table] = append(waiting[g.Table], g)
+		}
+	}
+
+	canceled := map[source.Gap]bool{}
+	for i := range view.Backfills {
+		switch b := &view.Backfills[i]; {
+		case b.State == Canceled:
+			for _, g := range b.Gaps {
+				canceled[g] = true
+			}
+		case b.isUnfinishedRepair():
+			delete(waiting, b.Table)
+		}
+	}
+
+	for _, g := range view.Gaps {
+		// An initial snapshot may be switched off, and then never closes the routine gaps.
+		if p.isPrompt(g) && g.Kind != source.GapInitial && !canceled[g] {
+			delete(waiting, g.Table)
+		}
+	}
+
+	for table, gaps := range waiting {
+		if !slices.ContainsFunc(gaps, func(g source.Gap) bool { return !canceled[g] }) {
+			delete(waiting, table)
+		}
+	}
+	return waiting
+}
+
+// waitOf returns a table's wait, as far as it follows from the table's own last backfill.
+func (p *Pacing) waitOf(gaps []source.Gap, last *Backfill) Wait {
+	every := cmp.Or(p.Every, time.Hour)
+	if !slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Kind != source.GapUnfollowed }) {
+		every *= unfollowedFactor
+	}
+
+	// A gap that has replaced another during a resend keeps a time that the resend has settled.
+	oldest := slices.Min(slicesx.Map(gaps, func(g source.Gap) int64 { return g.Since }))
+	return Wait{
+		Since:     timex.Later(time.Unix(oldest, 0), last.Sent),
+		NotBefore: timex.Later(last.LastRoutine.Sent.Add(every), last.CooldownEnd(gaps)),
+	}
+}
+
+// pauseEnd returns when the pipeline has made up for the load of its routine repairs.
+func (p *Pacing) pauseEnd(last map[string]*Backfill) (end time.Time) {
+	const maxPause = 100 * 365 * 24 * time.Hour // keeps a Duration from overflowing
+	rowsPerSecond := routineShare * float64(cmp.Or(p.Rate, unlimitedRate))
+
+	for _, b := range last {
+		seconds := min(float64(b.LastRoutine.Rows)/rowsPerSecond, maxPause.Seconds())
+		end = timex.Later(end, b.LastRoutine.Sent.Add(time.Duration(seconds*float64(time.Second))))
+	}
+	return end
+}
+
+// isTurnTaken reports whether a routine repair is under way. One that cannot read its table, or
+// whose sweep is withheld, holds up no other. Before its start, only what blocks all can block it.
+func (p *Pacing) isTurnTaken(all []Backfill) bool {
+	for i := range all {
+		b := &all[i]
+		if b.State == Running && p.isPaced(b) && (b.Since == 0 || b.Error == "" && b.Sent.IsZero()) {
+			return true
+		}
+	}
+	return false
+}
+
+// dueGaps returns the open gaps, except for the routine ones that no backfill would repair now.
+// Those can recur every second for days, and must not cost a query each time.
+func (s *schedule) dueGaps(view *View, taken map[source.Gap]bool) []source.Gap {
+	if !slices.ContainsFunc(view.Gaps, source.Gap.Routine) {
+		return view.Gaps
+	}
+
+	due := map[string]bool{}
+	for table, w := range s.Pacing.Waits(view, time.Now()) {
+		due[table] = w.IsNext
+	}
+
+	// Any other resend of the table closes its routine gaps.
+	for _, g := range view.Gaps {
+		if !taken[g] && s.Mode.ShouldStartBackfillFor(g) && s.Pacing.isPrompt(g) {
+			due[g.Table] = true
+		}
+	}
+	for _, b := range s.backfills {
+		if b.ID != 0 && b.State == Running && b.Since == 0 && b.isUnfinishedRepair() {
+			due[b.Table] = true
+		}
+	}
+
+	return slicesx.Filter(view.Gaps, func(g source.Gap) bool { return !g.Routine() || taken[g] || due[g.Table] })
+}
+
+// restartOutrankedRepairs makes a routine repair start over once its table has another kind of
+// gap. Stores skip its messages, so they would wait for its end, and then for a second resend.
+func (s *schedule) restartOutrankedRepairs() {
+	for _, b := range s.backfills {
+		if b.State == Running && b.Since != 0 && b.IsRoutine() && !areRoutine(s.readyGaps[b.Table]) {
+			b.resetProgress()
+			b.Gaps = s.readyGaps[b.Table]
+			b.notBefore = time.Time{}
+		}
+	}
+}
+
+// lastRoutineRepair returns what Pacing must know of a table once b is complete.
+func (s *schedule) lastRoutineRepair(b *Backfill) RoutineRepair {
+	if s.Pacing.isPaced(b) {
+		return RoutineRepair{Sent: b.Sent, Rows: b.Rows}
+	}
+	return cmp.Or(s.lastFullBackfill[b.Table], &Backfill{}).LastRoutine
+}
+
+// IsRoutine reports whether the backfill has started by itself, and repairs only routine gaps.
+func (b *Backfill) IsRoutine() bool {
+	return b.Why == GapRepair && len(b.Gaps) > 0 && areRoutine(b.Gaps)
+}
+
+func areRoutine(gaps []source.Gap) bool {
+	return !slices.ContainsFunc(gaps, func(g source.Gap) bool { return !g.Routine() })
+}
