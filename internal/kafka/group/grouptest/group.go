@@ -47,6 +47,13 @@ func (g *Group) Committed(topic string, partition int32) int64 {
 	return -1
 }
 
+// CommittedMetadata returns the metadata that was committed with a partition's offset.
+func (g *Group) CommittedMetadata(topic string, partition int32) string {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	return g.committed[rdkafka.KeyOf(topic, partition)].Metadata
+}
+
 // SetCommitted stores an offset and its metadata, as an external member would.
 func (g *Group) SetCommitted(at rdkafka.Position) {
 	g.k.mu.Lock()

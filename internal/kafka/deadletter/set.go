@@ -1,0 +1,232 @@
+package deadletter
+
+import (
+	"hash/maphash"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// MaxRows is the number of open rows that a Set keeps, in about 10 MB.
+const MaxRows = 100_000
+
+// Set holds the open rows of one dead-letter topic. It is safe for concurrent use.
+type Set struct {
+	topic    string
+	consumer string // the only one whose rows are kept; "" for all
+	seed     maphash.Seed
+
+	reading wait.Mutex // guards the next two fields
+	topicID string
+	read    map[int32]span // by partition
+
+	mu   sync.RWMutex
+	open map[uint64]letter // by the hash of the subject, because a key can have any size
+	// The partitions are read in any order, so a resolution may come before its letter.
+	closed    map[uint64]letter // by the resolutions of the running Update
+	closedAll map[string]place  // by consumer
+	dropped   map[string]place  // by consumer, the last letter that did not fit
+}
+
+// span holds the offsets that have been read.
+type span struct{ begin, next int64 }
+
+// place is where a record is in the dead-letter topic.
+type place struct {
+	partition int32
+	offset    int64
+	written   int64 // in Unix milliseconds
+}
+
+// justSent is the partition of a letter that this process has sent, and not read yet.
+const justSent = -1
+
+func (p place) isAfter(other place) bool {
+	if p.partition == other.partition {
+		return p.offset > other.offset
+	}
+	return p.written >= other.written
+}
+
+// letter stands for all letters of an open row. It is the one with the highest seq.
+type letter struct {
+	place
+
+	consumer string
+	seq      int64
+	since    int64 // when the row was opened, in Unix milliseconds
+}
+
+// NewSet returns an empty set of a consumer's rows, or of all rows if consumer is "".
+func NewSet(topic, consumer string) *Set {
+	s := &Set{topic: topic, consumer: consumer, seed: maphash.MakeSeed()}
+	s.reset()
+	return s
+}
+
+func (s *Set) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.read = map[int32]span{}
+	s.open = map[uint64]letter{}
+	s.closed = map[uint64]letter{}
+	s.closedAll = map[string]place{}
+	s.dropped = map[string]place{}
+}
+
+func (s *Set) idOf(of subject, seq int64) (id uint64, _ int64) {
+	return maphash.Comparable(s.seed, of), seq
+}
+
+// apply adds a record of the topic.
+func (s *Set) apply(decoder *group.Decoder, partition int32, r *group.Record) {
+	d := decode(decoder, r)
+	if d.message.Topic == "" || s.consumer != "" && d.consumer != s.consumer {
+		return
+	}
+
+	at := place{partition: partition, offset: r.Offset, written: r.Written.UnixMilli()}
+	id, seq := s.idOf(d.subject())
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	switch {
+	case !d.isResolution:
+		s.add(id, letter{place: at, consumer: d.consumer, seq: seq, since: at.written})
+	case d.message.Topic == allTopics:
+		s.closeAll(d.consumer, at)
+	default:
+		s.close(id, seq, at)
+	}
+}
+
+func (s *Set) add(id uint64, l letter) {
+	if resolution, ok := s.closed[id]; ok && resolution.seq >= l.seq && !l.isAfter(resolution.place) {
+		return
+	}
+	if resolution, ok := s.closedAll[l.consumer]; ok && !l.isAfter(resolution) {
+		return
+	}
+
+	before, isOpen := s.open[id]
+	switch {
+	case !isOpen && len(s.open) >= MaxRows:
+		s.dropped[l.consumer] = l.place
+	case !isOpen:
+		s.open[id] = l
+	case l.seq >= before.seq:
+		l.since = min(l.since, before.since)
+		s.open[id] = l
+	}
+}
+
+func (s *Set) close(id uint64, seq int64, resolution place) {
+	if l, isOpen := s.open[id]; isOpen && seq >= l.seq && resolution.isAfter(l.place) {
+		delete(s.open, id)
+	}
+	if len(s.closed) < MaxRows {
+		s.closed[id] = letter{place: resolution, seq: seq}
+	}
+}
+
+func (s *Set) closeAll(consumer string, resolution place) {
+	maps.DeleteFunc(s.open, func(_ uint64, l letter) bool { return l.consumer == consumer && resolution.isAfter(l.place) })
+	if resolution.isAfter(s.dropped[consumer]) {
+		delete(s.dropped, consumer)
+	}
+	s.closedAll[consumer] = resolution
+}
+
+// IsEmpty reports whether no row is open.
+func (s *Set) IsEmpty() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.open) == 0
+}
+
+// IsOpen reports whether the set's consumer has an open letter about the same thing as m.
+func (s *Set) IsOpen(m *kafkasync.Message) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+
+	id, _ := s.idOf(subjectOf(s.consumer, m))
+	_, isOpen := s.open[id]
+	return isOpen
+}
+
+// IsRepairedBy reports whether the success of m closes a letter of the set's consumer.
+func (s *Set) IsRepairedBy(m *kafkasync.Message) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+
+	id, seq := s.idOf(subjectOf(s.consumer, m))
+	l, isOpen := s.open[id]
+	return isOpen && seq >= l.seq
+}
+
+// NoteLetter opens the row of a letter that the set's consumer has just sent for m.
+func (s *Set) NoteLetter(m *kafkasync.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	now := time.Now().UnixMilli()
+	id, seq := s.idOf(subjectOf(s.consumer, m))
+	s.add(id, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, seq: seq, since: now})
+}
+
+// NoteResolution closes the row of a resolution that the set's consumer has just sent for m.
+func (s *Set) NoteResolution(m *kafkasync.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	id, _ := s.idOf(subjectOf(s.consumer, m))
+	delete(s.open, id)
+}
+
+// Summary describes the open rows of one consumer.
+type Summary struct {
+	Rows  int
+	More  bool      // further rows did not fit into the set; they may be open
+	Since time.Time // when the oldest row was opened
+}
+
+// Summaries returns the summary of each consumer that has open rows.
+func (s *Set) Summaries() map[string]Summary {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+
+	all := map[string]Summary{}
+	for consumer, last := range s.dropped {
+		all[consumer] = Summary{More: true, Since: time.UnixMilli(last.written)}
+	}
+
+	for _, l := range s.open {
+		one := all[l.consumer]
+		one.Rows++
+		one.Since = timex.EarlierKnown(one.Since, time.UnixMilli(l.since))
+		all[l.consumer] = one
+	}
+	return all
+}
+
+// OpenOffsets returns, by partition, the offset of one letter for each open row.
+func (s *Set) OpenOffsets() map[int32]map[int64]bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+
+	offsets := map[int32]map[int64]bool{}
+	for _, l := range s.open {
+		if offsets[l.partition] == nil {
+			offsets[l.partition] = map[int64]bool{}
+		}
+		offsets[l.partition][l.offset] = true
+	}
+	return offsets
+}
