@@ -69,7 +69,7 @@ func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 
 	found = untilRefused(func() error {
 		// What Run does first with Config.DeadLetters.
-		_, err := (&kafkaBroker{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters")
+		_, _, err := (&kafkaBroker{c.cfg}).OpenDeadLetters(shortDeadlineContext{t.Context()}, "dead-letters")
 		return c.cfg.explainKafkaError(err)
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {

@@ -17,7 +17,9 @@ type batch struct {
 	mergedFrom  map[int64]int64     // by offset, the oldest offset that a message has replaced
 	undecodable []undecodable
 
-	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
+	// failuresByOffset holds the per-message errors that the handler returned, by oldestOffset.
+	failuresByOffset map[int64]messageFailure
+	verdict          verdict // of the last attempt
 
 	commits *commits // to wait for; nil if there are none
 	next    int64    // offset after the last record and any transaction markers that follow it
@@ -26,8 +28,9 @@ type batch struct {
 // messageFailure records how often the handler has reported a message as failed (see Failed), and
 // the last error.
 type messageFailure struct {
-	times int
-	err   error
+	times    int
+	err      error
+	rejected bool // see Rejected
 }
 
 // undecodable is a record that cannot be decoded. The handler never sees it, but it blocks its
@@ -66,6 +69,15 @@ func (b *batch) firstUnfinishedOffset() int64 {
 		done = min(done, b.undecodable[0].message.Offset)
 	}
 	return done
+}
+
+// hasFailedAlone reports whether the message at an offset has failed by itself, rather than with
+// its whole batch.
+func (b *batch) hasFailedAlone(offset int64) bool {
+	if len(b.undecodable) > 0 && b.undecodable[0].message.Offset == offset {
+		return true
+	}
+	return b.verdict != batchFailed && b.failuresByOffset[offset].err != nil
 }
 
 // oldestOffset returns the lowest offset that is not done until m is.

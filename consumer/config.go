@@ -39,7 +39,8 @@ type Config struct {
 
 	// Start is where a consumer group without committed offsets begins; the default is the earliest
 	// available message. It also applies after Kafka has expired the offsets of an idle group, so
-	// the consumer logs a warning if it starts after messages that it may have needed.
+	// the consumer logs a warning if it starts after messages that it may have needed. If a Sync
+	// starts at Earliest in a topic that has lost its beginning, kafkasync resends all rows to it.
 	Start Start
 	// OnGap is called when messages were deleted before this group read them. If it returns nil,
 	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh
@@ -48,9 +49,10 @@ type Config struct {
 	// them. OnGap's context ends with Run's context, or when the partition moves to another
 	// process, which then calls its own OnGap.
 	//
-	// Without OnGap, a gap caused by the topic's retention ends Run with an error that describes
-	// the gap. If the topic was recreated or lost its latest messages, kafkasync resends all rows,
-	// and the consumer automatically resumes at the earliest message.
+	// Without OnGap, a Sync resumes at the earliest message, and kafkasync resends all rows to its
+	// group. With any other handler, a gap caused by the topic's retention ends Run with an error
+	// that describes the gap. If the topic was recreated or lost its latest messages, kafkasync
+	// resends all rows, and every consumer resumes at the earliest message.
 	OnGap func(context.Context, Gap) error
 	// LoadOffset makes the application's own database the source of offsets, for effects that must
 	// not be repeated. It returns what the handler has stored for a partition (see Checkpoint). If
@@ -89,6 +91,10 @@ type Config struct {
 	// Retries is how many times a message marked with Failed is retried; default 10. The message
 	// then goes to the topic named by DeadLetters. If DeadLetters is empty, the message is retried
 	// forever. A batch that fails as a whole is always retried forever.
+	//
+	// The consumer creates the topic if it is missing. A dead letter is open, and a problem in
+	// kafkasync's status, until a message about its row succeeds, or it is discarded. A row that is
+	// open already gets no further retries.
 	Retries     int
 	DeadLetters string
 
@@ -248,6 +254,9 @@ func (c Config) validate() error {
 
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
 		addErr("DeadLetters is %s, which is also in Topics: choose a dead-letter topic that the consumer does not read", c.DeadLetters)
+	}
+	if c.DeadLetters != "" && !group.IsTopicName(c.DeadLetters) {
+		addErr("DeadLetters is %q, but a topic's name has at most 249 letters, digits, dots, underscores and hyphens", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
 		addErr("DeadLetters and LoadOffset cannot both be set, " +

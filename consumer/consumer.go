@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
@@ -20,6 +21,9 @@ import (
 )
 
 // Handler processes messages for an application.
+//
+// A Handler that only wraps another one, as for logging, should have the method Unwrap() Handler.
+// The consumer then knows whether it runs a Sync, which kafkasync rebuilds if it lacks messages.
 type Handler interface {
 	// Handle receives messages of one partition, in order and deduplicated by row. It returns nil
 	// when all of them are done; after an error the same messages are retried with backoff (see
@@ -149,6 +153,8 @@ type run struct {
 	*Consumer
 
 	handler     Handler
+	traits      handlerTraits
+	openRows    *deadletter.Set                     // of Config.DeadLetters
 	ends        map[string]*topicEnd                // by topic; empty without Config.Overtake
 	workerExits chan *partition                     // partitions whose workers have exited
 	returned    chan struct{}                       // closed when nothing receives from workerExits any more
@@ -166,6 +172,8 @@ func newRun(c *Consumer, h Handler) *run {
 	r := &run{
 		Consumer:    c,
 		handler:     h,
+		traits:      traitsOf(h),
+		openRows:    deadletter.NewSet(c.cfg.DeadLetters, c.cfg.Name),
 		ends:        map[string]*topicEnd{},
 		workerExits: make(chan *partition, 16),
 		returned:    make(chan struct{}),
@@ -238,13 +246,13 @@ func (c *Consumer) isCertRenewalError(err error) bool {
 func (r *run) joinGroupAndConsume(ctx context.Context) error {
 	files := rdkafka.HashCredentialFiles(r.cfg.Kafka)
 
-	var letters broker.Sender
+	var letters *deadLetterTopic
 	if r.cfg.DeadLetters != "" {
 		var err error
-		if letters, err = r.broker.OpenSender(ctx, r.cfg.DeadLetters); err != nil {
+		if letters, err = r.openDeadLetterTopic(ctx); err != nil {
 			return r.cfg.explainKafkaError(err)
 		}
-		defer letters.Close()
+		defer letters.startFollowing(ctx)()
 	}
 
 	joined, missing, err := r.broker.Join(ctx)
@@ -257,7 +265,7 @@ func (r *run) joinGroupAndConsume(ctx context.Context) error {
 
 	m := newGroupMember(r, joined)
 	m.files = files
-	m.worker.deadLetterSender = letters
+	m.worker.letters = letters
 	m.showMissingTopics(missing)
 
 	defer m.leaveGroup(ctx)

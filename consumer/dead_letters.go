@@ -3,46 +3,40 @@ package consumer
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
-)
-
-// The headers that are added to a message when it is sent to the dead-letter topic.
-const (
-	deadPrefix    = "dead-"
-	deadConsumer  = deadPrefix + "consumer"  // Config.Name
-	deadTopic     = deadPrefix + "topic"     // the message's topic
-	deadPartition = deadPrefix + "partition" // the message's partition in that topic
-	deadOffset    = deadPrefix + "offset"    // the message's offset in that partition
-	deadAttempts  = deadPrefix + "attempts"  // handler failures; 0 if the record was undecodable
-	deadAt        = deadPrefix + "at"        // when it was dead-lettered, in Unix milliseconds
-	deadError     = deadPrefix + "error"     // the error of the last attempt
 )
 
 // maxErrorTextBytes is the maximum length of the error text in a dead letter's header, in bytes.
 const maxErrorTextBytes = 2000
 
-// sendDeadLetters sends undecodable records, and messages that have failed more than Config.Retries
-// times, to the dead-letter topic. Once Kafka acknowledges them, they are removed from the batch.
+// sendDeadLetters sends undecodable records, and the messages that get no further retry, to the
+// dead-letter topic. Once Kafka acknowledges them, they are removed from the batch.
 //
 // err is the error of the last attempt to handle the batch. sendDeadLetters returns nil if the
 // batch is now empty, and otherwise err, together with any error from sending.
-func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error {
+func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, err error) error {
+	w.letters.catchUp(ctx)
+
 	var letters []broker.Record
 	for i := range b.undecodable {
 		one := &b.undecodable[i]
-		letters = append(letters, w.buildDeadLetter(&one.message, one.headers, 0, one.err))
+		original := broker.Record{Key: one.message.Key, Value: one.message.Value, Headers: one.headers}
+		letters = append(letters, w.buildDeadLetter(p, one.message.Offset, original, messageFailure{err: one.err}))
 	}
-	for i := range b.pending {
-		m := &b.pending[i]
-		if mark := b.failuresByOffset[m.Offset]; mark.times > w.cfg.Retries {
-			headers, _ := m.AppendHeaders(nil, nil)
-			letters = append(letters, w.buildDeadLetter(m, headers, mark.times, mark.err))
+
+	var dead, retried []kafkasync.Message
+	for _, m := range b.pending {
+		if failed := b.failureOf(&m); w.isHopeless(&m, failed) {
+			dead = append(dead, m)
+			letters = append(letters, w.buildDeadLetter(p, m.Offset, recordOf(&m), failed))
+		} else {
+			retried = append(retried, m)
 		}
 	}
 
@@ -50,9 +44,12 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 		return err
 	}
 
-	if sending := w.deadLetterSender.Send(ctx, letters); sending != nil {
+	if sending := w.letters.sender.Send(ctx, letters); sending != nil {
 		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; the messages had failed with: %w",
 			len(letters), w.cfg.DeadLetters, sending, err)
+	}
+	for i := range dead {
+		w.openRows.NoteLetter(&dead[i])
 	}
 
 	w.log.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "dead_letters", w.cfg.DeadLetters,
@@ -60,34 +57,37 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	w.status.update(func(s *status) { s.totals.Buried += int64(len(letters)) })
 
 	b.undecodable = nil
-	b.pending = slices.DeleteFunc(b.pending, func(m kafkasync.Message) bool {
-		return b.failuresByOffset[m.Offset].times > w.cfg.Retries
-	})
+	b.pending = retried
 	if len(b.pending) == 0 {
 		return nil
 	}
 	return err
 }
 
-func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Record {
-	// Drop any old dead-* headers: a tool may have copied the message from a dead-letter topic.
-	headers = slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })
+// isHopeless reports whether a message gets no further retry. A row that is open has had its
+// retries, which its delay message and every rebuild would otherwise repeat.
+func (w *worker) isHopeless(m *kafkasync.Message, failed messageFailure) bool {
+	return failed.rejected || failed.times > w.cfg.Retries || failed.times > 0 && w.openRows.IsOpen(m)
+}
 
-	text := strings.ToValidUTF8(cause.Error(), "?")
+func recordOf(m *kafkasync.Message) broker.Record {
+	headers, _ := m.AppendHeaders(nil, nil)
+	return broker.Record{Key: m.Key, Value: m.Value, Headers: headers}
+}
+
+func (w *worker) buildDeadLetter(p *partition, offset int64, original broker.Record, failed messageFailure) broker.Record {
+	text := strings.ToValidUTF8(failed.err.Error(), "?")
 	if len(text) > maxErrorTextBytes {
 		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "")
 	}
 
-	for _, h := range [][2]string{
-		{deadConsumer, w.cfg.Name},
-		{deadTopic, m.Topic},
-		{deadPartition, strconv.Itoa(int(m.Partition))},
-		{deadOffset, strconv.FormatInt(m.Offset, 10)},
-		{deadAttempts, strconv.Itoa(attempts)},
-		{deadAt, strconv.FormatInt(time.Now().UnixMilli(), 10)},
-		{deadError, text},
-	} {
-		headers = append(headers, kafkasync.Header{Key: h[0], Value: []byte(h[1])})
-	}
-	return broker.Record{Key: m.Key, Value: m.Value, Headers: headers}
+	return deadletter.Annotate(original, [][2]string{
+		{deadletter.HeaderConsumer, w.cfg.Name},
+		{deadletter.HeaderTopic, p.Topic},
+		{deadletter.HeaderPartition, strconv.Itoa(int(p.Number))},
+		{deadletter.HeaderOffset, strconv.FormatInt(offset, 10)},
+		{deadletter.HeaderAttempts, strconv.Itoa(failed.times)},
+		{deadletter.HeaderAt, strconv.FormatInt(time.Now().UnixMilli(), 10)},
+		{deadletter.HeaderError, text},
+	}...)
 }

@@ -40,11 +40,12 @@
 //
 //   - The handler fails. The batch is retried with backoff, or only the messages that the handler
 //     has marked with [Failed] (failed.go). These may end up as dead letters (dead_letters.go),
-//     which [Redrive] sends back (redrive.go).
+//     which [Redrive] sends back (redrive.go), and which are open until their rows succeed
+//     (dead_letters_resolve.go). The later messages of a Sync do not wait meanwhile (pass.go).
 //   - The partition is revoked, or Run is stopping. The handler has Config.Drain to finish, and its
 //     offset is committed before the next owner starts (leave.go).
 //   - Kafka has deleted messages before they were read (gap.go), or has expired the offsets of an
-//     idle group (expiry.go).
+//     idle group (expiry.go). A Sync reports that with its offsets, and is rebuilt (report.go).
 //   - A partition stalls, has no owner, or its topic is recreated. Kafka's client reports none of
 //     this, so the consumer compares its progress with the brokers' offsets (poll.go, owners.go).
 //   - A row was deleted without a message. Sync removes it after a backfill (sync_stale.go).
@@ -59,10 +60,10 @@
 //   - overtake.go: small transactions ahead of a backlog
 //   - replica.go: waiting for a read replica
 //   - status.go, faults.go: the state and the errors that an operator sees
-//   - lag.go, offset_client.go: [Lag], [Reset] and [Barrier], from outside the group
+//   - lag.go, skip.go, offset_client.go: [Lag], [Reset], [Skip] and [Barrier], from outside
 //   - verify.go and the other verify files: [Verify]
 //   - publisher.go, publisher_position.go: waiting until a change is published
-//   - sender.go: the producer of dead letters
+//   - sender.go, topic.go: the producer of dead letters, and their topic
 //   - cursor.go: how kafkasync's own stores read ahead
 //
 // Package opensearch is a ready destination for Sync. Package consumertest tests a handler without

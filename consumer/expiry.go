@@ -1,10 +1,6 @@
 package consumer
 
-import (
-	"context"
-
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
-)
+import "context"
 
 // Kafka expires the offsets of an idle group, by default before the retention deletes the messages
 // that the group has not read. Nothing in Kafka then tells the group from a new one.
@@ -31,5 +27,5 @@ func (m *groupMember) warnIfOffsetsMayHaveExpired(ctx context.Context, s *partit
 	m.log.WarnContext(ctx, "the consumer group has no committed offset, and starts after the topic's first message. "+
 		"If the group is not new, Kafka has expired its offsets, and the consumer may have missed changes",
 		"topic", s.found.Topic, "partition", s.found.Number, "at", s.offset,
-		"fix", "to resend all rows by a backfill: "+quote.Kafkasync("consumer rebuild", m.cfg.Name).String())
+		"fix", m.rebuildAdvice())
 }

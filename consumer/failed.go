@@ -11,7 +11,20 @@ import (
 type failure struct {
 	message kafkasync.Message
 	err     error
+
+	rejected bool // see Rejected
+	passable bool // later messages may be handled first
 }
+
+// verdict says what has failed in a batch's last attempt, from the most to the least.
+type verdict int
+
+const (
+	batchFailed    verdict = iota // or there was no attempt yet
+	messagesFailed                // and the later ones must wait
+	inDoubt                       // rows of a Sync, but perhaps because of an outage
+	rowsFailed                    // of a Sync, to which the order of messages means nothing
+)
 
 // Failed returns an error that marks one message of a batch as failed. By returning it, or several
 // of them joined with errors.Join, a handler reports that all other messages of the batch
@@ -25,7 +38,25 @@ func Failed(msg kafkasync.Message, err error) error {
 	if err == nil {
 		err = errors.New("the handler called consumer.Failed with a nil error")
 	}
-	return &failure{msg, err}
+	return &failure{message: msg, err: err}
+}
+
+// Rejected is Failed for a failure that no retry can cure, such as a document that the destination
+// refuses. The message goes to Config.DeadLetters at once. Without a dead-letter topic, it is
+// retried like any other failed message.
+func Rejected(msg kafkasync.Message, err error) error {
+	if err == nil {
+		err = errors.New("the handler called consumer.Rejected with a nil error")
+	}
+	return &failure{message: msg, err: err, rejected: true}
+}
+
+// markPassable lets later messages pass the failed ones of err, which it returns.
+func markPassable(err error) error {
+	for _, f := range failedMessages(err) {
+		f.passable = true
+	}
+	return err
 }
 
 func (f *failure) Error() string {
@@ -50,7 +81,10 @@ func failedMessages(err error) map[int64]*failure {
 func collectFailures(err error, found map[int64]*failure) bool {
 	switch e := err.(type) { //nolint:errorlint // each layer is looked at by itself
 	case *failure:
-		found[e.message.Offset] = e
+		// The rows of a sweep share a message, which is rejected only if all of their failures are.
+		if other := found[e.message.Offset]; other == nil || !e.rejected {
+			found[e.message.Offset] = e
+		}
 		return true
 	case interface{ Unwrap() error }:
 		inner := e.Unwrap()
@@ -90,9 +124,29 @@ func (b *batch) keepOnlyFailedMessages(err error) error {
 	if b.failuresByOffset == nil {
 		b.failuresByOffset = map[int64]messageFailure{}
 	}
-	for _, m := range failed {
-		b.failuresByOffset[m.Offset] = messageFailure{b.failuresByOffset[m.Offset].times + 1, failures[m.Offset].err}
+
+	b.verdict = rowsFailed
+	for i := range failed {
+		b.countFailure(&failed[i], failures[failed[i].Offset])
 	}
 	b.pending = failed
 	return err
+}
+
+func (b *batch) countFailure(m *kafkasync.Message, f *failure) {
+	counted := messageFailure{times: b.failureOf(m).times + 1, err: f.err, rejected: f.rejected}
+
+	switch {
+	case !f.passable:
+		b.verdict = messagesFailed
+	case errors.As(f.err, new(*unprovenError)):
+		counted.times--
+		b.verdict = min(b.verdict, inDoubt)
+	}
+	b.failuresByOffset[b.oldestOffset(m)] = counted
+}
+
+// failureOf returns the failures of m, and of the messages that it has replaced.
+func (b *batch) failureOf(m *kafkasync.Message) messageFailure {
+	return b.failuresByOffset[b.oldestOffset(m)]
 }

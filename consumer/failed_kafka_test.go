@@ -202,15 +202,3 @@ func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
 	})
 	eventually(t, "all before the record is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 }
-
-func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	s := newKafkaFixture(t, 1)
-	cfg := s.config()
-	cfg.DeadLetters = s.topic + "-dead"
-
-	if err := run(t, cfg, &recorder{}).wait(t); err == nil ||
-		!strings.Contains(err.Error(), "--create --topic "+cfg.DeadLetters) {
-		t.Errorf("got %v, want an error that says how to create it", err)
-	}
-}

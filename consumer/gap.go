@@ -19,9 +19,9 @@ const causeDeleted = "the messages were deleted by the topic's retention, or man
 // the available messages, or nil.
 func detectGap(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
-	n, _ := parseCommitMeta(p.Note)
+	n, _ := group.ParseReport(p.Note)
 	switch {
-	case group.TopicRecreated(n.id, p.ID):
+	case group.TopicRecreated(n.TopicID, p.ID):
 		g.Cause = errRecreated.Error()
 	case p.Committed < p.Begin:
 		g.To = p.Begin
@@ -82,6 +82,11 @@ func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, al
 		}
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
 		return m.cfg.storedOffsetOutOfRangeError(b.gap)
+	case !b.gap.triggersBackfill() && m.expectsRebuild():
+		m.log.WarnContext(ctx, "unread messages were deleted; resuming at the oldest available message, and reporting the loss to kafkasync",
+			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "fix", m.rebuildAdvice())
+		b.meta.LostTo = b.offset
+		b.gap = nil
 	case !b.gap.triggersBackfill():
 		return m.cfg.unreadMessagesDeletedError(b.gap, all)
 	default:

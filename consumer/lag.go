@@ -24,6 +24,8 @@ type PartitionLag struct {
 	Begin     int64 // oldest available offset; -1 if the partition has no leader
 	End       int64 // next offset to be written; -1 if the partition has no leader
 	Done      int64 // messages before this offset are done; -1 if nothing is committed
+
+	DeadLetters string // the Config.DeadLetters of the process that committed last
 }
 
 // Behind returns the lag in offsets, or 0 if the lag is unknown.
@@ -49,7 +51,9 @@ func toPartitionLags(found []rdkafka.PartitionOffsets) []PartitionLag {
 		if p.Leaderless {
 			p.Begin, p.End = -1, -1
 		}
-		return PartitionLag{Topic: p.Topic, Partition: p.Number, Begin: p.Begin, End: p.End, Done: p.Committed}
+
+		report, _ := group.ParseReport(p.Note)
+		return PartitionLag{Topic: p.Topic, Partition: p.Number, Begin: p.Begin, End: p.End, Done: p.Committed, DeadLetters: report.DeadLetters}
 	})
 	slices.SortFunc(all, func(a, b PartitionLag) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -80,21 +84,26 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	}
 
 	if err := o.commit(ctx, positions); err != nil {
-		if rdkafka.IsFenced(err) {
-			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("consumer %s is running, so its offsets cannot be reset", cfg.Name),
-				Fix:   "stop all of the consumer's processes, and try again",
-				Err:   err,
-			}
-		}
-		return nil, cfg.explainKafkaError(err)
+		return nil, cfg.explainResetError(err)
 	}
 
 	for i := range found {
 		found[i].Committed = positions[i].Offset
 	}
 	return toPartitionLags(found), nil
+}
+
+// explainResetError explains why offsets could not be committed from outside the group.
+func (c Config) explainResetError(err error) error {
+	if !rdkafka.IsFenced(err) {
+		return c.explainKafkaError(err)
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("consumer %s is running, so its offsets cannot be reset", c.Name),
+		Fix:   "stop all of the consumer's processes, and try again",
+		Err:   err,
+	}
 }
 
 // offsetsForReset returns the offsets to commit in order to reset the partitions to the given
@@ -109,6 +118,10 @@ func (o *offsetClient) offsetsForReset(
 		p.Committed = -1 // as for a new group
 		b := chooseStartPoint(&p, nil, counts[p.Topic], to, now)
 		times[p.Key()] = b.since
+
+		// Open dead letters stay in the status while the consumer is stopped.
+		before, _ := group.ParseReport(p.Note)
+		b.meta.DeadLetters = before.DeadLetters
 		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: b.offset, Metadata: b.meta.String()}
 	}
 
@@ -177,10 +190,10 @@ func Barrier(ctx context.Context, cfg Config) error {
 func describePartitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []string) {
 	for i := range partitions {
 		p := &partitions[i]
-		n, _ := parseCommitMeta(p.Note)
+		n, _ := group.ParseReport(p.Note)
 		// If the topic was recreated, the committed offset refers to the old topic, so none of the
 		// new topic's messages have been handled.
-		if p.Begin < p.End && (p.Committed < p.End || group.TopicRecreated(n.id, p.ID)) {
+		if p.Begin < p.End && (p.Committed < p.End || group.TopicRecreated(n.TopicID, p.ID)) {
 			behind = append(behind, fmt.Sprintf("offset %d of partition %d of %s (the consumer is at %d)",
 				p.End, p.Number, p.Topic, max(p.Committed, p.Begin)))
 		}

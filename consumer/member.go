@@ -72,7 +72,7 @@ func newGroupMember(r *run, joined group.Client) *groupMember {
 		Open:           m.openPartition,
 		Stop:           (*partition).stopWorker,
 		Resume:         m.resumePartition,
-		Done:           func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
+		Done:           func(all []*partition) []rdkafka.Position { return slicesx.Map(all, m.offsetToCommit) },
 		Drop:           m.dropPartition,
 		Divide:         m.assignmentChanged,
 		StaticID:       staticID,
@@ -193,6 +193,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, go
 	limit = wait.ClockAlignedPause(idleEvery)
 	for at, p := range m.Partitions {
 		if p.busy || wait.IsClosed(p.stop) || m.lingering[at] != nil {
+			wait.Notify(p.arrivals)
 			limit = min(limit, commitEvery)
 			continue
 		}
@@ -292,6 +293,7 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	p.reader = feed // it has no worker yet
 	p.blocked.Store(m.lingering[p.PartitionKey] != nil)
+	m.worker.letters.expectLettersOfOthers()
 }
 
 // dropPartition forgets a partition and closes its reader. A handler that is still running has its

@@ -99,7 +99,7 @@ func (m *groupMember) applyStoredOffset(ctx context.Context, f *group.Partition)
 
 	resumed := *f
 	resumed.Committed = stored.Offset
-	resumed.Note = offsetCommitMetadata{id: stored.TopicID}.String()
+	resumed.Note = group.Report{TopicID: stored.TopicID}.String()
 	return &resumed, stored, nil
 }
 
@@ -143,7 +143,7 @@ func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b 
 		Topic:     p.Topic,
 		Partition: p.Number,
 		Previous:  p.stored,
-		Next:      StoredOffset{TopicID: p.meta.id, Offset: next},
+		Next:      StoredOffset{TopicID: p.meta.TopicID, Offset: next},
 	}
 	err := w.handleInOrder(context.WithValue(ctx, checkpointKey{}, c), p, b)
 	if errors.Is(err, group.ErrStopped) {

@@ -24,8 +24,8 @@ import (
 type partition struct {
 	rdkafka.PartitionKey
 
-	meta       offsetCommitMetadata // committed with the offsets
-	assignedAt time.Time            // when it was assigned
+	meta       group.Report // committed with the offsets
+	assignedAt time.Time    // when it was assigned
 
 	skipDeduplication bool         // batches are not deduplicated
 	awaitsCommits     bool         // Config.Primary is set
@@ -38,6 +38,8 @@ type partition struct {
 	earlyStartedAt   atomic.Pointer[time.Time] // the same for an early call
 	failing          atomic.Pointer[failing]   // nil unless the batch or fetching fails
 	blocked          atomic.Bool               // by a handler call of an earlier assignment
+	poisoned         atomic.Bool               // the message at done has failed by itself
+	arrivals         chan struct{}             // tells a waiting worker that records may have arrived
 
 	end int64 // end offset as of the last offset poll; 0 if unknown
 
@@ -76,9 +78,8 @@ func (p *partition) nextBatch() *batch {
 		return nil
 	}
 
-	b := batch{pending: p.buffer[:0]}
-	end := p.readLocked(&b)
-	if b.next == 0 {
+	b, end := p.readBatchLocked(p.buffer[:0])
+	if b == nil {
 		// If the read reached the end of the partition, all messages up to there are done, because
 		// the caller finishes each batch before taking the next.
 		p.markDone(end)
@@ -89,15 +90,46 @@ func (p *partition) nextBatch() *batch {
 		return nil
 	}
 
-	b.next = max(b.next, end)
 	p.buffer = b.pending
+	return b
+}
+
+// laterBatch is nextBatch for a worker that has not finished its batch.
+func (p *partition) laterBatch() *batch {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.isReadableLocked() {
+		return nil
+	}
+
+	b, _ := p.readBatchLocked(nil)
+	return b
+}
+
+// readBatchLocked returns the fetched records as a batch, or nil if there are none. end is the
+// result of readLocked.
+func (p *partition) readBatchLocked(buffer []kafkasync.Message) (_ *batch, end int64) {
+	b := batch{pending: buffer}
+	end = p.readLocked(&b)
+	if b.next == 0 {
+		return nil, end
+	}
+
+	b.next = max(b.next, end)
 	if p.awaitsCommits { // also for those of the messages that deduplication drops
 		b.commits = commitsOf(b.pending)
 	}
 	if !p.skipDeduplication {
 		b.deduplicateByRow(&p.rows)
 	}
-	return &b
+	return &b, end
+}
+
+// batchLimit returns the most records of a batch.
+func (p *partition) batchLimit() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.maxRecords
 }
 
 func (p *partition) isReadableLocked() bool {
@@ -135,6 +167,13 @@ func (p *partition) readLocked(b *batch) int64 {
 		return -1
 	}
 	return end
+}
+
+// noteProgress makes the messages before the first unfinished one of b committable.
+func (p *partition) noteProgress(b *batch) {
+	next := b.firstUnfinishedOffset()
+	p.poisoned.Store(b.hasFailedAlone(next))
+	p.markDone(next)
 }
 
 func (p *partition) markDone(offset int64) { p.done.Store(max(p.done.Load(), offset)) }
@@ -195,18 +234,6 @@ func (p *partition) close() {
 		p.reader.Close()
 		p.reader = nil
 	}
-}
-
-// offsetToCommit returns the offset to commit, with its metadata. If messages were lost and
-// Config.OnGap has not yet accepted the loss, the offset is -1 and nothing is committed, so that
-// the partition's next owner detects the loss too.
-func (p *partition) offsetToCommit() rdkafka.Position {
-	at := p.At(p.done.Load())
-	at.Metadata = p.meta.String()
-	if p.gap != nil {
-		at.Offset = -1
-	}
-	return at
 }
 
 // lastReadPosition returns how far this process has read the partition. If the process gets the

@@ -89,7 +89,7 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 		// librdkafka does not notice that a topic was recreated if the new topic grows past the
 		// consumer's offset before the next metadata refresh. librdkafka then continues in the
 		// middle of the new topic.
-		if group.TopicRecreated(p.meta.id, f.ID) {
+		if group.TopicRecreated(p.meta.TopicID, f.ID) {
 			p.stopReading(errRecreated) // startWorkers restarts it
 			continue
 		}

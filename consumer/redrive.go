@@ -1,7 +1,9 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,11 +11,12 @@ import (
 	"strings"
 	"time"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
-
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
-	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // DeadLetter is a record of a dead-letter topic.
@@ -33,156 +36,184 @@ type DeadLetter struct {
 	Error           string    // the error of the last attempt
 }
 
-// DeadLetters calls visit for every dead letter in topic, until the end of the topic or until visit
-// returns an error. The letters of one partition come in order. Records that are not dead letters
-// are only counted, in skipped. It uses the fields Brokers and Kafka of cfg.
-func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
-	cfg.Name = "kafkasync-dead-letters"
-	cfg.Topics = []string{topic}
-	cfg.pool = nil // reading needs a client of its own
+// IsSweep reports whether the letter stands for a failed sweep. Its key is then that of an arbitrary
+// row, and only Error can say which row has failed.
+func (d *DeadLetter) IsSweep() bool {
+	return slices.ContainsFunc(d.Headers, func(h kafkasync.Header) bool { return h.Key == "sweep" })
+}
 
-	o, found, err := cfg.fetchGroupOffsets(ctx)
+func (d *DeadLetter) record() broker.Record {
+	return broker.Record{Key: d.Key, Value: d.Value, Headers: d.Headers}
+}
+
+// toolFor returns the config with which a function that acts for no consumer reaches a topic.
+func (c Config) toolFor(topic string) Config {
+	return Config{Name: "kafkasync-dead-letters", Topics: []string{topic}, Brokers: c.Brokers, Kafka: c.Kafka, Token: c.Token, Logger: c.Logger}
+}
+
+// DeadLetters calls visit for every dead letter in topic, until the end of the topic or until visit
+// returns an error. The letters of one partition come in order. Records of other programs are only
+// counted, in skipped. It uses the fields Brokers and Kafka of cfg.
+func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
+	cfg = cfg.toolFor(topic)
+	ranges, err := cfg.findDeadLetters(ctx, topic)
 	if err != nil {
 		return 0, err
+	}
+
+	var visitErr error
+	err = cfg.newScanner().Read(ctx, ranges, func(i int, r *group.Record) bool {
+		letter, isLetter := decodeDeadLetter(ranges[i].Number, r)
+		switch {
+		case visitErr != nil:
+		case isLetter:
+			visitErr = visit(letter)
+		case !deadletter.IsResolution(r):
+			skipped++
+		}
+		return visitErr == nil
+	})
+	return skipped, cmp.Or(visitErr, cfg.explainKafkaError(err))
+}
+
+// ErrTooManyOpen means that OpenDeadLetters has left out rows, because 100,000 were open at once.
+// DeadLetters has them all. The error lasts until DiscardAll has run for their consumer.
+var ErrTooManyOpen = errors.New("the dead-letter topic has had too many open rows to track them all")
+
+// OpenDeadLetters is DeadLetters for the rows that have neither succeeded since nor been discarded.
+// It visits one letter for each such row of each consumer.
+func OpenDeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
+	cfg = cfg.toolFor(topic)
+	if _, err := cfg.findDeadLetters(ctx, topic); err != nil {
+		return 0, err
+	}
+
+	reader := cfg.newScanner()
+	defer reader.Close()
+
+	set := deadletter.NewSet(topic, "")
+	if err := set.Update(ctx, reader); err != nil {
+		return 0, cfg.explainKafkaError(err)
+	}
+
+	open := set.OpenOffsets()
+	skipped, err = DeadLetters(ctx, cfg, topic, func(d *DeadLetter) error {
+		if !open[d.Partition][d.Offset] {
+			return nil
+		}
+		return visit(d)
+	})
+
+	for _, summary := range set.Summaries() {
+		if summary.More {
+			err = cmp.Or(err, ErrTooManyOpen)
+		}
+	}
+	return skipped, err
+}
+
+// findDeadLetters returns the offsets that exist in a dead-letter topic.
+func (c Config) findDeadLetters(ctx context.Context, topic string) ([]scan.Range, error) {
+	o, found, err := c.fetchGroupOffsets(ctx)
+	if err != nil {
+		return nil, err
 	}
 	defer o.Close()
 
 	if len(found) == 0 {
-		return 0, &kafkasync.Fault{
+		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(cfg.Brokers, ","), topic),
+			What:  fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(c.Brokers, ","), topic),
 			Fix:   "specify the dead-letter topic that the application sets in consumer.Config.DeadLetters",
 		}
 	}
-	if err := leaderlessError(found); err != nil {
-		return 0, err
-	}
 
-	positions := make([]rdkafka.Position, len(found))
-	for i := range found {
-		positions[i] = found[i].Key().At(found[i].Begin)
-	}
-
-	partitions, err := o.client.Consumer.Assign(positions)
-	for i := 0; err == nil && i < len(partitions); i++ {
-		var others int
-		others, err = o.readDeadLettersInPartition(ctx, positions[i], partitions[i], visit)
-		skipped += others
-	}
-	return skipped, cfg.explainKafkaError(err)
-}
-
-func (o *offsetClient) readDeadLettersInPartition(
-	ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error,
-) (others int, err error) {
-	defer p.Close()
-	var records rdkafka.Records
-	for {
-		if err := p.ReadFetchedRecords(&records, 100, maxBatchBytes); err != nil {
-			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
-		}
-
-		for i := range records.Len() {
-			letter, ok := decodeDeadLetter(position.Partition, &records, i)
-			if !ok {
-				others++
-				continue
-			}
-			if err := each(letter); err != nil {
-				return others, err
-			}
-		}
-
-		if _, reached := records.PartitionEndOffset(); reached {
-			return others, nil
-		}
-		if records.Len() > 0 {
-			continue
-		}
-
-		if ctx.Err() != nil {
-			return others, fmt.Errorf("reading topic %s: %w", position.Topic, context.Cause(ctx))
-		}
-		if problem, ok := o.client.Consumer.Poll(20 * time.Millisecond).(ck.Error); ok && problem.IsFatal() {
-			return others, problem
-		}
-	}
+	ranges := slicesx.Map(found, func(p group.Partition) scan.Range {
+		return scan.Range{PartitionKey: p.Key(), From: p.Begin, To: p.End}
+	})
+	return ranges, leaderlessError(found)
 }
 
 // decodeDeadLetter decodes a record, and reports whether it is a dead letter.
-func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bool) {
-	l := &DeadLetter{
-		Partition: partition,
-		Offset:    records.Offset(i),
-		Key:       slices.Clone(records.Key(i)),
-		Value:     slices.Clone(records.Value(i)),
-	}
+func decodeDeadLetter(partition int32, r *group.Record) (*DeadLetter, bool) {
+	l := &DeadLetter{Partition: partition, Offset: r.Offset, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)}
 
-	for name, value := range records.Headers(i) {
-		text := string(value)
+	for _, h := range r.Headers {
+		text := string(h.Value)
 		number := func() int64 {
 			n, _ := strconv.ParseInt(text, 10, 64) // 0 if invalid; the number is only displayed
 			return n
 		}
 
-		switch string(name) {
-		case deadConsumer:
+		switch string(h.Name) {
+		case deadletter.HeaderConsumer:
 			l.Consumer = text
-		case deadTopic:
+		case deadletter.HeaderTopic:
 			l.Topic = text
-		case deadPartition:
+		case deadletter.HeaderPartition:
 			l.SourcePartition = int32(number())
-		case deadOffset:
+		case deadletter.HeaderOffset:
 			l.SourceOffset = number()
-		case deadAttempts:
+		case deadletter.HeaderAttempts:
 			l.Attempts = int(number())
-		case deadAt:
+		case deadletter.HeaderAt:
 			l.At = time.UnixMilli(number())
-		case deadError:
+		case deadletter.HeaderError:
 			l.Error = text
 		default:
-			l.Headers = append(l.Headers, kafkasync.Header{Key: string(name), Value: slices.Clone(value)})
+			l.Headers = append(l.Headers, kafkasync.Header{Key: string(h.Name), Value: slices.Clone(h.Value)})
 		}
 	}
 	return l, l.Topic != ""
 }
 
 // Redrive sends dead-lettered messages back to their original topics, byte for byte, and returns
-// once all are acknowledged. Every consumer of those topics receives them. The messages also stay
-// in the dead-letter topic, so a second call sends them again, which costs work but does no harm.
+// once all are acknowledged. Every consumer of those topics receives them. A letter stays open
+// until its message has succeeded. Sending it twice costs work, but does no harm.
 // Redrive connects with cfg.Brokers, cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
 	for i := range letters {
 		l := &letters[i]
-		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Record{Key: l.Key, Value: l.Value, Headers: l.Headers})
+		byTopic[l.Topic] = append(byTopic[l.Topic], l.record())
 	}
 
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
-		if err := cfg.resendDeadLettersTo(ctx, topic, byTopic[topic]); err != nil {
+		if err := cfg.sendRecords(ctx, topic, byTopic[topic]); err != nil {
 			return fmt.Errorf("sending %d messages back to topic %s: %w", len(byTopic[topic]), topic, err)
 		}
 	}
 	return nil
 }
 
+// Discard closes the rows of dead letters in topic, without repairing them. It connects as Redrive
+// does.
+func Discard(ctx context.Context, cfg Config, topic string, letters []DeadLetter) error {
+	resolutions := slicesx.Map(letters, func(l DeadLetter) broker.Record { return deadletter.Resolution(l.Consumer, l.Topic, l.record()) })
+	return cfg.sendRecords(ctx, topic, resolutions)
+}
+
+// DiscardAll closes all rows of the consumer cfg.Name in a dead-letter topic.
+func DiscardAll(ctx context.Context, cfg Config, topic string) error {
+	return cfg.sendRecords(ctx, topic, []broker.Record{deadletter.ResolutionOfAll(cfg.Name)})
+}
+
 // redriveBatchSize limits the messages handed to the producer at once, because it copies them.
 const redriveBatchSize = 1000
 
-func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Record) error {
-	c.Name = "kafkasync-dead-letters"
-	c.Topics = []string{topic}
+func (c Config) sendRecords(ctx context.Context, topic string, records []broker.Record) error {
+	c = c.toolFor(topic)
 	if err := c.prepare(); err != nil {
 		return err
 	}
 
-	sender, err := (&kafkaBroker{c}).OpenSender(ctx, topic)
+	sender, err := (&kafkaBroker{c}).openSender(ctx, topic, c.refuseMissingTopic)
 	if err != nil {
 		return c.explainKafkaError(err)
 	}
 	defer sender.Close()
 
-	for chunk := range slices.Chunk(letters, redriveBatchSize) {
+	for chunk := range slices.Chunk(records, redriveBatchSize) {
 		if err := sender.Send(ctx, chunk); err != nil {
 			return c.explainKafkaError(err)
 		}

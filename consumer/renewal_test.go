@@ -67,7 +67,7 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 		Name:    "indexer",
 		Kafka:   map[string]string{"sasl.kerberos.keytab": keytab},
 	}
-	opened, err := (&kafkaBroker{cfg}).OpenSender(t.Context(), "dead")
+	opened, _, err := (&kafkaBroker{cfg}).OpenDeadLetters(t.Context(), "dead")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,16 +3,14 @@ package consumer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"sync"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 )
 
 // kafkaSender implements broker.Sender with librdkafka.
@@ -37,11 +35,31 @@ type producer struct {
 	stopTokens func()
 }
 
-// OpenSender implements broker.Broker.
-func (k *kafkaBroker) OpenSender(ctx context.Context, topic string) (broker.Sender, error) {
-	if err := k.cfg.checkTopicExists(ctx, topic); err != nil {
+// OpenDeadLetters implements broker.Broker.
+func (k *kafkaBroker) OpenDeadLetters(ctx context.Context, topic string) (broker.Sender, scan.Reader, error) {
+	sender, err := k.openSender(ctx, topic, k.cfg.createDeadLetterTopic)
+	if err != nil {
+		return nil, nil, err
+	}
+	return sender, k.cfg.newScanner(), nil
+}
+
+func (c Config) newScanner() *scan.Kafka {
+	return &scan.Kafka{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token, Group: c.Name}
+}
+
+// openSender returns a sender for a topic. If the topic does not exist, it calls ifMissing first.
+func (k *kafkaBroker) openSender(ctx context.Context, topic string, ifMissing func(context.Context, string) error) (*kafkaSender, error) {
+	exists, err := k.cfg.topicExists(ctx, topic)
+	if err != nil {
 		return nil, k.cfg.explainProducerError(topic, k.diagnoseTimeout(ctx, err))
 	}
+	if !exists {
+		if err := ifMissing(ctx, topic); err != nil {
+			return nil, err
+		}
+	}
+
 	p, err := k.cfg.newProducer()
 	if err != nil {
 		return nil, err
@@ -73,28 +91,6 @@ func (c Config) newProducer() (*producer, error) {
 		}
 	}()
 	return &producer{Producer: opened, files: files, stopTokens: rdkafka.RenewTokens(opened, c.Token)}, nil
-}
-
-// checkTopicExists returns an error if the topic does not exist: this package creates no topics.
-func (c Config) checkTopicExists(ctx context.Context, topic string) error {
-	admin, err := c.openAdmin()
-	if err != nil {
-		return err
-	}
-	defer rdkafka.CloseWithTimeout(admin.Close)
-
-	found, err := (&rdkafka.Offsets{Admin: admin}).ListPartitions(ctx, []string{topic})
-	if err != nil {
-		return err
-	}
-	if len(found) == 0 {
-		return &kafkasync.Fault{
-			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the destination topic %s does not exist", topic),
-			Fix:   rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Kafka) + " --create " + quote.Flag("--topic", topic),
-		}
-	}
-	return nil
 }
 
 // Send implements broker.Sender. It replaces the producer after a fatal error. If the producer's

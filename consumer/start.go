@@ -15,44 +15,25 @@ import (
 // before the group first ran.
 const maxClockSkew = time.Second
 
-// offsetCommitMetadata is the metadata committed with each offset. The topic ID reveals whether the
-// topic was recreated. The other fields determine where to start in a partition that has no
-// committed offset. A partition that existed when the group first read the topic is read from the
-// group's start time. A partition that was added later is read from its beginning.
-type offsetCommitMetadata struct {
-	id    string // topic ID
-	count int64  // the topic's partition count when the group first read it
-	from  int64  // the group's start time in Unix milliseconds; 0 means earliest
-}
-
-func (m offsetCommitMetadata) String() string { return group.FormatMetadata(m.id, m.count, m.from) }
-
-// parseCommitMeta parses the output of offsetCommitMetadata.String. It returns false for any other
-// text.
-func parseCommitMeta(text string) (n offsetCommitMetadata, ok bool) {
-	n.id, ok = group.ParseMetadata(text, &n.count, &n.from)
-	return n, ok
-}
-
 // startPoint is where reading a partition starts.
 type startPoint struct {
 	offset int64
 	since  time.Time // if set, start at the first message at or after this time
 	gap    *Gap
-	meta   offsetCommitMetadata // committed with the offsets
+	meta   group.Report // committed with the offsets
 }
 
 // commitMetadataByTopic returns the commit metadata of each topic, which says where the group
 // started reading it. Topics without a committed offset have no entry. If a topic's partitions
 // disagree, the metadata with the highest partition count is used.
-func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetadata {
-	known := map[string]offsetCommitMetadata{}
+func commitMetadataByTopic(found []group.Partition) map[string]group.Report {
+	known := map[string]group.Report{}
 	for i := range found {
 		if found[i].Committed < 0 {
 			continue
 		}
-		n, ok := parseCommitMeta(found[i].Note)
-		if old, seen := known[found[i].Topic]; !seen || ok && n.count > old.count {
+		n, ok := group.ParseReport(found[i].Note)
+		if old, seen := known[found[i].Topic]; !seen || ok && n.Partitions > old.Partitions {
 			known[found[i].Topic] = n
 		}
 	}
@@ -72,10 +53,10 @@ func countPartitions(all []group.Partition) (byTopic map[string]int64) {
 // was added to the topic later is read from its oldest message. metadataByTopic comes from
 // commitMetadataByTopic.
 func chooseStartPoint(
-	p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time,
+	p *group.Partition, metadataByTopic map[string]group.Report, partitionCount int64, start Start, now time.Time,
 ) startPoint {
 	origin, found := metadataByTopic[p.Topic]
-	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
+	b := startPoint{offset: p.Committed, meta: group.Report{TopicID: p.ID, Partitions: origin.Partitions, StartTime: origin.StartTime}}
 
 	if p.Committed >= 0 {
 		b.gap = detectGap(p)
@@ -87,14 +68,14 @@ func chooseStartPoint(
 
 	b.offset = p.Begin
 	if !found {
-		b.meta.count = partitionCount
+		b.meta.Partitions = partitionCount
 		switch {
 		case start.latest:
 			b.offset = p.End
-			b.meta.from = now.UnixMilli()
+			b.meta.StartTime = now.UnixMilli()
 		case !start.at.IsZero():
 			b.since = start.at
-			b.meta.from = max(1, start.at.UnixMilli())
+			b.meta.StartTime = max(1, start.at.UnixMilli())
 		}
 		return b
 	}
@@ -103,8 +84,8 @@ func chooseStartPoint(
 	// first read the topic may have died before committing all partitions. Start at the time saved
 	// in the commit metadata. Applying Latest again would skip the messages published since that
 	// time.
-	if int64(p.Number) < origin.count && origin.from > 0 {
-		b.since = time.UnixMilli(origin.from)
+	if int64(p.Number) < origin.Partitions && origin.StartTime > 0 {
+		b.since = time.UnixMilli(origin.StartTime)
 		if start.latest {
 			b.since = b.since.Add(-maxClockSkew)
 		}
@@ -163,12 +144,13 @@ func (m *groupMember) chooseStartOffsets(
 		if f.Committed < 0 && m.cfg.Start.latest && slices.Contains(m.missing, f.Topic) {
 			b.offset = f.Begin
 			b.since = time.Time{}
-			b.meta.from = 0
+			b.meta.StartTime = 0
 		}
 		if f.Committed < 0 && f.Begin > 0 && m.cfg.delivery.NeverNew {
 			b.gap = &Gap{Topic: f.Topic, Partition: f.Number, To: f.Begin, Cause: causeDeleted}
 		}
 
+		m.completeReport(f, &b)
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
@@ -205,6 +187,7 @@ func (m *groupMember) newPartition(s partitionStart) *partition {
 		assignedAt:    time.Now(),
 		onGapCalledAt: m.lastRead[key].onGapCalledAt,
 		stop:          make(chan struct{}),
+		arrivals:      make(chan struct{}, 1),
 
 		decode:  decoder{topic: key.Topic, partition: key.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign, skipRoutine: m.cfg.skipRoutine},
 		rows:    group.NewMessageIndexByRow(),

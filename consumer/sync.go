@@ -110,9 +110,9 @@ func (s Sync[K, Row]) Validate() error {
 // Handle implements Handler.
 func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	if s.Isolate {
-		return bisect.Catch(func() error { return s.handle(ctx, batch) })
+		return markPassable(bisect.Catch(func() error { return s.handle(ctx, batch) }))
 	}
-	return s.handle(ctx, batch)
+	return markPassable(s.handle(ctx, batch))
 }
 
 func (s Sync[K, Row]) handle(ctx context.Context, batch []kafkasync.Message) error {

@@ -65,22 +65,32 @@ func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []
 		return outage == nil && blind <= maxBlindLoads
 	}
 
-	var unproven error // of a row that failed while nothing showed that Load works
+	var unproven []K // the rows that failed while nothing showed that Load works
 	failRow := func(id K, err error) {
 		rows.failed[id] = err
 		if !proven && !bisect.IsPanic(err) {
-			unproven = err
+			unproven = append(unproven, id)
 		}
 	}
 
-	err := bisect.Run(ids, load, shouldSplit, failRow)
-	if err == nil && unproven != nil {
-		if proven, outage := l.probe(ctx); !proven || outage != nil {
-			err = unproven
+	if err := bisect.Run(ids, load, shouldSplit, failRow); err != nil || len(unproven) == 0 {
+		return all, err
+	}
+
+	proven, outage := l.probe(ctx)
+	if !proven {
+		for _, id := range unproven {
+			rows.failed[id] = &unprovenError{rows.failed[id]}
 		}
 	}
-	return all, err
+	return all, outage
 }
+
+// unprovenError is the error of a row for which an outage is not ruled out. It does not count
+// against Config.Retries. The later messages pass the row, and may supply a witness.
+type unprovenError struct{ error }
+
+func (e *unprovenError) Unwrap() error { return e.error }
 
 func (l rowLoader[K, Row]) remember(loaded map[K]Row) {
 	ids := l.witnessIDs()

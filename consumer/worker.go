@@ -10,7 +10,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
-	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -19,9 +18,9 @@ import (
 type worker struct {
 	*run
 
-	client           group.Client
-	wake             func()
-	deadLetterSender broker.Sender // nil: there is no dead-letter topic
+	client  group.Client
+	wake    func()
+	letters *deadLetterTopic // nil: there is no dead-letter topic
 }
 
 // processBatches handles b and the following batches, until there are none or the worker is
@@ -54,10 +53,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	b.handler = handler
 
 	for n := 1; ; n++ {
-		before := len(b.pending)
-		err := w.attemptBatch(ctx, p, b)
-		w.status.update(func(s *status) { s.totals.Handled += int64(before - len(b.pending)) })
-
+		err := w.attemptAndBury(ctx, p, b)
 		if errors.Is(err, group.ErrStopped) {
 			return false
 		}
@@ -66,14 +62,10 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			return false
 		}
 
-		if err != nil && w.deadLetterSender != nil {
-			err = w.sendDeadLetters(ctx, b, err)
-		}
-
 		if err == nil {
 			p.failing.Store(nil) // before the offset can be committed
 		}
-		p.markDone(b.firstUnfinishedOffset())
+		p.noteProgress(b)
 		if err == nil {
 			return true
 		}
@@ -90,12 +82,23 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		w.log.Log(ctx, level, "handling messages failed", "topic", p.Topic, "partition", p.Number,
 			"offset", p.done.Load(), "attempt", n, "again_in", pause.String(), "err", err)
 
-		select {
-		case <-p.stop:
+		if !w.awaitRetry(ctx, p, b, pause) {
 			return false
-		case <-time.After(pause):
 		}
 	}
+}
+
+// attemptAndBury attempts a batch once, and then sends the dead letters that are due.
+func (w *worker) attemptAndBury(ctx context.Context, p *partition, b *batch) error {
+	before := len(b.pending)
+	b.verdict = batchFailed
+	err := w.attemptBatch(ctx, p, b)
+	w.status.update(func(s *status) { s.totals.Handled += int64(before - len(b.pending)) })
+
+	if err == nil || w.letters == nil || errors.Is(err, group.ErrStopped) {
+		return err
+	}
+	return w.sendDeadLetters(ctx, p, b, err)
 }
 
 // attemptBatch calls the handler once, with the messages of a batch that no earlier attempt has
@@ -107,12 +110,14 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 	}
 
 	var err error
-	if len(b.pending) > 0 {
+	if attempted := b.pending; len(attempted) > 0 {
 		if err = w.handleInOrder(ctx, p, b); err == nil {
+			w.letters.resolve(ctx, attempted, nil)
 			clear(b.pending) // partition.buffer keeps the array, and would keep the messages alive
 			b.pending = nil
 		} else {
 			err = b.keepOnlyFailedMessages(err)
+			w.letters.resolve(ctx, attempted, b.pending)
 		}
 	}
 

@@ -31,7 +31,7 @@ const groupTimeout = 30 * time.Second
 func newConsumerCmd() *cobra.Command {
 	return newParentCmd("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest",
-		newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd(), newConsumerForgetCmd())
+		newConsumerLagCmd(), newConsumerResetCmd(), newConsumerSkipCmd(), newConsumerRebuildCmd(), newConsumerForgetCmd())
 }
 
 // consumerGroupFlags holds the flags of a command about a consumer group.

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -15,16 +15,18 @@ import (
 )
 
 func newDLQCmd() *cobra.Command {
-	return newParentCmd("dlq", "List and redrive dead letters", "",
-		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQListCmd(), newDLQRedriveCmd())
+	return newParentCmd("dlq", "List, redrive and discard dead letters", "",
+		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes",
+		newDLQListCmd(), newDLQRedriveCmd(), newDLQDiscardCmd())
 }
 
 // dlqFlags holds the flags that select dead letters.
 type dlqFlags struct {
 	consumerGroupFlags
 
-	source, consumer, since string
-	limit                   int
+	source, consumer, key, since string
+	limit                        int
+	all                          bool
 }
 
 func (f *dlqFlags) addFlags(cmd *cobra.Command) {
@@ -33,14 +35,19 @@ func (f *dlqFlags) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&f.asJSON, "json", false, "print JSON objects, one per line")
 	flags.StringVar(&f.source, "topic", "", "select only messages whose original topic is `TOPIC`")
 	flags.StringVar(&f.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
+	flags.StringVar(&f.key, "key", "", "select only messages whose key is `KEY`")
 	flags.StringVar(&f.since, "since", "", "select only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
 	flags.IntVar(&f.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
+}
+
+func (f *dlqFlags) addAllFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.all, "all", false, "select every dead letter, instead of one for each open row")
 }
 
 // forEachDeadLetter calls do for each dead letter in topic that matches the flags. It returns the
 // number of records that it skipped because they are not dead letters.
 func (f *dlqFlags) forEachDeadLetter(
-	ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error,
+	cmd *cobra.Command, c consumer.Config, topic string, do func(*consumer.DeadLetter) error,
 ) (skipped int, err error) {
 	var since time.Time
 	if f.since != "" {
@@ -52,15 +59,71 @@ func (f *dlqFlags) forEachDeadLetter(
 		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", f.limit)
 	}
 
+	read := consumer.OpenDeadLetters
+	if f.all {
+		read = consumer.DeadLetters
+	}
+
 	seen := 0
-	return consumer.DeadLetters(ctx, c, topic, func(d *consumer.DeadLetter) error {
-		filtered := f.source != "" && d.Topic != f.source || f.consumer != "" && d.Consumer != f.consumer || d.At.Before(since)
-		if filtered || f.limit > 0 && seen == f.limit {
+	skipped, err = read(cmd.Context(), c, topic, func(d *consumer.DeadLetter) error {
+		if !f.matches(d) || d.At.Before(since) || f.limit > 0 && seen == f.limit {
 			return nil
 		}
 		seen++
 		return do(d)
 	})
+
+	if errors.Is(err, consumer.ErrTooManyOpen) {
+		cmd.PrintErrln("The topic has had too many open rows to track them all. 'dlq list' and 'dlq redrive' find the others with --all.")
+		return skipped, nil
+	}
+	return skipped, err
+}
+
+func (f *dlqFlags) matches(d *consumer.DeadLetter) bool {
+	isSelected := func(flag, value string) bool { return flag == "" || flag == value }
+	return isSelected(f.source, d.Topic) && isSelected(f.consumer, d.Consumer) && isSelected(f.key, string(d.Key))
+}
+
+// sendInChunks passes the selected dead letters to send, and returns how many it has accepted.
+func (f *dlqFlags) sendInChunks(cmd *cobra.Command, c consumer.Config, topic string, send func([]consumer.DeadLetter) error) (sent int, err error) {
+	var chunk []consumer.DeadLetter
+	flush := func() error {
+		if err := send(chunk); err != nil {
+			return fmt.Errorf("the command stopped after %d messages: %w", sent, err)
+		}
+		sent += len(chunk)
+		chunk = chunk[:0]
+		return nil
+	}
+
+	_, err = f.forEachDeadLetter(cmd, c, topic, func(d *consumer.DeadLetter) error {
+		chunk = append(chunk, *d)
+		if len(chunk) < 1000 {
+			return nil
+		}
+		return flush()
+	})
+	if err == nil {
+		err = flush()
+	}
+	return sent, err
+}
+
+// preview lists the selected dead letters for a command without --yes. advice has one %s, for the
+// number of messages.
+func (f *dlqFlags) preview(cmd *cobra.Command, c consumer.Config, topic, advice string) error {
+	listed := 0
+	_, err := f.forEachDeadLetter(cmd, c, topic, func(d *consumer.DeadLetter) error {
+		listed++
+		return f.writeDeadLetter(cmd.OutOrStdout(), d)
+	})
+	if err != nil {
+		return err
+	}
+
+	cmd.PrintErrf(advice+"\n", human.PluralizeWithoutCommas(listed, "message"))
+	return errReported
 }
 
 func newDLQListCmd() *cobra.Command {
@@ -68,11 +131,11 @@ func newDLQListCmd() *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
-		Short: "Print the messages of a dead-letter topic",
-		Long: `Prints each message that a consumer of the Go library has dead-lettered: the time, the
-consumer, the original topic, partition and offset, the number of attempts, the key, the
-value and the error. Other records in the topic are skipped; their count is printed to
-standard error.`,
+		Short: "Print the open rows of a dead-letter topic",
+		Long: `Prints the newest dead letter of each row that has neither succeeded since nor been
+discarded: the time, the consumer, the original topic, partition and offset, the key, the
+value, the number of attempts and the error. The records of other programs are skipped;
+their count is printed to standard error.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
 		Args:              requireArgs("TOPIC"),
@@ -83,7 +146,7 @@ standard error.`,
 				return err
 			}
 
-			others, err := l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
+			others, err := l.forEachDeadLetter(cmd, c, args[0], func(d *consumer.DeadLetter) error {
 				return l.writeDeadLetter(cmd.OutOrStdout(), d)
 			})
 			if err == nil && others > 0 {
@@ -94,6 +157,7 @@ standard error.`,
 	}
 
 	l.addFlags(cmd)
+	l.addAllFlag(cmd)
 	return cmd
 }
 
@@ -104,10 +168,10 @@ func newDLQRedriveCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
 		Short: "Resend dead letters to their original topics",
-		Long: `Resends messages, byte for byte, to their original topics, where every consumer receives
-them. Some consumers then handle an id twice, which is harmless. Dead letters stay in
-the dead-letter topic until its retention expires: use --since to resend only those
-added since the last redrive. Without --yes, the command only lists the messages.`,
+		Long: `Resends the messages that 'dlq list' shows, byte for byte, to their original topics, where
+every consumer receives them. Some consumers then handle an id twice, which is harmless. A
+row stays open until its message has succeeded. Without --yes, the command only lists the
+messages.`,
 		Example: `  kafkasync dlq redrive products-dead --consumer indexer
   kafkasync dlq redrive products-dead --topic products --limit 100 --yes`,
 		Args:              requireArgs("TOPIC"),
@@ -118,46 +182,24 @@ added since the last redrive. Without --yes, the command only lists the messages
 				return err
 			}
 
-			var sent int
-			var chunk []consumer.DeadLetter
-			flush := func() error {
-				if err := consumer.Redrive(cmd.Context(), c, chunk); err != nil {
-					return fmt.Errorf("the redrive stopped after %d messages were resent: %w", sent, err)
-				}
-				sent += len(chunk)
-				chunk = chunk[:0]
-				return nil
+			if !yes {
+				return l.preview(cmd, c, args[0], "Nothing was sent. Repeat the command with --yes to resend %s.")
 			}
 
-			_, err = l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
-				if !yes {
-					sent++
-					return l.writeDeadLetter(cmd.OutOrStdout(), d)
-				}
-				chunk = append(chunk, *d)
-				if len(chunk) < 1000 {
-					return nil
-				}
-				return flush()
+			sent, err := l.sendInChunks(cmd, c, args[0], func(chunk []consumer.DeadLetter) error {
+				return consumer.Redrive(cmd.Context(), c, chunk)
 			})
-			if err == nil {
-				err = flush()
-			}
 			if err != nil {
 				return err
 			}
 
-			if !yes {
-				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n",
-					human.PluralizeWithoutCommas(sent, "message"))
-				return errReported
-			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", human.PluralizeWithoutCommas(sent, "message"))
 			return err
 		},
 	}
 
 	l.addFlags(cmd)
+	l.addAllFlag(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
 }
@@ -169,6 +211,10 @@ func (f *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	}
 
 	key, value := keyAndValueForText(d.Key, d.Value)
+	if d.IsSweep() { // its id is that of an arbitrary row
+		key, value = "(sweep)", "-"
+	}
+
 	reason := quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " ")))
 	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n",
 		d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
@@ -195,6 +241,7 @@ type deadLetterJSON struct {
 	Value     json.RawMessage `json:"value"` // a string if it is not valid JSON
 	Attempts  int             `json:"attempts"`
 	Error     string          `json:"error"`
+	Sweep     bool            `json:"sweep,omitempty"` // a sweep has failed, and not the row of Key
 }
 
 func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
@@ -206,6 +253,7 @@ func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
 		Offset:    d.SourceOffset,
 		Attempts:  d.Attempts,
 		Error:     d.Error,
+		Sweep:     d.IsSweep(),
 	}
 	line.Key, line.Value = keyAndValueForJSON(d.Key, d.Value)
 	return writeJSONLine(w, line)

@@ -134,6 +134,24 @@ func TestDLQ_ListsDeadLettersAndResendsThem(t *testing.T) {
 			after.Key, after.Value, after.Headers, before.Key, before.Value, before.Headers)
 	}
 
+	for _, step := range []struct {
+		args  []string
+		exit  int
+		lines int // of the standard output
+	}{
+		{[]string{"discard", "--consumer", "indexer"}, 1, len(lines)},
+		{[]string{"discard", "--key", `["a<b",7]`, "--yes"}, 0, 1},
+		{[]string{"list"}, 0, len(lines) - 1},
+		{[]string{"discard", "--consumer", "indexer", "--yes"}, 0, 1},
+		{[]string{"list"}, 0, 0},
+		{[]string{"list", "--all", "--key", `["a<b",7]`, "--limit", "1"}, 0, 1},
+	} {
+		got := runCommand(t.Context(), slices.Concat([]string{"dlq"}, step.args, []string{"products-dead", "--brokers", broker})...)
+		if got.exit != step.exit || strings.Count(got.stdout, "\n") != step.lines {
+			t.Errorf("%s: got %+v, want %d lines and exit status %d", step.args, got, step.lines, step.exit)
+		}
+	}
+
 	got = runCommand(t.Context(), "dlq", "list", "nosuch", "--brokers", broker)
 	if got.exit != 1 || !strings.Contains(got.stderr, "has no topic nosuch") {
 		t.Errorf("a topic that does not exist: got %+v, want a failure that says so", got)

@@ -44,7 +44,7 @@ func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 		// instant, and their log lines would flood its output.
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Kafka{t: t, cfg: cfg, broker: newInMemoryBroker(cfg.Topics, cfg.Name)}
+	return &Kafka{t: t, cfg: cfg, broker: newInMemoryBroker(cfg)}
 }
 
 // Publish writes messages and returns them as written, after giving the consumer time to handle
@@ -149,34 +149,4 @@ func (k *Kafka) FailCommits(err error) {
 func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 	k.broker.DeleteRecordsBefore(topic, partition, offset)
 	synctest.Wait()
-}
-
-// FailDeadLetters makes the dead-letter topic reject messages with err. FailDeadLetters(nil) ends
-// the failures.
-func (k *Kafka) FailDeadLetters(err error) {
-	k.broker.mu.Lock()
-	defer k.broker.mu.Unlock()
-	k.broker.lettersErr = err
-}
-
-// DeadLetter is a record of the dead-letter topic.
-type DeadLetter struct {
-	Key, Value []byte
-	Headers    map[string]string
-}
-
-// DeadLetters returns the records of the dead-letter topic, in order.
-func (k *Kafka) DeadLetters() []DeadLetter {
-	k.broker.mu.Lock()
-	defer k.broker.mu.Unlock()
-
-	var all []DeadLetter
-	for _, l := range k.broker.letters {
-		one := DeadLetter{Key: l.Key, Value: l.Value, Headers: map[string]string{}}
-		for _, h := range l.Headers {
-			one.Headers[h.Key] = string(h.Value)
-		}
-		all = append(all, one)
-	}
-	return all
 }

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
-	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
@@ -22,19 +22,24 @@ type inMemoryBroker struct {
 
 	topics     []string
 	name       string // of the group
+	scanner    *grouptest.Scanner
 	appended   wait.Signal
 	publishing sync.RWMutex // held by Publish, so that the consumer sees its messages arrive together
 
 	mu         sync.Mutex
 	commitErr  error // if set, all commits fail with it
-	letters    []broker.Record
 	lettersErr error // if set, sending dead letters fails with it
 }
 
-func newInMemoryBroker(topics []string, groupName string) *inMemoryBroker {
-	m := &inMemoryBroker{Kafka: grouptest.New(), topics: topics, name: groupName}
-	for _, topic := range topics {
+func newInMemoryBroker(cfg consumer.Config) *inMemoryBroker {
+	m := &inMemoryBroker{Kafka: grouptest.New(), topics: cfg.Topics, name: cfg.Name}
+	m.scanner = &grouptest.Scanner{Kafka: m.Kafka}
+
+	for _, topic := range cfg.Topics {
 		m.CreateTopic(topic, Partitions, false)
+	}
+	if cfg.DeadLetters != "" {
+		m.CreateTopic(cfg.DeadLetters, 1, false)
 	}
 	return m
 }
@@ -121,19 +126,3 @@ func (m *inMemoryBroker) injectCommitError(point string) error {
 	defer m.mu.Unlock()
 	return m.commitErr
 }
-
-// OpenSender implements broker.Broker.
-func (m *inMemoryBroker) OpenSender(context.Context, string) (broker.Sender, error) { return m, nil }
-
-// Send implements broker.Sender.
-func (m *inMemoryBroker) Send(_ context.Context, letters []broker.Record) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.lettersErr == nil {
-		m.letters = append(m.letters, letters...)
-	}
-	return m.lettersErr
-}
-
-// Close implements broker.Sender.
-func (m *inMemoryBroker) Close() {}

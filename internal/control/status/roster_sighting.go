@@ -111,9 +111,8 @@ func (s *sighting) isLasting() bool {
 
 // wantsEveryMessage reports whether package consumer reads the topic, and started at Earliest.
 func wantsEveryMessage(t kafka.GroupTopic) bool {
-	var partitions, startTime int64
-	_, ok := group.ParseMetadata(t.Metadata, &partitions, &startTime)
-	return ok && startTime == 0
+	report, ok := group.ParseReport(t.Metadata)
+	return ok && report.StartTime == 0
 }
 
 // noteBackfills records the backfills that send all rows of a table to the group.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
@@ -15,8 +16,8 @@ import (
 type Broker interface {
 	// Join joins the group for the consumer's topics, and returns the topics that do not exist yet.
 	Join(ctx context.Context) (joined group.Client, missing []string, err error)
-	// OpenSender returns a Sender that writes to a topic. The topic must exist.
-	OpenSender(ctx context.Context, topic string) (Sender, error)
+	// OpenDeadLetters returns the clients for a dead-letter topic, which it creates if necessary.
+	OpenDeadLetters(ctx context.Context, topic string) (Sender, scan.Reader, error)
 	// Tail reads a topic without joining the group, as tail.Run does.
 	Tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
 }

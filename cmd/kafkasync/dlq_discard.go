@@ -1,0 +1,68 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+func newDLQDiscardCmd() *cobra.Command {
+	var l dlqFlags
+	var yes bool
+
+	cmd := &cobra.Command{
+		Use:   "discard TOPIC",
+		Short: "Close dead letters without repairing their rows",
+		Long: `Closes the rows that 'dlq list' shows, so that 'kafkasync status' no longer reports them. They
+stay stale in the consumer's destination. The letters stay in the topic, where --all finds
+them. Without --yes, the command only lists the messages.`,
+		Example: `  kafkasync dlq discard products-dead --consumer indexer --key 42 --yes
+  kafkasync dlq discard products-dead --consumer indexer`,
+		Args:              requireArgs("TOPIC"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := l.consumerConfig(cmd, l.consumer)
+			if err != nil {
+				return err
+			}
+			if !yes {
+				return l.preview(cmd, c, args[0], "Nothing was changed. Repeat the command with --yes to discard %s.")
+			}
+
+			discarded, err := l.discard(cmd, c, args[0])
+			if err != nil {
+				return err
+			}
+
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Discarded %s.\n", human.PluralizeWithoutCommas(discarded, "message"))
+			return err
+		},
+	}
+
+	l.addFlags(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
+	return cmd
+}
+
+func (f *dlqFlags) discard(cmd *cobra.Command, c consumer.Config, topic string) (discarded int, err error) {
+	isWholeConsumer := f.consumer != "" && f.source+f.key+f.since == "" && f.limit == 0
+	if !isWholeConsumer {
+		return f.sendInChunks(cmd, c, topic, func(chunk []consumer.DeadLetter) error {
+			return consumer.Discard(cmd.Context(), c, topic, chunk)
+		})
+	}
+
+	_, err = f.forEachDeadLetter(cmd, c, topic, func(*consumer.DeadLetter) error {
+		discarded++
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	// This also closes the rows that were too many to list.
+	return discarded, consumer.DiscardAll(cmd.Context(), c, topic)
+}
