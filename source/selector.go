@@ -13,6 +13,7 @@ type Selector interface {
 	TableRules
 	MessageRules
 	ResendRules
+	Inheritance
 	StoreNeeds
 	TopicClaims
 	KeyCodec

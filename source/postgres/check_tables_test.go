@@ -124,25 +124,6 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 	}
 }
 
-// All rows of a TimescaleDB hypertable are in inheritance children.
-func TestCheck_WarnsIfOnlyChildTablesHaveRows(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	p := newCheckFixture(t, sharedDatabase(t))
-	p.runSQL(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
-	p.requireNoProblems(t) // nothing is missing yet
-
-	p.runSQL(t, "INSERT INTO archive VALUES (1, 'a');")
-	p.requireProblem(t, warns, "P14", "such as public.archive")
-
-	p.rules.payload["public.archive"] = nil
-	p.runSQL(t, "ALTER TABLE archive OWNER TO "+p.role+";")
-	p.requireNoProblems(t)
-
-	delete(p.rules.payload, "public.archive")
-	p.runSQL(t, "INSERT INTO products VALUES (2, 'b');") // archive may be left out on purpose
-	p.requireNoProblems(t)
-}
-
 func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const notes = "CREATE TABLE notes (a int NOT NULL, b text); "

@@ -131,21 +131,6 @@ type storeOf struct {
 
 func (s storeOf) HasConsumers(table string) bool { return table != s.read }
 
-func TestStream_ReportsRuleWhoseRowsAreInChildTables(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, _ := db.openSource(t, storeOf{columns{"public.t": nil, "public.child": nil}, "public.child"})
-
-	db.run(t, "CREATE TABLE child (PRIMARY KEY (id)) INHERITS (t); INSERT INTO child VALUES (1)")
-	problem := awaitProblem(t, s, "public.t", "such as public.child")
-	if !errors.As(problem, new(source.RulesOnlyError)) {
-		t.Errorf("got %#v, want a problem that leaves stores alone", problem)
-	}
-
-	db.run(t, "ALTER TABLE child NO INHERIT t")
-	eventually(t, func() bool { return s.CaptureProblems()["public.t"] == nil })
-}
-
 // wantEmptyHypertableReported checks that only the hypertable with a rule is a problem, and that
 // both stay captured, as a store needs.
 func wantEmptyHypertableReported(t *testing.T, db *database) {
@@ -155,6 +140,9 @@ func wantEmptyHypertableReported(t *testing.T, db *database) {
 	got := s.CaptureProblems()
 	if len(got) != 1 || !strings.Contains(fmt.Sprint(got["public.ruled"]), "hypertable") {
 		t.Errorf("got the problems %v, want only that public.ruled is a hypertable", got)
+	}
+	if !errors.As(got["public.ruled"], new(source.RulesOnlyError)) {
+		t.Errorf("got %#v, want a problem that leaves stores alone", got["public.ruled"])
 	}
 	if got := covered(p.memory); len(got) != 2 {
 		t.Errorf("got %q covered, want both tables", got)

@@ -195,7 +195,7 @@ func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) err
 	defer cancel()
 
 	err := m.tracker.Poll(limited, conn)
-	if errors.Is(err, capture.ErrStaleCache) {
+	if errors.Is(err, capture.ErrStaleCache) || errors.Is(err, source.ErrRestart) {
 		m.abort(err)
 		return err
 	}

@@ -121,3 +121,12 @@ func (Columns) AppendKey([]byte, []source.Value) ([]byte, error) {
 func (Columns) ParseKey(*source.Batch, string, []source.Kind) ([]source.Value, error) {
 	return nil, errors.ErrUnsupported
 }
+
+// SelectFamilies implements source.Selector.
+func (Columns) SelectFamilies([]source.Family) []source.Family { return nil }
+
+// SetFamilies implements source.Selector.
+func (Columns) SetFamilies([]source.Family) {}
+
+// FamilyOf implements source.Selector.
+func (Columns) FamilyOf(string) *source.Family { return nil }

@@ -100,7 +100,7 @@ func (s *Supervisor) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		cmd, err := s.runUntilInterrupted(ctx)
-		if cmd == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
+		if cmd == nil && ctx.Err() == nil && !errors.Is(err, source.ErrRestart) {
 			if errors.Is(err, errRecovered) {
 				attempts = wait.Attempts{}
 			}

@@ -198,7 +198,7 @@ func (t *Tracker) watchGenerations(ctx context.Context) error {
 				continue
 			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
-			return pipeline.ErrRestart
+			return source.ErrRestart
 		default:
 			t.tracked.Store(t.buildTrackedGenerations(ctx, generations, current))
 		}

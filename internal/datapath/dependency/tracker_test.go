@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -275,7 +274,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 			t.Helper()
 			r.locked(func() { r.generations[0].Trace = trace })
 			r.advance(time.Second)
-			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
+			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, source.ErrRestart) {
 				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
 			}
 			if followed, _ := r.TablesTrackedForGeneration("a"); restarts && followed != nil {

@@ -2,7 +2,6 @@ package pipeline
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,10 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// ErrRestart ends a run because the set of captured tables or columns must change. It is not a
-// failure, and the next run can start at once.
-var ErrRestart = errors.New("the tables or columns that the stores read have changed")
 
 // Dependents maps row changes to the affected documents of stores (search indexes or caches that
 // mirror a SQL query). *dependency.Tracker implements it.
@@ -42,7 +37,7 @@ type Dependents interface {
 	HandleDDL(tables []source.Alteration)
 	// Run executes the background work that AppendDocumentMessages and HandleDDL queue. It blocks
 	// until ctx is canceled. If the set of tables or columns to capture changes, it returns early
-	// with ErrRestart.
+	// with source.ErrRestart.
 	Run(ctx context.Context, out Sender) error
 	// LastQueuedJobID returns an ID that covers everything AppendDocumentMessages and HandleDDL
 	// have queued so far. JobsDoneUpTo reports whether all work up to such an ID has been published

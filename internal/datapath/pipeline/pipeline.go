@@ -159,7 +159,7 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 		err = context.Cause(ctx)
 	}
 
-	if errors.Is(err, ErrRestart) {
+	if errors.Is(err, source.ErrRestart) {
 		p.status.SetState(Starting, nil)
 		return err
 	}

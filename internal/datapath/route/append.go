@@ -14,7 +14,8 @@ import (
 // Value) the Seq of the preceding message.
 //
 // Touch messages for rows of other tables (see TouchRule) follow. If only the database can
-// identify those rows, a query for them is added to buf.TouchQueries instead.
+// identify those rows, a query for them is added to buf.TouchQueries instead. Last come the
+// messages of the tables that this one inherits from.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table,
@@ -29,15 +30,30 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	}
 
 	before := len(dst)
+	if dst, err = r.appendByLayout(dst, buf, p, c); err != nil {
+		return dst[:before], err
+	}
+
+	if len(p.ancestors) > 0 && reachesAncestors(c) {
+		for _, ancestor := range p.ancestors {
+			if dst, err = r.appendByLayout(dst, buf, ancestor, c); err != nil {
+				return dst[:before], err
+			}
+		}
+	}
+	return dst, nil
+}
+
+func (r *Router) appendByLayout(
+	dst []kafkasync.Message, buf *Buffer, p *tableMessageLayout, c *source.Change,
+) (_ []kafkasync.Message, err error) {
 	if !p.rule.Unpublished {
 		if dst, err = p.appendChangedRow(dst, buf, c); err != nil {
-			return dst[:before], err
+			return dst, err
 		}
 	}
 	if len(p.rule.Touches) > 0 {
-		if dst, err = r.appendTouchMessages(dst, buf, p, c); err != nil {
-			return dst[:before], err
-		}
+		return r.appendTouchMessages(dst, buf, p, c)
 	}
 	return dst, nil
 }
@@ -138,7 +154,7 @@ func (l *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, 
 }
 
 func (l *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
-	if l.rule.Truncate == SkipTruncate {
+	if l.rule.Truncate == SkipTruncate || l.hasChildren {
 		return dst
 	}
 

@@ -45,6 +45,9 @@ func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessage
 		if p, err = r.reserveTopicAndBuildLayout(table); err != nil {
 			return nil, err
 		}
+		if p.ancestors, err = r.layoutsOfAncestors(table); err != nil {
+			return nil, err
+		}
 
 		if b.plans == nil {
 			b.plans = map[string]*tableMessageLayout{}

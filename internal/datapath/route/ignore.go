@@ -26,5 +26,10 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}
 
-	return slicesx.Without(rule.Ignore, needed...)
+	ignored := slicesx.Without(rule.Ignore, needed...)
+	for _, family := range r.ancestorsOf(table) {
+		ofAncestor := r.IgnoredColumns(family.Parent, family.PrimaryKey)
+		ignored = slicesx.Filter(ignored, func(column string) bool { return slices.Contains(ofAncestor, column) })
+	}
+	return ignored
 }

@@ -32,6 +32,9 @@ type tableMessageLayout struct {
 
 	isTouchTarget bool       // changes to another table republish this table's rows
 	touch         *touchPlan // nil until the first change
+
+	hasChildren bool                  // so a truncate of the table leaves rows for its consumers
+	ancestors   []*tableMessageLayout // see layoutsOfAncestors
 }
 
 // field is one column of the payload.
@@ -57,7 +60,9 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 	if err != nil {
 		return nil, err
 	}
-	return rule.requiredColumns(key, payload), nil
+
+	ofAncestors, err := r.columnsOfAncestors(table, available)
+	return slicesx.Distinct(append(rule.requiredColumns(key, payload), ofAncestors...)), err
 }
 
 // reserveTopicAndBuildLayout returns the message layout of a table, and reserves the table's topic
@@ -97,6 +102,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 		rule:          rule,
 		table:         table,
 		isTouchTarget: r.isTouchTarget(table.Name),
+		hasChildren:   r.FamilyOf(table.Name) != nil,
 	}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -16,6 +17,7 @@ type Router struct {
 	enc      Encoding
 	rules    []*rule
 	needs    atomic.Pointer[storeRules] // tables that stores need; nil before SetTablesNeededByStores
+	families atomic.Pointer[families]   // nil before SetFamilies
 
 	// described holds the definitions of the tables that take part in touches (see TouchRule):
 	// those whose changes republish rows, and those whose rows are republished.
@@ -103,10 +105,19 @@ func (r *Router) MissingNamedTables(existing []string) []string {
 func (r *Router) findRule(table string) *rule {
 	switch rule := firstMatchingRule(r.rules, table); {
 	case rule == nil:
-		return r.ruleForStoreOnlyTable(table)
+		return r.findImplicitRule(table)
 	case rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral():
 		return nil
 	default:
 		return rule
 	}
+}
+
+// findImplicitRule returns the rule of a table that no configured rule matches, or nil.
+func (r *Router) findImplicitRule(table string) *rule {
+	ofStore := r.ruleForStoreOnlyTable(table)
+	if ofStore != nil && !ofStore.joinOnly {
+		return ofStore
+	}
+	return cmp.Or(r.ruleOfChild(table), ofStore)
 }

@@ -136,7 +136,8 @@ func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	if n == nil {
 		return false
 	}
-	return slices.Contains(n.Released, table) || (r.isStoreTarget(table) || n.isFormerTenantTable(table)) && !r.Captures(table)
+	isReleased := slices.Contains(n.Released, table) && r.ruleOfChild(table) == nil
+	return isReleased || (r.isStoreTarget(table) || n.isFormerTenantTable(table)) && !r.Captures(table)
 }
 
 // HasRules reports whether any configured rule captures tables.

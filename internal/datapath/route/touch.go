@@ -117,7 +117,7 @@ func findPlaceholderInsideQuotes(where string) string {
 }
 
 // TablesRepublishedByChangeTo returns the tables whose rows are republished, directly or
-// indirectly, when the given table changes (the `touches` setting).
+// indirectly, when the given table changes: by the `touches` setting, or as its ancestors.
 func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
@@ -126,10 +126,13 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 			continue
 		}
 
-		for _, t := range rule.Touches {
-			if !slices.Contains(all, t.Table) {
-				all = append(all, t.Table)
-				next = append(next, t.Table)
+		touched := slicesx.Map(rule.Touches, func(t TouchRule) string { return t.Table })
+		ancestors := slicesx.Map(r.ancestorsOf(next[0]), func(f *source.Family) string { return f.Parent })
+
+		for _, table := range slices.Concat(touched, ancestors) {
+			if !slices.Contains(all, table) {
+				all = append(all, table)
+				next = append(next, table)
 			}
 		}
 	}
@@ -189,10 +192,11 @@ func (r *Router) IsUnpublishedTable(table string) bool {
 	return rule != nil && rule.Unpublished
 }
 
-// HasTouchRules reports whether any rule makes a change to one table republish rows of
-// another.
+// HasTouchRules reports whether a change to one table can republish rows of another, by a rule's
+// touches or by inheritance.
 func (r *Router) HasTouchRules() bool {
-	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
+	hasFamilies := len(r.followedFamilies().byParent) > 0
+	return hasFamilies || slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
 // isTouchTarget reports whether any rule republishes rows of the table when another table changes

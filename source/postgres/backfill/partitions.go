@@ -35,10 +35,11 @@ type partition struct {
 	HasKey     bool
 }
 
-// partitionsSQL describes the relations $2 that exist. pg_get_partition_constraintdef locks each
-// until the transaction ends, so the name that follows it stays that relation's.
-const partitionsSQL = `SELECT coalesce(pg_get_partition_constraintdef(c.oid), 'true'), c.oid::regclass::text,
-		coalesce(pg_partition_root(c.oid), c.oid) = $1::oid,
+// partitionsSQL describes the relations $2 that exist. $1 is their table, and $3 its children.
+// pg_get_partition_constraintdef locks a partition until the transaction ends, so the name that
+// follows it stays that partition's.
+const partitionsSQL = `SELECT coalesce(pg_get_partition_constraintdef(c.oid), CASE WHEN c.oid = ANY($3::oid[]) THEN 'tableoid = ' || c.oid END, 'true'),
+		c.oid::regclass::text, coalesce(pg_partition_root(c.oid), c.oid) = $1::oid OR (c.oid = ANY($3::oid[])) IS TRUE,
 		has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid),
 		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)
 	FROM pg_class c WHERE c.oid = ANY($2::oid[]) AND c.relkind = 'r'`
@@ -193,7 +194,7 @@ func (p *partitionPage) readDeparted(ctx context.Context) error {
 }
 
 func (p *partitionPage) describe(ctx context.Context, oids ...uint32) ([]partition, error) {
-	return server.Collect(ctx, p.conn, pgx.RowToStructByPos[partition], partitionsSQL, p.plan.oid, oids)
+	return server.Collect(ctx, p.conn, pgx.RowToStructByPos[partition], partitionsSQL, p.plan.oid, oids, p.plan.children)
 }
 
 // fetch reads the rows after the cursor, and keeps those that meet a condition.

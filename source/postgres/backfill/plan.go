@@ -1,6 +1,7 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,16 +28,17 @@ const (
 
 // pagePlan holds what is needed to read the pages of one table.
 type pagePlan struct {
-	table     *source.Table
-	oid       uint32
-	quoted    string   // quoted table name, with ONLY unless the table is partitioned
-	wanted    []string // quoted columns of a row
-	types     []uint32 // of the wanted columns
-	key       []string // quoted columns by which the pages are sorted
-	casts     []string // SQL types of the key columns
-	shape     string
-	total     int64
-	createdAt time.Time
+	table              *source.Table
+	oid                uint32
+	quoted             string   // quoted table name, with ONLY unless it has partitions or a family
+	children, excluded []uint32 // of the family
+	wanted             []string // quoted columns of a row
+	types              []uint32 // of the wanted columns
+	key                []string // quoted columns by which the pages are sorted
+	casts              []string // SQL types of the key columns
+	shape              string
+	total              int64
+	createdAt          time.Time
 
 	unreadable *kafkasync.Fault // nil if the role may read the table
 }
@@ -84,6 +86,10 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 		plan.unreadable = missingPrivilegesFault(facts.role, []catalog.Table{*t}, missing)
 	}
 
+	if family := r.selector.FamilyOf(name); family != nil {
+		plan.addChildren(family.Children)
+	}
+
 	types := t.ColumnTypesGiven(facts.bases)
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
@@ -109,6 +115,20 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 	return plan, nil
 }
 
+// addChildren makes the pages include the rows of inheriting tables.
+func (p *pagePlan) addChildren(children []source.Child) {
+	p.quoted = strings.TrimPrefix(p.quoted, "ONLY ")
+	p.total = -1
+
+	for _, child := range children {
+		if child.Excluded {
+			p.excluded = append(p.excluded, child.OID)
+		} else {
+			p.children = append(p.children, child.OID)
+		}
+	}
+}
+
 // rowSet is the relation that a page reads, or the part of it that meets a filter. The filter must
 // leave out whole partitions, or nothing.
 type rowSet struct {
@@ -120,6 +140,9 @@ func (p *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 	from := p.quoted
 	if page.Children {
 		from = strings.TrimPrefix(from, "ONLY ")
+	} else if len(p.excluded) > 0 {
+		oids := slicesx.Map(p.excluded, func(oid uint32) string { return fmt.Sprint(oid) })
+		page.Where = fmt.Sprintf("tableoid NOT IN (%s) AND (%s\n)", strings.Join(oids, ", "), cmp.Or(page.Where, "true"))
 	}
 	return p.pageSQLOf(rowSet{from: from}, page)
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
-	"time"
+	"reflect"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,91 +12,76 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
-	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// FindRowsInChildTables returns a Fault for each table whose rule gets no messages, because all the
-// rows are in inheriting tables that no rule captures. A hypertable counts even while it is empty.
-// Such a table is still captured: a store that reads it also captures its children.
-//
-// complete is false if a lock kept the function from measuring the tables.
-func (pb *Publisher) FindRowsInChildTables(
-	ctx context.Context, conn *pgx.Conn,
-) (found map[string]*kafkasync.Fault, complete bool, _ error) {
+// FollowFamilies makes the selector capture the tables that inherit from a table with a rule. No
+// stream may be running.
+func (pb *Publisher) FollowFamilies(ctx context.Context, conn *pgx.Conn) ([]source.Family, error) {
+	all, err := catalog.Families(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
+	selected := pb.selector.SelectFamilies(all)
+	pb.selector.SetFamilies(selected)
+	return selected, nil
+}
+
+// FindRulesForHypertables returns a Fault for each hypertable whose rule gets no messages. Such a
+// table is still captured: a store that reads it also captures its chunks.
+func (pb *Publisher) FindRulesForHypertables(ctx context.Context, conn *pgx.Conn) (map[string]*kafkasync.Fault, error) {
 	hypertables, err := catalog.Hypertables(ctx, conn)
-	if err != nil {
-		return nil, false, err
-	}
-	children, err := catalog.Children(ctx, conn)
-	if err != nil {
-		return nil, false, err
-	}
 
-	hasRule := func(table string) bool { return pb.selector.Captures(table) && pb.selector.HasConsumers(table) }
-	hasChildWithRule := map[string]bool{}
-	for _, c := range children {
-		hasChildWithRule[c.Parent] = hasChildWithRule[c.Parent] || hasRule(c.Name)
-	}
-	mayBeSilent := func(table string) bool { return hasRule(table) && !hasChildWithRule[table] }
-
-	found = map[string]*kafkasync.Fault{}
-	for _, name := range hypertables {
-		if mayBeSilent(name) {
-			found[name] = rowsInChildTablesFault(name, "is a TimescaleDB hypertable: its rows are in chunks")
+	found := map[string]*kafkasync.Fault{}
+	for _, table := range hypertables {
+		if pb.selector.Captures(table) && pb.selector.HasConsumers(table) {
+			found[table] = &kafkasync.Fault{
+				Class: kafkasync.Wait, What: table + " is a TimescaleDB hypertable: its rows are in chunks",
+				Risk: "Postgres logs the changes under the names of the chunks, so the table's topic gets none",
+				Fix:  "set skip: true for " + quote.Name(table) + "; or, if a store reads the table, let no rule match it",
+			}
 		}
 	}
-
-	children = slices.DeleteFunc(children, func(c catalog.Child) bool { return !mayBeSilent(c.Parent) || found[c.Parent] != nil })
-	filled, err := catalog.FilledChildrenOfEmptyParents(ctx, conn, children)
-	if server.HasSQLState(err, "55P03") {
-		return found, false, nil
-	}
-
-	for _, c := range filled { // the newest child wins
-		found[c.Parent] = rowsInChildTablesFault(c.Parent, "is empty: its rows are in tables that inherit from it, such as "+c.Name)
-	}
-	return found, true, err
+	return found, err
 }
 
-func rowsInChildTablesFault(table, where string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("%s %s, and no rule captures these child tables", table, where),
-		Risk: "Postgres logs the changes under the names of the child tables, so no change is published",
-		Fix: "add a rule that matches the child tables; or set skip: true for " + quote.Name(table) +
-			"; or, if a store reads the table, let no rule match it",
-	}
-}
-
-// childWatchInterval is how often childWatch looks without DDL. A child's first row needs none.
-const childWatchInterval = 30 * time.Second
-
-// childWatch keeps the result of FindRowsInChildTables up to date for a stream.
+// childWatch follows the tables whose rows are in other tables, for a stream.
 type childWatch struct {
 	publisher *Publisher
 	log       *slog.Logger
 
-	version  string // of the catalog at the last look
-	lookedAt time.Time
+	families []source.Family // as of the stream's start
+	version  string          // of the catalog at the last look
 	problems map[string]error
 }
 
-// look updates the problems if the catalog has changed, or if the interval has passed.
-func (w *childWatch) look(ctx context.Context, conn *pgx.Conn, version string) error {
-	if version == w.version && time.Since(w.lookedAt) < childWatchInterval {
+// requireSameFamilies returns source.ErrRestart if the selector must follow other tables.
+func (w *childWatch) requireSameFamilies(ctx context.Context, conn *pgx.Conn, version string) error {
+	if version == w.version {
 		return nil
 	}
 
-	found, complete, err := w.publisher.FindRowsInChildTables(ctx, conn)
+	all, err := catalog.Families(ctx, conn)
+	if err != nil || reflect.DeepEqual(w.families, w.publisher.selector.SelectFamilies(all)) {
+		return err
+	}
+
+	w.log.InfoContext(ctx, "other tables now inherit from a captured table; restarting the stream")
+	return fmt.Errorf("following inheritance: %w", source.ErrRestart)
+}
+
+// look updates the problems if the catalog has changed.
+func (w *childWatch) look(ctx context.Context, conn *pgx.Conn, version string) error {
+	if version == w.version {
+		return nil
+	}
+
+	found, err := w.publisher.FindRulesForHypertables(ctx, conn)
 	if err != nil {
 		return err
 	}
-	w.version = version
-	w.lookedAt = time.Now()
 
 	problems := map[string]error{}
-	if !complete {
-		maps.Copy(problems, w.problems)
-	}
 	for table, fault := range found {
 		if w.problems[table] == nil {
 			w.log.WarnContext(ctx, "a table matches a rule, but its changes are not published", "table", table, "err", fault)
@@ -106,6 +89,7 @@ func (w *childWatch) look(ctx context.Context, conn *pgx.Conn, version string) e
 		problems[table] = source.RulesOnlyError{Err: fault}
 	}
 
+	w.version = version
 	w.problems = problems
 	return nil
 }

@@ -26,6 +26,10 @@ import (
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
 func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
+	if _, err := pb.FollowFamilies(ctx, conn); err != nil {
+		return nil, err
+	}
+
 	all, found, err := catalog.List(ctx, conn, pb.selector.Captures)
 	if err != nil {
 		return nil, err

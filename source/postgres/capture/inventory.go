@@ -70,7 +70,8 @@ const (
 		array_agg(oid) FILTER (WHERE relpersistence = 't') AS temps FROM pg_class)
 	SELECT concat_ws(' ', (SELECT hash FROM classes),
 		(` + hashRowsSQL + ` FROM pg_index WHERE indisunique AND indrelid NOT IN (SELECT unnest(temps) FROM classes)),
-		(` + hashRowsSQL + ` FROM pg_namespace), (` + hashRowsSQL + ` FROM pg_publication), (` + hashRowsSQL + ` FROM pg_publication_rel))`
+		(` + hashRowsSQL + ` FROM pg_namespace), (` + hashRowsSQL + ` FROM pg_inherits WHERE inhrelid NOT IN (SELECT unnest(temps) FROM classes)),
+		(` + hashRowsSQL + ` FROM pg_publication), (` + hashRowsSQL + ` FROM pg_publication_rel))`
 	andSchemasVersionSQL = ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_publication_namespace), 0)`
 	andCitusVersionSQL   = ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_catalog.pg_dist_partition), 0)`
 )

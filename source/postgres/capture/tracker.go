@@ -6,7 +6,7 @@
 // (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go
 // finds the gaps of renames, and definitions.go hands all other DDL to package migration.
 // skipped.go tells the decoder which rows to leave out, names.go what tables are called, and
-// keys.go which keys they had. children.go finds rules whose rows are all in child tables.
+// keys.go which keys they had. children.go follows the tables that inherit from others.
 package capture
 
 import (
@@ -149,6 +149,15 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	tr.keys.loadPrimaryKeys(tr.memory.CapturedTables())
 	tr.Names.load(tr.memory.CapturedTables())
 
+	// A child that comes after this version ends the stream at the first poll.
+	version, err := queryCatalogVersion(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	if tr.children.families, err = tr.publisher.FollowFamilies(ctx, conn); err != nil {
+		return nil, err
+	}
+
 	queue, _ := tr.memory.PipelineState.(source.PartitionQueue)
 	if tr.Migrations, err = migration.NewWatch(tr.publisher.Name, tr.selector, tr.memory, queue, tr.Writes, at, tr.log); err != nil {
 		return nil, err
@@ -174,7 +183,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 		return nil, tr.noPublishableTablesError()
 	}
 
-	if err := tr.children.look(ctx, conn, inv.version); err != nil {
+	if err := tr.children.look(ctx, conn, version); err != nil {
 		return nil, err
 	}
 
@@ -231,6 +240,10 @@ func (tr *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	retry := tr.shouldRetryAddingToPublication(&tr.lastInventory, began)
 	inv, err := tr.pollInventory(ctx, conn, snapshot, retry)
 	if err != nil {
+		return err
+	}
+
+	if err := tr.children.requireSameFamilies(ctx, conn, inv.version); err != nil {
 		return err
 	}
 
@@ -435,6 +448,10 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 
 		if tr.selector.IsNoLongerNeededByStores(c.Table) {
 			tr.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
+			return c, false, nil
+		}
+		if tr.Migrations.WasChildAtStart(e.OID) {
+			tr.log.InfoContext(ctx, "a table is no longer captured, because it inherits from no table with a rule", "table", c.Table)
 			return c, false, nil
 		}
 		if err := tr.requireConfigRuleForTable(c.Table); err != nil {

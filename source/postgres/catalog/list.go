@@ -363,9 +363,11 @@ const PartitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
 		UNION ALL
 		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)`
 
-// emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
-// and do not count.
-const emptySQL = PartitionTreeSQL + `
+// emptySQL sums the sizes of a table, its partitions and the tables that inherit from it.
+const emptySQL = `WITH RECURSIVE tree (oid) AS (
+		SELECT $1::oid
+		UNION
+		SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM tree`
 
 // IsEmpty reports whether a table takes no space, so that it has never had a row or was

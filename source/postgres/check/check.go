@@ -109,7 +109,7 @@ func (c *checker) run(ctx context.Context) {
 
 	checkTableRules(ctx, c)
 	checkTables(c)
-	checkInheritanceChildren(ctx, c)
+	checkHypertables(ctx, c)
 	checkSelectPrivilege(ctx, c)
 	checkPaginationIndexes(c)
 	checkPublication(c)
@@ -150,6 +150,10 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 	isTable := slicesx.Set(catalog.Names(c.tables))
 	c.publishedPartitions, err = c.pub.ListPartitionsAmongMembers(ctx, c.conn, func(name string) bool { return isTable[name] })
 	if c.failed(finding.Publication, err) {
+		return false
+	}
+
+	if _, err := c.publisher.FollowFamilies(ctx, c.conn); c.failed(finding.CapturedTables, err) {
 		return false
 	}
 

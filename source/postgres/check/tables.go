@@ -227,10 +227,9 @@ func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 	}
 }
 
-// checkInheritanceChildren warns about each rule that gets no messages, because all rows of its
-// table are in inheritance children, as in a TimescaleDB hypertable.
-func checkInheritanceChildren(ctx context.Context, c *checker) {
-	found, _, err := c.publisher.FindRowsInChildTables(ctx, c.conn)
+// checkHypertables warns about each rule that gets no messages, because its table is a hypertable.
+func checkHypertables(ctx context.Context, c *checker) {
+	found, err := c.publisher.FindRulesForHypertables(ctx, c.conn)
 	if c.failed(finding.TableKind, err) {
 		return
 	}

@@ -127,6 +127,13 @@ func (h *horizon) oldestXID() int64 {
 	return h.oldest
 }
 
+// hasTruncated reports whether the WAL has a truncate of a table that the definitions may lack.
+func (h *horizon) hasTruncated(table uint32) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.truncates[table]) > 0
+}
+
 // findTruncate returns the newest truncate of a table that the WAL has in one of some transactions.
 func (h *horizon) findTruncate(table uint32, xids []uint32) (_ truncate, found bool) {
 	h.mu.Lock()

@@ -231,7 +231,7 @@ func (w *Watch) readAgain(oid uint32) {
 }
 
 func isPartitioned(oid uint32, t *definition.Table) bool {
-	return len(t.Files) == 0 || t.Files[0].Relation != oid
+	return !slices.ContainsFunc(t.Files, func(f definition.File) bool { return f.Relation == oid })
 }
 
 // hasUnexaminedFile reports whether the table has a partition that only the WAL has shown.

@@ -35,6 +35,8 @@ type prover struct {
 // examineFiles sets Filled and Proof of those files of after that have changed.
 func (p *prover) examineFiles(ctx context.Context, after *definition.Table) error {
 	former := p.before.FilesByRelation()
+	isTable := !isPartitioned(p.table, after)
+	isFamily := isTable && max(len(former), len(after.Files)) > 1
 
 	var changed []*definition.File
 	var relations []uint32
@@ -44,7 +46,11 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 
 		switch {
 		case was.Node == is.Node && was.Attachment == is.Attachment:
-		case is.Relation == p.table && p.observed.staysLogged && p.observed.onlyAddsColumnsTo(p.before):
+		case isFamily && was.Node == 0:
+			is.Filled = true
+		case isFamily && p.writes.hasTruncated(is.Relation):
+			is.Proof = p.proveTruncatedMember()
+		case isTable && p.observed.staysLogged && p.observed.onlyAddsColumnsTo(p.before):
 			// The WAL has every TRUNCATE of a whole table, and no column was converted. That leaves
 			// VACUUM FULL, CLUSTER, SET TABLESPACE, pg_repack, and the values of new columns.
 			is.Proof = definition.Logged
@@ -65,7 +71,7 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 		switch {
 		case !exists:
 			return errBusy
-		case is.Relation == p.table:
+		case isTable:
 			is.Proof, err = p.proveTable(ctx, is, size)
 		default:
 			is.Proof, err = p.provePartition(ctx, former[is.Relation], is, size)
@@ -77,9 +83,18 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 	return nil
 }
 
-// proveTable examines the new file of a table without partitions.
+// proveTruncatedMember judges a parent or a child after a TRUNCATE. No message can announce that,
+// because the other tables of the family may keep their rows.
+func (p *prover) proveTruncatedMember() definition.Proof {
+	if p.sendsTruncates {
+		return definition.Rewritten
+	}
+	return definition.OnlyGained
+}
+
+// proveTable examines the new file of a table without partitions, or of one of its children.
 func (p *prover) proveTable(ctx context.Context, is *definition.File, size fileSize) (definition.Proof, error) {
-	_, isTruncated := p.writes.findTruncate(p.table, p.observed.origins[is.Relation].writtenBy)
+	_, isTruncated := p.writes.findTruncate(is.Relation, p.observed.origins[is.Relation].writtenBy)
 
 	switch {
 	case size.provesEmpty(is) && (isTruncated || p.observed.staysLogged):

@@ -121,17 +121,20 @@ func (o *observed) succeed(before *definition.Table, snapshot server.Snapshot) *
 }
 
 // readTables returns those of the tables that exist, all as of one moment. It locks none of them.
-func readTables(ctx context.Context, conn *pgx.Conn, publication string, oids []uint32) (found map[uint32]*observed, _ error) {
+func (w *Watch) readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (found map[uint32]*observed, _ error) {
 	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
 
 	err := pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) (err error) {
-		if found, err = readKeys(ctx, tx, publication, oids); err != nil {
+		if found, err = readKeys(ctx, tx, w.publication, oids); err != nil {
 			return err
 		}
 		if err := readColumns(ctx, tx, oids, found); err != nil {
 			return err
 		}
-		return readFiles(ctx, tx, oids, found)
+		if err := readFiles(ctx, tx, oids, found); err != nil {
+			return err
+		}
+		return w.readFilesOfChildren(ctx, tx, found)
 	})
 	return found, server.Classify(err, "reading the definitions of tables")
 }

@@ -40,6 +40,8 @@ const (
 type Table struct {
 	Name       string
 	PrimaryKey []string // as the list of captured tables has it
+	// Children count as partitions that are always filled: the WAL shows their rows as their own.
+	Children []source.Child
 }
 
 // Catalog is what a poll has seen of the catalog.
@@ -64,6 +66,7 @@ type Watch struct {
 
 	definitions *definition.Set  // by OID
 	tables      map[uint32]Table // by OID
+	children    map[uint32]bool  // in the definitions that were stored at the start
 
 	compared map[uint32]tableVersion // the tables whose definitions were current at that version
 	scanned  Catalog                 // of the last scan that left nothing to do
@@ -101,6 +104,7 @@ func NewWatch(
 		log:         log,
 		definitions: definitions,
 		compared:    map[uint32]tableVersion{},
+		children:    childrenIn(definitions),
 	}, nil
 }
 
@@ -141,7 +145,7 @@ func (w *Watch) Track(ctx context.Context, conn *pgx.Conn, tables map[uint32]Tab
 }
 
 func (w *Watch) putFirstDefinitions(ctx context.Context, conn *pgx.Conn, oids []uint32) error {
-	found, err := readTables(ctx, conn, w.publication, oids)
+	found, err := w.readTables(ctx, conn, oids)
 	if err != nil {
 		return err
 	}
@@ -149,7 +153,7 @@ func (w *Watch) putFirstDefinitions(ctx context.Context, conn *pgx.Conn, oids []
 	var partitions []uint32
 	for oid, o := range found {
 		for _, f := range o.Files {
-			if f.Relation != oid {
+			if isPartitioned(oid, &o.Table) {
 				partitions = append(partitions, f.Relation)
 			}
 		}
@@ -204,6 +208,7 @@ func (w *Watch) Read(ctx context.Context, conn *pgx.Conn, c Catalog) error {
 	if err != nil {
 		return err
 	}
+	w.addVersionsOfChildren(versions, c.Storage)
 	w.scanAt = time.Now().Add(time.Duration(len(w.tables)) * scanPausePerTable)
 
 	r := &reading{catalog: c, tables: map[uint32]*observed{}, versions: versions}
@@ -235,7 +240,7 @@ func (w *Watch) readChangedTables(ctx context.Context, conn *pgx.Conn, r *readin
 			break
 		}
 
-		found, err := readTables(ctx, conn, w.publication, oids)
+		found, err := w.readTables(ctx, conn, oids)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,53 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// familiesSQL pairs each table with all that inherit from it. A foreign table's writes are not logged.
+const familiesSQL = `WITH RECURSIVE tree (root, oid) AS (
+		SELECT p.oid, i.inhrelid FROM pg_class p JOIN pg_inherits i ON i.inhparent = p.oid
+		WHERE p.relkind = 'r' AND p.relhassubclass AND p.relpersistence <> 't'
+		UNION
+		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+	SELECT pn.nspname, p.relname,
+		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
+			JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+			WHERE i.indrelid = p.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n),
+		cn.nspname, c.relname, c.oid, (SELECT sum(hashtext(i.xmin::text)) FROM pg_inherits i WHERE i.inhrelid = c.oid), c.relkind <> 'r'
+	FROM tree t JOIN pg_class p ON p.oid = t.root JOIN pg_namespace pn ON pn.oid = p.relnamespace
+	JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace cn ON cn.oid = c.relnamespace
+	WHERE c.relpersistence <> 't' ORDER BY p.oid, c.oid`
+
+// Families returns the tables from which others inherit. It leaves out hypertables, because
+// TimescaleDB moves the rows of their chunks about.
+func Families(ctx context.Context, conn *pgx.Conn) (all []source.Family, _ error) {
+	var parentSchema, parent, schema, name string
+	var key []string
+	var child source.Child
+	into := []any{&parentSchema, &parent, &key, &schema, &name, &child.OID, &child.Attachment, &child.Excluded}
+
+	rows, _ := conn.Query(ctx, familiesSQL) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, into, func() error {
+		if parent := source.FullName(parentSchema, parent); len(all) == 0 || all[len(all)-1].Parent != parent {
+			all = append(all, source.Family{Parent: parent, PrimaryKey: slices.Clone(key)})
+		}
+
+		child.Name = source.FullName(schema, name)
+		family := &all[len(all)-1]
+		family.Children = append(family.Children, child)
+		return nil
+	})
+	if err != nil || len(all) == 0 {
+		return nil, server.Classify(err, "listing child tables")
+	}
+
+	hypertables, err := Hypertables(ctx, conn)
+	return slices.DeleteFunc(all, func(f source.Family) bool { return slices.Contains(hypertables, f.Parent) }), err
+}

@@ -1,0 +1,76 @@
+package migration
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/definition"
+)
+
+// WasChildAtStart reports whether the rows of a table counted as another's before this stream.
+func (w *Watch) WasChildAtStart(oid uint32) bool { return w.children[oid] }
+
+// childrenIn returns the inheriting tables whose files are in the definitions of their ancestors.
+func childrenIn(definitions *definition.Set) map[uint32]bool {
+	children := map[uint32]bool{}
+
+	for id, t := range definitions.All() {
+		var others []uint32
+		for _, f := range t.Files {
+			if idOf(f.Relation) != id {
+				others = append(others, f.Relation)
+			}
+		}
+
+		if hasOwnFile := len(others) < len(t.Files); hasOwnFile {
+			for _, oid := range others {
+				children[oid] = true
+			}
+		}
+	}
+	return children
+}
+
+// addVersionsOfChildren makes a child's new file change the versions of its ancestors.
+func (w *Watch) addVersionsOfChildren(versions map[uint32]tableVersion, storage map[uint32]int64) {
+	for oid, version := range versions {
+		for _, child := range w.tables[oid].Children {
+			version.storage += storage[child.OID]
+		}
+		versions[oid] = version
+	}
+}
+
+// readFilesOfChildren adds the files of the children that exist to their ancestors.
+func (w *Watch) readFilesOfChildren(ctx context.Context, tx pgx.Tx, found map[uint32]*observed) error {
+	children := map[uint32]*observed{}
+	var oids []uint32
+	for oid := range found {
+		for _, child := range w.tables[oid].Children {
+			if children[child.OID] == nil {
+				children[child.OID] = &observed{origins: map[uint32]origin{}}
+				oids = append(oids, child.OID)
+			}
+		}
+	}
+	if len(oids) == 0 {
+		return nil
+	}
+
+	if err := readFiles(ctx, tx, oids, children); err != nil {
+		return err
+	}
+
+	for oid, ancestor := range found {
+		for _, child := range w.tables[oid].Children {
+			for _, f := range children[child.OID].Files {
+				f.Attachment = child.Attachment
+				ancestor.Files = append(ancestor.Files, f)
+				ancestor.origins[f.Relation] = children[child.OID].origins[f.Relation]
+			}
+		}
+		sortFiles(ancestor.Files)
+	}
+	return nil
+}
