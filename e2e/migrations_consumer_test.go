@@ -26,6 +26,7 @@ type tableCopy struct {
 	mu     sync.Mutex
 	rows   map[string]copiedRow
 	sweeps map[int64]bool
+	resent map[string]bool // the keys of the messages that are not from the log
 }
 
 type copiedRow struct {
@@ -34,7 +35,7 @@ type copiedRow struct {
 }
 
 func newTableCopy(query string) *tableCopy {
-	return &tableCopy{query: query, rows: map[string]copiedRow{}, sweeps: map[int64]bool{}}
+	return &tableCopy{query: query, rows: map[string]copiedRow{}, sweeps: map[int64]bool{}, resent: map[string]bool{}}
 }
 
 // deploy replaces the consumer's query.
@@ -82,10 +83,29 @@ func (c *tableCopy) keysBelow(version int64) (keys []string) {
 	return keys
 }
 
-func (c *tableCopy) noteSweep(seq int64) {
+// count records a message if it is from a backfill.
+func (c *tableCopy) count(m *kafkasync.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sweeps[seq] = true
+
+	if m.Sweep != 0 {
+		c.sweeps[m.Sweep] = true
+	}
+	if m.Pos == "" {
+		c.resent[string(m.Key)] = true
+	}
+}
+
+func (c *tableCopy) resentKeys() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Sorted(maps.Keys(c.resent))
+}
+
+func (c *tableCopy) forgetResentKeys() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.resent)
 }
 
 // resends returns how often the table was sent, the initial snapshot included.
@@ -163,10 +183,7 @@ func startCopying(
 				continue // a wildcard also captures the tables that migrations work with
 			}
 
-			if m.Sweep != 0 {
-				c.noteSweep(m.Sweep)
-			}
-
+			c.count(&m)
 			m.Value = nil // Sync then takes the key for the id, whichever columns it has
 			known = append(known, m)
 		}

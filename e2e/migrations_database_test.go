@@ -77,12 +77,26 @@ func newMigratedPostgres(t *testing.T, server *devstack.Postgres) *migratedDB {
 	return db
 }
 
+// connectToPostgres returns a session that connects again after a crash of the server.
 func connectToPostgres(t *testing.T, url string) sqlSession {
-	conn, err := pgconn.Connect(t.Context(), url)
+	config, err := pgconn.ParseConfig(url)
+	must(t, err)
+	config.RuntimeParams["TimeZone"] = "UTC"
+	config.RuntimeParams["lock_timeout"] = "1min"
+
+	conn, err := pgconn.ConnectConfig(t.Context(), config)
 	must(t, err)
 	t.Cleanup(func() { noError(t, conn.Close(context.Background())) })
 
-	session := func(sql string) (rows [][]string, _ error) {
+	return func(sql string) (rows [][]string, _ error) {
+		if conn.Ping(context.Background()) != nil {
+			again, err := pgconn.ConnectConfig(context.Background(), config)
+			if err != nil {
+				return nil, err
+			}
+			conn = again
+		}
+
 		results, err := conn.Exec(context.Background(), sql).ReadAll()
 		if err != nil {
 			return nil, err
@@ -97,10 +111,6 @@ func connectToPostgres(t *testing.T, url string) sqlSession {
 		}
 		return rows, nil
 	}
-
-	_, err = session("SET TIME ZONE 'UTC'; SET lock_timeout = '1min'")
-	must(t, err)
-	return session
 }
 
 func newMigratedMySQL(t *testing.T, flavour string, server *devstack.MySQL) *migratedDB {

@@ -36,7 +36,7 @@ func followInheritance(t *testing.T, match string) {
 
 	brokers := devtest.Kafka(t).Brokers()
 	topic := devtest.Topic(t)
-	cluster := newTestCluster(t, hurriedBuild, kafkaSection(brokers, 2), fmt.Sprintf(`- name: %s
+	cluster := newTestCluster(t, alwaysHurriedBuild, kafkaSection(brokers, 2), fmt.Sprintf(`- name: %s
   source: {postgres: {url: %q}}
   tables:
   - {match: public.skipped, skip: true}

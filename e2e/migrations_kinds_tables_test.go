@@ -28,8 +28,8 @@ func partitionKinds() []migrationKind {
 			}),
 		},
 
-		{name: "drop a partition", fits: withNotices(""), notice: needed, leavesStale: true, statements: dropTable},
-		{name: "detach a partition", fits: withNotices(""), notice: needed, leavesStale: true, statements: detach},
+		{name: "drop a partition", fits: withNotices(""), resend: needed, statements: dropTable},
+		{name: "detach a partition", fits: withNotices(""), resend: needed, statements: detach},
 		{name: "drop a partition without notices", fits: withNotices("off"), leavesStale: true, statements: dropTable},
 		{name: "drop a partition for a resend", fits: withNotices("resend"), resend: needed, statements: dropTable},
 		{
@@ -50,26 +50,20 @@ func partitionKinds() []migrationKind {
 					drawOne(m.random, "ANALYZE "+partition, "CREATE INDEX ON "+partition+" (code)"))
 			},
 		},
+		{name: "attach a partition with rows", fits: postgres, statements: attachTable(true, false)},
+		{name: "attach a partition and load it", fits: postgres, statements: attachTable(false, true)},
+		{name: "load a partition before and after its attach", fits: postgres, statements: attachTable(true, true)},
 		{
-			name:   "attach a partition with rows",
-			fits:   postgres,
-			resend: needed,
-			statements: func(m *tableModel) []string {
-				part := m.next()
-				m.parts = append(m.parts, part)
-
-				return []string{
-					fmt.Sprintf("CREATE TABLE %s (LIKE %s INCLUDING ALL)", m.partition(part), m.name),
-					m.fill(m.partition(part), part),
-					attachPartition(m, part),
-				}
-			},
+			name:         "truncate and load all partitions",
+			fits:         postgres,
+			resend:       needed,
+			replacesRows: true,
+			statements:   oneStatement(truncateAndLoad),
 		},
 		{
 			name:   "change a partition while it is detached",
 			fits:   postgres,
 			resend: needed,
-			notice: allowed,
 			statements: func(m *tableModel) []string {
 				partition := m.partition(m.parts[0])
 				return []string{
@@ -144,6 +138,24 @@ func rotate(remove string) func(*tableModel) []string {
 		oldest := m.partition(m.parts[0])
 		m.parts = m.parts[1:]
 		return append(addPartition(m), fmt.Sprintf(remove, m.name, oldest))
+	}
+}
+
+// attachTable creates a table and attaches it, with a load before or after that.
+func attachTable(loadsBefore, loadsAfter bool) func(*tableModel) []string {
+	return func(m *tableModel) []string {
+		part := m.next()
+		m.parts = append(m.parts, part)
+
+		statements := []string{fmt.Sprintf("CREATE TABLE %s (LIKE %s INCLUDING ALL)", m.partition(part), m.name)}
+		if loadsBefore {
+			statements = append(statements, m.fill(m.partition(part), part))
+		}
+		statements = append(statements, attachPartition(m, part))
+		if loadsAfter {
+			statements = append(statements, m.fill(m.name, part))
+		}
+		return statements
 	}
 }
 

@@ -24,8 +24,8 @@ type migrationKind struct {
 	// outages begin and end, between any two of them.
 	statements func(*tableModel) []string
 
-	resend, notice expectation
-	// leavesStale is set if the consumer keeps rows until an operator starts a backfill.
+	resend expectation
+	// leavesStale is set if the rule declines the repair, so an operator must start a backfill.
 	leavesStale bool
 	// needsNames allows a resend if the binlog has no column names. Unread rows may then be decoded
 	// with a key that they did not have.
@@ -47,7 +47,7 @@ func (k *migrationKind) fitsTable(m *tableModel) bool {
 
 // isHarmless reports whether nothing at all may happen.
 func (k *migrationKind) isHarmless() bool {
-	return k.resend == needless && k.notice == needless && !k.leavesStale
+	return k.resend == needless && !k.leavesStale
 }
 
 type tableTest func(*tableModel) bool
@@ -165,10 +165,17 @@ func harmlessKinds() []migrationKind {
 		{name: "update all rows", replacesRows: true, statements: oneStatement(func(m *tableModel) string {
 			return "UPDATE " + m.name + " SET n = n + 1"
 		})},
-		{name: "truncate and load", replacesRows: true, statements: oneStatement(func(m *tableModel) string {
-			return "TRUNCATE TABLE " + m.name + "; " + m.fill(m.name, m.parts...)
-		})},
+		{
+			name:         "truncate and load",
+			fits:         when(func(m *tableModel) bool { return onMySQL(m) || isPlain(m) }),
+			replacesRows: true,
+			statements:   oneStatement(truncateAndLoad),
+		},
 	}
+}
+
+func truncateAndLoad(m *tableModel) string {
+	return "TRUNCATE TABLE " + m.name + "; " + m.fill(m.name, m.parts...)
 }
 
 // newColumnKinds add a column under a new name, which the consumer does not read.
@@ -193,7 +200,7 @@ func newColumnKinds() []migrationKind {
 		{
 			name:       "add a column that rewrites",
 			fits:       when(onPostgres),
-			resend:     needed,
+			resend:     allowed, // with partitions, or if an older column has a default
 			statements: add("int DEFAULT random() * 9"),
 		},
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // migratedTable is a table, its consumer's copy, and what has happened to them.
@@ -20,7 +22,7 @@ type migratedTable struct {
 	kinds         []migrationKind // of the current round
 	written       bool            // in the current round
 	resendsBefore int             // the current round
-	mayHaveNotice bool
+	partsBefore   []int           // the current round
 }
 
 // migrationStep is a statement of a migration, and a write of the application that races with it.
@@ -68,6 +70,19 @@ var migrationOutages = []migrationOutage{
 		leader.signal(w.t, syscall.SIGSTOP)
 		return func() { leader.signal(w.t, syscall.SIGCONT) }
 	}},
+}
+
+// crashOf pauses the pipeline, and lets its Postgres server crash before the pipeline resumes. All
+// that kafkasync then learns of the migrations has been through recovery.
+func crashOf(server *devstack.Postgres) migrationOutage {
+	return migrationOutage{"a crash of Postgres", func(w *migrationFixture) func() {
+		w.cluster.anyNode().mustRun(w.t, "pipeline", "pause", w.db.name)
+
+		return func() {
+			must(w.t, server.Restart(w.t.Context(), devstack.Immediate))
+			w.cluster.anyNode().mustRun(w.t, "pipeline", "resume", w.db.name)
+		}
+	}}
 }
 
 // assignKinds gives each kind to a table that it fits, as far as there are any. In the first round,
@@ -147,7 +162,7 @@ func (m *migratedTable) plan(kind *migrationKind) (steps []migrationStep) {
 
 	// Frameworks run a migration in one transaction. Without the lock, it could deadlock.
 	if m.onPostgres() && !kind.noTransaction && m.random.IntN(2) == 0 {
-		statements = []string{"LOCK TABLE " + m.name + "; " + strings.Join(statements, "; ")}
+		statements = []string{"BEGIN; LOCK TABLE " + m.name + "; " + strings.Join(m.withSavepoints(statements), "; ") + "; COMMIT"}
 	}
 
 	if query != queryBefore {
@@ -167,6 +182,17 @@ func (m *migratedTable) plan(kind *migrationKind) (steps []migrationStep) {
 		last.write = m.write(m.name)
 	}
 	return append(steps, last)
+}
+
+// withSavepoints runs some of the statements in a savepoint, as a block with EXCEPTION does.
+func (m *migratedTable) withSavepoints(statements []string) []string {
+	statements = slices.Clone(statements)
+	for i, statement := range statements {
+		if m.random.IntN(2) == 0 {
+			statements[i] = "SAVEPOINT step; " + statement + "; RELEASE step"
+		}
+	}
+	return statements
 }
 
 // runRound runs a round of migrations, with an outage during most of it, and verifies the result.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
@@ -44,7 +45,7 @@ func TestMigrations_ConsumerEqualsMariaDBTables(t *testing.T) {
 // runQuickMigrations plays a round with each of the named outages. It leaves out the kinds whose
 // sweep waits for a minute.
 func runQuickMigrations(t *testing.T, setup migrationSetup, outages ...string) {
-	setup.binary = raceBuild
+	setup.binary = alwaysHurriedBuild
 	setup.seed = tier.Seed(t)
 	setup.kinds = slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
 	w := startRandomMigrations(t, setup)
@@ -67,6 +68,26 @@ func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 	}
 }
 
+func TestMigrations_ConsumerEqualsItsTablesAfterCrashesOfPostgres(t *testing.T) {
+	tier.Set(t, tier.Migrations)
+	t.Parallel()
+
+	version := devtest.DefaultPostgresVersion()
+	devtest.InstallComponents(t, devstack.PostgresComponent(version))
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
+		Version: version, Settings: map[string]string{"fsync": "off", "synchronous_commit": "on"},
+	})
+	must(t, err)
+	t.Cleanup(func() { noError(t, server.Close()) })
+
+	w := startRandomMigrations(t, migrationSetup{
+		db: newMigratedPostgres(t, server), binary: alwaysHurriedBuild, seed: tier.Seed(t), kinds: migrationKinds(),
+	})
+	for range 3 {
+		w.runRound(w.kinds, crashOf(server))
+	}
+}
+
 // In the first round of these seeds, a failover and a kill follow harmless ALTERs. The checkpoint
 // can then be older than the stored definitions, and the rows in between need the replaced ones.
 func TestMigrations_CrashResendsNothingIfBinlogLacksColumnNames(t *testing.T) {
@@ -85,7 +106,7 @@ func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, rounds int) 
 
 		w := startRandomMigrations(t, migrationSetup{
 			db:              newMigratedDB(t, flavour, seed%4 != 0),
-			binary:          hurriedBuild,
+			binary:          alwaysHurriedBuild,
 			seed:            seed,
 			kinds:           migrationKinds(),
 			followsCascades: flavour != "postgres" && seed%2 == 0,

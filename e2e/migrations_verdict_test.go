@@ -19,10 +19,13 @@ func (f *migrationFixture) verifyRound() {
 			resent++
 		}
 
-		f.report(table, f.resendProblem(table, &status), f.noticeProblem(table, &status))
+		f.report(table, f.resendProblem(table, &status), table.resentRowsProblem())
 	}
 	f.t.Logf("%d migrations have caused resends of %d tables", migrations, resent)
 
+	if len(status.Notices) > 0 {
+		f.t.Errorf("got the notices %+v, want repairs instead", status.Notices)
+	}
 	if !f.t.Failed() {
 		f.requireAllIsWell()
 	}
@@ -68,7 +71,6 @@ func (f *migrationFixture) report(table *migratedTable, problems ...string) {
 func (m *migratedTable) expected() (all migrationKind) {
 	for _, kind := range m.kinds {
 		all.resend = max(all.resend, kind.resend)
-		all.notice = max(all.notice, kind.notice)
 		all.leavesStale = all.leavesStale || kind.leavesStale
 		all.needsNames = all.needsNames || kind.needsNames
 	}
@@ -102,26 +104,25 @@ func (s *migrationStatus) causes(table string) (causes []string) {
 	return causes
 }
 
-func (f *migrationFixture) noticeProblem(table *migratedTable, status *migrationStatus) (problem string) {
-	want := table.expected().notice
-	if want != needless && table.rule.notices == "" {
-		table.mayHaveNotice = true // the status shows a notice for a week
-	}
-
-	i := slices.IndexFunc(status.Notices, func(n migrationNotice) bool { return n.Table == f.qualified(table) })
-
-	switch {
-	case i < 0 && want == needed:
-		return "got no notice, want one"
-	case i < 0:
+// resentRowsProblem checks that only the rows of new partitions were sent, unless the whole table was.
+func (m *migratedTable) resentRowsProblem() (problem string) {
+	if m.copy.resends() > m.resendsBefore {
 		return ""
-	case !table.mayHaveNotice:
-		return fmt.Sprintf("got the notice %+v, want none", status.Notices[i])
 	}
-	return missingText("the notice's fix", status.Notices[i].Fix, "kafkasync backfill start")
+
+	isOfNewPartition := func(key string) bool {
+		return slices.ContainsFunc(m.parts, func(part int) bool {
+			return !slices.Contains(m.partsBefore, part) && strings.HasSuffix(key, fmt.Sprintf(",%d]", part))
+		})
+	}
+
+	if needless := slices.DeleteFunc(m.copy.resentKeys(), isOfNewPartition); len(needless) > 0 {
+		return fmt.Sprintf("got %d rows resent that are in no new partition, such as %s", len(needless), needless[0])
+	}
+	return ""
 }
 
-// requireAllIsWell shows that no migration leaves work for an operator, even one with a notice.
+// requireAllIsWell shows that no migration leaves work for an operator.
 func (f *migrationFixture) requireAllIsWell() {
 	eventually(f.t, time.Minute, func() string {
 		out, errs, _ := f.cluster.anyNode().command(f.t, "status")
@@ -129,7 +130,7 @@ func (f *migrationFixture) requireAllIsWell() {
 	})
 }
 
-// backfillStaleTables does what a notice advises.
+// backfillStaleTables makes up for the repairs that a rule has declined.
 func (f *migrationFixture) backfillStaleTables() {
 	resends := map[*migratedTable]int{}
 	for _, table := range f.tables {

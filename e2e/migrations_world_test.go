@@ -160,6 +160,8 @@ func (f *migrationFixture) start() {
 func (f *migrationFixture) beginCounting() {
 	for _, table := range f.tables {
 		table.resendsBefore = table.copy.resends()
+		table.partsBefore = slices.Clone(table.parts)
+		table.copy.forgetResentKeys()
 	}
 }
 
