@@ -42,7 +42,7 @@
 //   - cluster: cluster, delays
 //   - stores: stores, indexers, edits, background, embeddings, table, many, restarts, tenants
 //   - busy: busy, reindex
-//   - large, gap, overtake, cascades, destination: the part of that name
+//   - large, gap, attach, overtake, cascades, destination: the part of that name
 //
 // A new part is a type with a method Measure, and a row in parts.go.
 package main

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/bench/attach"
 	"github.com/kafkasync/kafkasync/bench/busy"
 	"github.com/kafkasync/kafkasync/bench/cascades"
 	"github.com/kafkasync/kafkasync/bench/cluster"
@@ -32,6 +33,7 @@ type options struct {
 	rounds   stream.Rounds
 	cluster  cluster.Options
 	gap      gap.Repair
+	attach   attach.Partition
 	stores   stores.Options
 	large    large.Events
 	cascades cascades.Cases
@@ -56,6 +58,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 	o.rounds.AddFlags(flags)
 	o.cluster.AddFlags(flags)
 	o.gap.AddFlags(flags)
+	o.attach.AddFlags(flags)
 	o.stores.AddFlags(flags)
 	o.large.AddFlags(flags)
 	o.cascades.AddFlags(flags)
@@ -67,7 +70,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 	o.Parts = partNames(o.selectedParts())
 
 	err := errors.Join(o.Validate(), o.validateParts(),
-		o.rounds.Validate(&o.Options), o.cluster.Validate(), o.large.Validate(), o.busy.Validate(), o.cascades.Validate())
+		o.rounds.Validate(&o.Options), o.cluster.Validate(), o.large.Validate(), o.busy.Validate(), o.cascades.Validate(), o.attach.Validate())
 	if o.Runs(partGap) {
 		err = errors.Join(err, o.gap.Validate(&o.Options))
 	}

@@ -65,6 +65,7 @@ func (o *options) parts() []part {
 		{name: "cluster", benchmark: cluster.Comparison{Options: &o.cluster}, possible: hasCluster, leads: true, peer: program.Debezium},
 		{name: "delays", benchmark: cluster.Delays{Options: &o.cluster}, possible: hasCluster, when: ifNamed},
 		{name: partGap, benchmark: &o.gap, possible: onPostgres, when: ifNamed},
+		{name: "attach", benchmark: &o.attach, possible: onPostgres, when: ifNamed},
 		{name: "overtake", benchmark: overtake.Edits{}, possible: hasShop},
 		{name: "cascades", benchmark: &o.cascades, possible: !onPostgres, when: ifNamed},
 

@@ -38,7 +38,7 @@ func newMaintenanceFixture(t *testing.T, adminSQL string, create ...string) *mai
 
 	w := &maintenanceFixture{events: events}
 	w.migrationFixture = newMigrationFixture(t, migrationSetup{
-		db: db, binary: raceBuild, seed: tier.Seed(t), rules: []ruleOptions{{}},
+		db: db, binary: alwaysHurriedBuild, seed: tier.Seed(t), rules: []ruleOptions{{}},
 		given: []*migratedTable{events}, mark: oneStatement(toggleTimeZone),
 	})
 	return w
@@ -69,7 +69,7 @@ func (f *maintenanceFixture) maintain(expected migrationKind, run func()) {
 	}
 }
 
-func TestMigrations_PartmanRotationGivesNoticeAndNoResend(t *testing.T) {
+func TestMigrations_PartmanRotationLeavesConsumerEqual(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
@@ -86,7 +86,7 @@ func TestMigrations_PartmanRotationGivesNoticeAndNoResend(t *testing.T) {
 	w.migrate(w.events, []string{"SELECT partman.run_maintenance()"})
 
 	// Each rotation drops the oldest partition, and attaches a new one, which is filled next.
-	w.maintain(migrationKind{name: "a rotation", notice: needed, leavesStale: true}, func() {
+	w.maintain(migrationKind{name: "a rotation", resend: needed}, func() {
 		for range 2 {
 			w.insert(10)
 			w.migrate(w.events, []string{"SELECT partman.run_maintenance()"})
