@@ -354,6 +354,19 @@ func TestTracker_RequestsPassIfJoinedTableMissedChanges(t *testing.T) {
 	}
 }
 
+func TestTracker_KeepsRoutineGapOfTableWithoutRuleOnlyForQueue(t *testing.T) {
+	for _, queue := range []bool{false, true} {
+		r := newTrackerFixture(t)
+		r.generations[0].Queue = queue
+
+		gaps := []source.Gap{{Table: products, Kind: source.GapCascade}}
+		kept, err := r.HandleMissedChanges(t.Context(), []source.Coverage{{Table: products}}, gaps)
+		if err != nil || len(kept) > 0 != queue {
+			t.Errorf("got the gaps %v and %v, want a gap: %t", kept, err, queue)
+		}
+	}
+}
+
 func TestTracker_RequestsPassAfterSkippedChanges(t *testing.T) {
 	r := newTrackerFixture(t)
 	r.skippedChanges = true

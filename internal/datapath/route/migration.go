@@ -35,8 +35,8 @@ func (r *Router) SendsTruncates(table string) bool {
 
 // NoticePolicy implements source.MessageRules.
 func (r *Router) NoticePolicy(table string) source.NoticePolicy {
-	if !r.HasConsumers(table) {
-		return source.OmitNotices
+	if !r.HasConsumers(table) { // a redstream store may still need the repair
+		return source.RepairRoutinely
 	}
 	return r.findRule(table).Notices
 }

@@ -33,7 +33,7 @@ func TestIdentifyingColumns_IncludePrimaryKeyUnlessRuleReplacesIt(t *testing.T) 
 	}
 }
 
-func TestNoticePolicy_TableWithoutRuleGetsNoNotice(t *testing.T) {
+func TestNoticePolicy_TableWithoutRuleHasTheDefault(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.sales", Notices: source.ResendOnNotice}},
 		route.Encoding{})
 	if err != nil {
@@ -45,7 +45,7 @@ func TestNoticePolicy_TableWithoutRuleGetsNoNotice(t *testing.T) {
 	})
 
 	for table, want := range map[string]source.NoticePolicy{
-		"public.sales": source.ResendOnNotice, "public.products": source.OmitNotices,
+		"public.sales": source.ResendOnNotice, "public.products": source.RepairRoutinely,
 	} {
 		if got := router.NoticePolicy(table); got != want {
 			t.Errorf("%s: got the policy %d, want %d", table, got, want)
