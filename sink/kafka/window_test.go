@@ -38,6 +38,8 @@ func TestHeaderComparison_IgnoresOnlySequenceNumber(t *testing.T) {
 			*value = []kafkasync.Header{{Key: "new", Value: []byte("1")}}
 		case *kafkasync.Op:
 			*value = kafkasync.Created
+		case *bool:
+			*value = true
 		case *uint32:
 			*value++
 		default:
