@@ -250,10 +250,10 @@ versions-elasticsearch-%:
 
 # The random tests, on servers with their default settings. Two seeds in a row include an even one,
 # with which the migrations have cascades. Only for cascades, MySQL gets GTIDs.
-RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores E2E_SEEDS=2 \
+RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,stores,mysql E2E_SEEDS=2 \
 	go test -count=1 -timeout 45m
 RANDOM_MIGRATIONS := ^TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage$$
-RANDOM_CASCADES   := ^TestCascades_RandomWorkloadEndsEqualWithoutGap$$
+RANDOM_CASCADES   := ^TestCascades_Random(WorkloadEndsEqualWithoutGap|GraphsEndEqual)$$
 # Only on Postgres. Without column names in the binlog, a table that is altered twice in quick
 # succession is skipped for a moment, and this test's store wait fails then.
 RANDOM_STORE_DDL  := ^TestStores_MatchQueryUnderRandomDDL$$

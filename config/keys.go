@@ -81,7 +81,7 @@ func pipelineKeys() keySpec {
 		number("store_connections", 2, 64),
 		section("throttle", text("replica_lag"), keySpec{name: "query"}).redactedAs(classUnknown),
 		enum("bulk_loads", "primary", "replica"),
-		enum("cascades", "off", "follow"),
+		enum("cascades", "auto", "follow", "off"),
 	)
 }
 

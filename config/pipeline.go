@@ -55,7 +55,10 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		r.readLoadLimits(p, &c)
 
 		// Postgres logs its cascades, so the key does nothing there.
-		c.MySQL.FollowCascades = p.readEnum("cascades") == "follow" && c.Encoding.MySQL
+		if mode := p.readEnum("cascades"); c.Encoding.MySQL {
+			c.MySQL.Cascades = map[string]mysql.CascadeMode{"follow": mysql.CascadesFollow, "off": mysql.CascadesOff}[mode]
+			c.MySQL.NoBackfills = c.Backfill.Mode == "off"
+		}
 
 		const fix = "list the tables to capture, such as - match: public.*"
 		if needsRules {

@@ -157,7 +157,7 @@ func newCascadeFixture(t *testing.T, server *devstack.MySQL) *cascadeFixture {
 		rules = append(rules, fmt.Sprintf("{match: %s, topic: %s-%s, delay: 2s%s}", name, topic, table.Name, touches))
 	}
 
-	pipeline := fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  cascades: follow\n  tables: [%s]",
+	pipeline := fmt.Sprintf("- name: %s\n  source: {%s: {url: %q}}\n  tables: [%s]",
 		db.name, db.flavour, db.url, strings.Join(rules, ", "))
 
 	target := httptest.NewServer(w.app)

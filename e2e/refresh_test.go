@@ -32,7 +32,7 @@ func TestPeriodicBackfill_RepairsChangesMissingFromBinlog(t *testing.T) {
 			topic := devtest.Topic(t)
 			brokers := devtest.Kafka(t).Brokers()
 			rules := fmt.Sprintf("- {match: shop.items, topic: '%s-{table}', delay: 0, refresh: 1m}", topic)
-			sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, 2), withBackfill(p.pipeline(rules)))
+			sandbox := newSandbox(t, raceBuild, kafkaSection(brokers, 2), withBackfill(p.pipeline(rules))+"\n  cascades: off")
 
 			sandbox.start(t).awaitState(t, "streaming")
 			items := startMirror(t, p, "items", topic)

@@ -230,6 +230,7 @@ func TestTenants_GuardHoldsOnlyNearlyAllAndNamesTenant(t *testing.T) {
 	db.drifts()[driftCascade]("t_e")
 
 	s := newQuietTenantFixture(t, db, newTenantCache(t, db))
+	s.baseConfig = strings.Replace(s.baseConfig, "background_share:", "cascades: off, background_share:", 1) // leaves the deletes to a pass
 	s.run("{match: 't_*'}", pricedQuery)
 	s.requireDocuments("the initial load", db.pricedDocuments(tenants...), "--strict")
 

@@ -96,7 +96,7 @@ type ReplicaLagReporter interface {
 // CascadeFollower is a Server that can add the changes which foreign keys make without logging
 // them.
 type CascadeFollower interface {
-	// Cascades does not block. follows is false unless the pipeline has `cascades: follow`.
+	// Cascades does not block. follows is false if the pipeline has `cascades: off`.
 	Cascades() (_ Cascades, follows bool)
 }
 
@@ -117,10 +117,12 @@ type Cascades struct {
 	Views      int // the read views that are open
 	OldestView time.Duration
 
-	// Incomplete means that the user may not see all foreign keys, so that a cascade may be neither
-	// followed nor counted as missed.
+	// Incomplete means that the stores may not be told of some cascades, and need periodic passes.
 	Incomplete bool
-	Problems   []kafkasync.Fault
+	// Problems keep some cascades from being followed. They are only advice, unless Insists is set
+	// by `cascades: follow`.
+	Problems []kafkasync.Fault
+	Insists  bool
 }
 
 // ErrMayBeDemoted marks a capture problem that is only a warning: the server has every change,

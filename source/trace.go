@@ -174,7 +174,7 @@ type Dependency struct {
 	Unlogged bool `json:"unlogged,omitempty"`
 	// Cascades lists those of Trace.Volatile that cease if the pipeline follows the cascades of the
 	// table's foreign keys. IgnoresCascades is set if it has such keys, but no document depends on
-	// following them. Both are set only by a store process that has "cascades: follow".
+	// following them. Both are set only by a store process that lacks "cascades: off".
 	Cascades        []string `json:"cascades,omitempty"`
 	IgnoresCascades bool     `json:"ignores_cascades,omitempty"`
 	// Scanned is set if the query that loads documents scans this whole table. It is the estimated

@@ -52,7 +52,7 @@ type trial struct {
 	nodes int
 }
 
-// Measure deletes single parents, lets an application write with and without the key, and at last
+// Measure deletes single parents, lets an application write with "follow" and "off", and at last
 // deletes the parent of all rows.
 func (c *Cases) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
 	db, err := database.StartWithUnloggedCascades(ctx, r.Source, r.TLS)

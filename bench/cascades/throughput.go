@@ -54,7 +54,7 @@ func (t *trial) measureThroughput(ctx context.Context) (string, error) {
 	}
 
 	return report.Row(fmt.Sprintf("%d writers; one transaction in %d deletes a parent", writers, deleteEvery),
-		fmt.Sprintf("%.0f transactions a second without the key, %.0f with it; ratio %.2f; %d cascades followed, %d missed",
+		fmt.Sprintf("%.0f transactions a second with cascades: off, %.0f with follow; ratio %.2f; %d cascades followed, %d missed",
 			report.Median(rates["off"]), report.Median(rates["follow"]), report.Median(report.Ratios(rates["follow"], rates["off"])),
 			seen.Followed, seen.Missed)), nil
 }

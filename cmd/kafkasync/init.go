@@ -98,7 +98,7 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 	flags.StringSliceVar(&i.Tables, "tables", nil,
 		"capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; with --store, the tables that the query reads)")
 	flags.StringVar(&i.Cascades, "cascades", "",
-		"`MODE` follow publishes the rows that foreign keys change, if MySQL or MariaDB does not log them (default: ask, or off)")
+		"treat the rows that foreign keys change on MySQL and MariaDB by `MODE`: auto, follow or off (default auto)")
 
 	flags.StringVar(&i.Store, "store", "",
 		"add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -37,7 +38,9 @@ type Set struct {
 	storage Storage
 	tables  map[string]*Table
 	lists   map[string][]Column // by listKey
-	unsaved bool
+	// cascading is nil unless the pipeline watches cascades: see cascading.go.
+	cascading map[string]bool
+	unsaved   bool
 }
 
 // storedSet is the format in Raft, which holds it as gzipped JSON in base64.
@@ -47,6 +50,8 @@ type storedSet struct {
 	Tables   map[string]*storedTable `json:"tables"`
 	History  []storedRevision        `json:"history,omitempty"`
 	Guesses  map[string]*Guess       `json:"guesses,omitempty"`
+	// Cascading is absent if cascades are not watched, and otherwise a list that may be empty.
+	Cascading []string `json:"cascading,omitzero"`
 }
 
 type storedTable struct {
@@ -76,6 +81,9 @@ func Load(storage Storage) (*Set, error) {
 
 	for _, columns := range stored.Columns {
 		s.lists[listKey(columns)] = columns
+	}
+	if stored.Cascading != nil {
+		s.cascading = slicesx.Set(stored.Cascading)
 	}
 
 	for id, t := range stored.Tables {
@@ -177,6 +185,7 @@ func (s *Set) Save(ctx context.Context) error {
 
 func (s *Set) toStored() storedSet {
 	stored := storedSet{Position: s.Position, Guesses: s.Guesses, Tables: make(map[string]*storedTable, len(s.tables))}
+	stored.Cascading = s.CascadingTables()
 	indexes := map[*Column]int{} // by the first column of a shared list
 
 	shareColumns := func(t *Table) *storedTable {

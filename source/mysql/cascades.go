@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/cascade"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -16,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// cascades shows the binlog to a cascade.Follower. It is nil unless the pipeline follows cascades,
+// cascades shows the binlog to a cascade.Follower. It is nil with "cascades: off",
 // and its methods then do nothing.
 type cascades struct {
 	follower *cascade.Follower
@@ -37,9 +38,10 @@ func (s *Source) Cascades() (_ source.Cascades, follows bool) {
 	return s.cascades.Report(), true
 }
 
-// followCascades makes a new stream follow cascades, if the pipeline asks for that.
-func (s *Source) followCascades(ctx context.Context, st *stream, c *server.Session) error {
+// followCascades makes a new stream follow cascades, unless the pipeline declines that.
+func (s *Source) followCascades(ctx context.Context, st *stream, c *server.Session, stored *definition.Set) error {
 	if s.cascades == nil {
+		stored.SetWatchesCascades(false)
 		return nil
 	}
 
@@ -48,19 +50,26 @@ func (s *Source) followCascades(ctx context.Context, st *stream, c *server.Sessi
 		return err
 	}
 
+	pinned := s.dialer.Pin(c)
 	follower := cascade.NewFollower(cascade.Options{
-		Server:   s.dialer.Pin(c),
-		Selector: s.selector,
-		Cursor:   st.cursor,
-		Coverage: publishedTables{st.coverage, s.captured},
-		Notices:  st.memory,
-		Status:   s.cascades,
-		Limits:   s.cascadeLimits,
+		Server: pinned,
+		Connect: func(ctx context.Context) (*server.Session, error) {
+			st.catalog.Close() // the user may have no connection to spare
+			return pinned.Connect(ctx)
+		},
+		Selector:    s.selector,
+		Cursor:      st.cursor,
+		History:     st.history,
+		Coverage:    publishedTables{st.coverage, s.captured},
+		Notices:     st.memory,
+		Record:      stored,
+		Status:      s.cascades,
+		Limits:      s.cascadeLimits,
+		Insists:     s.dialer.Cascades == CascadesFollow,
+		NoBackfills: s.noBackfills,
 	})
-	if err := follower.Start(ctx, facts.LogsCascades()); err != nil {
-		follower.Close()
-		return err
-	}
+	st.history.OnMisread = follower.ObserveMisread
+	follower.Start(ctx, c, facts.LogsCascades())
 
 	st.cascades = &cascades{
 		follower:  follower,
@@ -69,9 +78,15 @@ func (s *Source) followCascades(ctx context.Context, st *stream, c *server.Sessi
 		known:     map[string]*cascade.TableMap{},
 		byTableID: map[uint64]*cascade.TableMap{},
 	}
+	st.monitor.cascades = st.cascades
 	st.decoder.cascades = st.cascades
 	st.decoder.statements.cascades = st.cascades
-	return nil
+
+	// The next stream must know the foreign keys of this one, even if this one reads nothing.
+	if _, err = st.flush(ctx, true); err != nil {
+		follower.Close()
+	}
+	return err
 }
 
 // publishedTables implements cascade.Coverage.
@@ -111,24 +126,24 @@ func (c *cascades) observeTableMap(e *events.Event) error {
 		c.known[string(body[fixed:])] = m
 	}
 
-	c.byTableID[parseTableID(body)] = m
+	m.TableID = parseTableID(body)
+	c.byTableID[m.TableID] = m
 	return nil
 }
 
 // observeRows is called once with each valid rows event.
-func (c *cascades) observeRows(ctx context.Context, e *events.Event, endsStatement bool) error {
+func (c *cascades) observeRows(ctx context.Context, e *events.Event, endsStatement bool) {
 	if c == nil {
-		return nil
+		return
 	}
 
 	m := c.byTableID[parseTableID(e.Body())]
 	if endsStatement {
 		clear(c.byTableID)
 	}
-	if m == nil { // the event only ends the statement
-		return nil
+	if m != nil { // or else the event only ends the statement
+		c.follower.ObserveRows(ctx, m, e.Header.EventType, e.Body())
 	}
-	return c.follower.ObserveRows(ctx, m, e.Header.EventType, e.Body())
 }
 
 // observeCommit is called just before a transaction ends.
@@ -144,24 +159,37 @@ func (c *cascades) observeRollback(ctx context.Context) {
 	}
 }
 
-func (c *cascades) observeUnreadRows(ctx context.Context, mayHaveChanged func(table string) bool) {
+// observeUnreadRows is called if rows of some tables have changed that the stream cannot read.
+func (c *cascades) observeUnreadRows(ctx context.Context, tables []string) {
 	if c != nil {
-		c.follower.ObserveUnreadRows(ctx, mayHaveChanged)
+		c.follower.ObserveUnreadRows(ctx, tables)
 	}
 }
 
-func (c *cascades) observeListing(ctx context.Context, tables []string) error {
-	if c == nil {
-		return nil
+// observeUnreadChanges is like observeUnreadRows, if that may be any table.
+func (c *cascades) observeUnreadChanges(ctx context.Context) {
+	if c != nil {
+		c.follower.ObserveUnreadRows(ctx, c.follower.Tables())
 	}
-	return c.follower.ObserveListing(ctx, tables)
 }
 
-func (c *cascades) observeDDL(ctx context.Context, s ddl.Statement, normalize func(string) string) error {
-	if c == nil {
-		return nil
+func (c *cascades) observeListing(ctx context.Context, tables []string) {
+	if c != nil {
+		c.follower.ObserveListing(ctx, tables)
 	}
-	return c.follower.ObserveDDL(ctx, new(s), normalize)
+}
+
+func (c *cascades) observeDDL(ctx context.Context, s ddl.Statement, normalize func(string) string) {
+	if c != nil {
+		c.follower.ObserveDDL(ctx, new(s), normalize)
+	}
+}
+
+// probe is called by the monitor, with its connection.
+func (c *cascades) probe(ctx context.Context, session *server.Session) {
+	if c != nil {
+		c.follower.Probe(ctx, session)
+	}
 }
 
 // isBusy reports whether the checkpoint must wait for cascades.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-mysql-org/go-mysql/client"
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
@@ -28,6 +29,34 @@ type mirror struct {
 	// keep whatever it has derived from such a version.
 	held    map[string]bool
 	history map[string][]string // by table and key, for a failure's message
+	misread string              // a change that cannot be right, or ""
+}
+
+func newMirror() *mirror {
+	return &mirror{rows: map[string]string{}, held: map[string]bool{}, history: map[string][]string{}}
+}
+
+// reset is a resend and its sweep.
+func (m *mirror) reset(rows map[string]string) {
+	*m = *newMirror()
+	m.rows = rows
+	m.held = slicesx.Set(slices.Collect(maps.Values(rows)))
+}
+
+// diff returns how the mirror differs from some rows, or "".
+func (m *mirror) diff(rows map[string]string) string {
+	if m.misread != "" {
+		return "got " + m.misread
+	}
+
+	want := slicesx.Set(slices.Collect(maps.Values(rows)))
+	for name, got := range map[string]map[string]bool{"rows": slicesx.Set(slices.Collect(maps.Values(m.rows))), "versions": m.held} {
+		if extra, lacking := onlyIn(got, want), onlyIn(want, got); len(extra)+len(lacking) > 0 {
+			return fmt.Sprintf("got %s with %v and without %v, want those of the database\n%s",
+				name, extra, lacking, m.historyOf(append(extra, lacking...)[0]))
+		}
+	}
+	return ""
 }
 
 func (m *mirror) apply(table cascadetest.Table, c *source.Change) {
@@ -108,7 +137,7 @@ func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
 
 	s := db.newCascadeSource(t, workloadSelector{db.selector(wanted)})
 	p := db.startStreamOf(t, s)
-	m := &mirror{rows: map[string]string{}, held: map[string]bool{}, history: map[string][]string{}}
+	m := newMirror()
 
 	// With concurrent writers, MySQL 9.7 sometimes logs the cascades of a statement that has had no
 	// effect. That misleads this mirror, but no consumer that loads the rows.
@@ -127,16 +156,8 @@ func wantWorkloadFollowed(t *testing.T, server *devstack.MySQL, unlogged bool) {
 			t.Fatal(err)
 		}
 
-		want := db.workloadRows(t)
-		consumer := map[string]map[string]bool{
-			"rows":     slicesx.Set(slices.Collect(maps.Values(m.rows))),
-			"versions": m.held,
-		}
-		for name, got := range consumer {
-			if extra, lacking := onlyIn(got, want), onlyIn(want, got); len(extra)+len(lacking) > 0 {
-				t.Fatalf("seed %d, part %d: got %s with %v and without %v, want those of the database; gaps: %v\n%s",
-					seed, part, name, extra, lacking, p.memory.Gaps(), m.historyOf(append(extra, lacking...)[0]))
-			}
+		if diff := m.diff(db.rowsOf(t, cascadetest.Tables()...)); diff != "" {
+			t.Fatalf("seed %d, part %d: %s\ngaps: %v", seed, part, diff, p.memory.Gaps())
 		}
 	}
 
@@ -177,12 +198,20 @@ func (db *database) write(ctx context.Context, w *cascadetest.Writer, transactio
 	defer conn.Close()
 
 	for range transactions {
-		for _, sql := range w.Transaction() {
-			_, err := conn.Execute(sql)
-			refusal, ok := errors.AsType[*gomysql.MyError](err)
-			if err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
-				return fmt.Errorf("%s: %w", sql, err)
-			}
+		if err := runWorkload(conn, w.Transaction()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runWorkload ignores the errors that belong to the workload.
+func runWorkload(conn *client.Conn, statements []string) error {
+	for _, sql := range statements {
+		_, err := conn.Execute(sql)
+		refusal, ok := errors.AsType[*gomysql.MyError](err)
+		if err != nil && (!ok || !cascadetest.IsExpected(refusal.Code)) {
+			return fmt.Errorf("%s: %w", sql, err)
 		}
 	}
 	return nil
@@ -212,11 +241,12 @@ func (r *streamReader) readUntilDone(t *testing.T, each func(*source.Change)) {
 	r.pos = b.Pos
 }
 
-func (db *database) workloadRows(t *testing.T) map[string]bool {
+// rowsOf returns the rows of some tables, as mirror.rows holds them.
+func (db *database) rowsOf(t *testing.T, tables ...cascadetest.Table) map[string]string {
 	t.Helper()
-	found := map[string]bool{}
+	found := map[string]string{}
 
-	for _, table := range cascadetest.Tables() {
+	for _, table := range tables {
 		result, err := db.conn.Execute("SELECT " + strings.Join(table.Columns, ", ") + " FROM " + table.Name)
 		if err != nil {
 			t.Fatal(err)
@@ -227,8 +257,8 @@ func (db *database) workloadRows(t *testing.T) map[string]bool {
 			for j := range values {
 				values[j], _ = result.GetString(i, j)
 			}
-			_, whole := describeRow(table, values)
-			found[whole] = true
+			key, whole := describeRow(table, values)
+			found[key] = whole
 		}
 	}
 	return found

@@ -25,7 +25,6 @@ func (db *database) newCascadeSource(t *testing.T, selector source.Selector) *my
 
 func newCascadeSourceWith(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
 	t.Helper()
-	cfg.FollowCascades = true
 	s, err := mysql.New(cfg, mysql.Options{
 		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler),
 		Skips: true,
@@ -92,6 +91,32 @@ func newCascadeFixture(t *testing.T, server *devstack.MySQL, schema ...string) *
 	f := &cascadeFixture{database: newDatabase(t, server, append(schema, "CREATE TABLE done (id int PRIMARY KEY)")...)}
 	f.source = f.newCascadeSource(t, f.selector(columns{"children": nil, "done": nil}))
 	return f
+}
+
+// with replaces the source by one with other settings.
+func (f *cascadeFixture) with(t *testing.T, change func(*mysql.Config)) *cascadeFixture {
+	t.Helper()
+	cfg := f.config()
+	change(&cfg)
+
+	f.source = newCascadeSourceWith(t, cfg, f.selector(columns{"children": nil, "done": nil}))
+	return f
+}
+
+// useNewUser makes the source connect as a user who may read only some tables, and returns it.
+func (f *cascadeFixture) useNewUser(t *testing.T, tables ...string) (account string) {
+	t.Helper()
+	name := f.name[max(0, len(f.name)-20):]
+	account = "'" + name + "'@'%'"
+
+	f.run(t, "CREATE USER "+account, "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+account)
+	t.Cleanup(func() { f.run(t, "DROP USER "+account) })
+	for _, table := range tables {
+		f.run(t, "GRANT SELECT ON "+table+" TO "+account)
+	}
+
+	f.with(t, func(cfg *mysql.Config) { cfg.URL = strings.Replace(cfg.URL, "root", name, 1) })
+	return account
 }
 
 func (f *cascadeFixture) start(t *testing.T) *cascadeFixture {
@@ -184,6 +209,7 @@ func runCascadeCases(t *testing.T, server *devstack.MySQL) {
 		"each child once":            eachChildArrivesOnce,
 		"cost follows the children":  lookupsReadOnlyTheChildren,
 		"types of keys":              keysOfEveryTypeAreFollowed,
+		"spelling of composite keys": childKeepsItsOwnSpelling,
 		"message key":                takenMessageKeyIsNotDeleted,
 		"too many children":          tooManyChildrenAreMissed,
 		"too many writes":            fullMemoryIsMissed,
@@ -290,6 +316,18 @@ func keysOfEveryTypeAreFollowed(t *testing.T, server *devstack.MySQL) {
 	}
 }
 
+func childKeepsItsOwnSpelling(t *testing.T, server *devstack.MySQL) {
+	const shop = "shop varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci"
+	f := newCascadeFixture(t, server,
+		"CREATE TABLE parents ("+shop+", `No(internal)` int, PRIMARY KEY (shop, `No(internal)`))",
+		"CREATE TABLE children ("+shop+", code int, PRIMARY KEY (shop, code), "+
+			"FOREIGN KEY (shop, code) REFERENCES parents (shop, `No(internal)`) ON DELETE CASCADE ON UPDATE CASCADE)",
+		"INSERT INTO parents VALUES ('acme', 1)", "INSERT INTO children VALUES ('ACME', 1)").start(t)
+
+	wantLines(t, f.changesAfter(t, "BEGIN", "UPDATE parents SET `No(internal)` = 2", "DELETE FROM parents", "COMMIT"),
+		"children d <- shop=ACME code=1", "children d <- shop=ACME code=2")
+}
+
 func takenMessageKeyIsNotDeleted(t *testing.T, server *devstack.MySQL) {
 	f := newCascadeFixture(t, server)
 	f.run(t,
@@ -304,14 +342,23 @@ func takenMessageKeyIsNotDeleted(t *testing.T, server *devstack.MySQL) {
 	wantLines(t, got, "children c sku=21 id=99", "children u sku=21 id=99 <- sku=21 id=21")
 }
 
+// noticeSelector gives all rules the key notices.
+type noticeSelector struct {
+	columns
+
+	policy source.NoticePolicy
+}
+
+func (s noticeSelector) NoticePolicy(string) source.NoticePolicy { return s.policy }
+
 func tooManyChildrenAreMissed(t *testing.T, server *devstack.MySQL) {
-	for _, large := range []bool{false, true} {
+	for _, policy := range []source.NoticePolicy{source.RepairRoutinely, source.ShowNotices} {
 		f := newCascadeFixture(t, server)
 		f.run(t, "INSERT INTO children SELECT n + 100, 1 + n % 2 FROM "+numbers, "ANALYZE TABLE children")
+
+		f.source = f.newCascadeSource(t, noticeSelector{f.selector(columns{"children": nil, "done": nil}), policy})
 		f.source.CascadeLimits().Rows = 100
-		if large {
-			f.source.CascadeLimits().ResendRows = 1000
-		}
+		f.source.CascadeLimits().NoticeRows = 1000
 		f.start(t)
 
 		wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 1"))
@@ -321,7 +368,7 @@ func tooManyChildrenAreMissed(t *testing.T, server *devstack.MySQL) {
 
 		notices := f.reader.memory.Notices()
 		switch {
-		case !large:
+		case policy == source.RepairRoutinely:
 			f.wantMiss(t, "too many rows")
 		case len(notices) != 1 || len(f.reader.memory.Gaps()) > 0 || len(f.reader.altered) != 1:
 			t.Errorf("got the notices %v, the gaps %v and the alterations %v, want 1, 0 and 1",
@@ -343,7 +390,7 @@ func fullMemoryIsMissed(t *testing.T, server *devstack.MySQL) {
 		"INSERT INTO children SELECT n + 100, 1 FROM "+numbers+" WHERE n < 500",
 		"DELETE FROM parents WHERE id = 1",
 		"COMMIT")
-	f.wantMiss(t, "no read view")
+	f.wantMiss(t, "more children than")
 }
 
 func restartIsMissed(t *testing.T, server *devstack.MySQL) {
@@ -398,27 +445,17 @@ func unreadRowsAreMissed(t *testing.T, server *devstack.MySQL) {
 		"UPDATE children SET parent_id = 2 WHERE id = 11",
 		"DELETE FROM parents WHERE id = 2",
 		"COMMIT")
-	f.wantMiss(t, "no read view")
+	f.wantMiss(t, "binlog_row_image")
 
 	f = newCascadeFixture(t, server, "CREATE TABLE parents (id double PRIMARY KEY)", "INSERT INTO parents VALUES (1)",
 		"CREATE TABLE children (id int PRIMARY KEY, k double, FOREIGN KEY (k) REFERENCES parents (id) ON DELETE CASCADE)").start(t)
 	f.changesAfter(t, "DELETE FROM parents")
-	f.wantMiss(t, "not supported")
-	if got := f.status().Problems; len(got) != 1 {
-		t.Errorf("got the problems %v, want the foreign key", got)
-	}
+	f.wantDetected(t, "change the child rows itself")
 }
 
 func hiddenParentIsReported(t *testing.T, server *devstack.MySQL) {
 	f := newCascadeFixture(t, server)
-	user := "'" + f.name[max(0, len(f.name)-20):] + "'@'%'"
-	f.run(t, "CREATE USER "+user, "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+user,
-		"GRANT SELECT ON children TO "+user, "GRANT SELECT ON done TO "+user)
-	t.Cleanup(func() { f.run(t, "DROP USER "+user) })
-
-	cfg := f.config()
-	cfg.URL = strings.Replace(cfg.URL, "root", strings.Split(user, "'")[1], 1)
-	f.source = newCascadeSourceWith(t, cfg, f.selector(columns{"children": nil, "done": nil}))
+	f.useNewUser(t, "children", "done")
 	f.start(t)
 
 	status := f.status()
@@ -427,16 +464,10 @@ func hiddenParentIsReported(t *testing.T, server *devstack.MySQL) {
 	}
 
 	f.changesAfter(t, "DELETE FROM parents WHERE id = 1")
-	f.wantMiss(t, "are unknown")
+	f.wantDetected(t, "GRANT SELECT")
 
 	f.run(t, status.Problems[0].SQL)
-	devtest.Eventually(t, time.Minute, func() string {
-		f.changesAfter(t)
-		if f.status().Incomplete {
-			return fmt.Sprintf("got %+v, want a complete graph", f.status())
-		}
-		return ""
-	})
+	f.awaitStatus(t, "a complete graph", func(c source.Cascades) bool { return !c.Incomplete })
 
 	f.awaitNewView(t)
 	wantLines(t, f.changesAfter(t, "DELETE FROM parents WHERE id = 2"), "children d <- id=21")
@@ -456,10 +487,11 @@ func viewsHoldUpNoDDL(t *testing.T, server *devstack.MySQL) {
 	}
 }
 
-func TestCascades_WithoutGTIDsEachIsMissed(t *testing.T) {
+func TestCascades_WithoutGTIDsEachIsMissedIfConfigInsists(t *testing.T) {
 	tier.Set(t, tier.MySQL)
 	t.Parallel()
-	f := newCascadeFixture(t, startNativeMySQL(t, "gtid_mode", "OFF", "enforce_gtid_consistency", "OFF")).start(t)
+	f := newCascadeFixture(t, startNativeMySQL(t, "gtid_mode", "OFF", "enforce_gtid_consistency", "OFF"))
+	f.with(t, func(cfg *mysql.Config) { cfg.Cascades = mysql.CascadesFollow }).start(t)
 
 	if got := f.status(); got.Views > 0 || len(got.Problems) != 1 || !strings.Contains(got.Problems[0].Fix, "gtid_mode") {
 		t.Errorf("got %+v, want no view, and a problem with its fix", got)

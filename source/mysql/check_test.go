@@ -562,6 +562,7 @@ func TestCheck_AcceptsOnDeleteCascadeIfTableHasPeriodicBackfill(t *testing.T) {
 	p.execAsRoot(t,
 		"CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
+	p.cfg.Cascades = mysql.CascadesOff
 
 	if f := p.wantProblem(t, warns, "R09", "changes rows"); !strings.Contains(f.Fix, "refresh: 1d") {
 		t.Errorf("got the fix %q, want a refresh in it", f.Fix)
@@ -578,12 +579,13 @@ func TestCheck_OffersToFollowCascadesAndFindsWhatHindersIt(t *testing.T) {
 		CREATE TABLE parts (id INT PRIMARY KEY, owner INT, FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE);
 		REVOKE SELECT ON %s.* FROM %s; GRANT SELECT ON products TO %[2]s; GRANT SELECT ON parts TO %[2]s`, p.database, p.user))
 	p.rules.payload[p.table("parts")] = nil
+	p.cfg.Cascades = mysql.CascadesOff
 
-	if f := p.wantProblem(t, warns, "R09", "changes rows"); !strings.Contains(f.Fix, "cascades: follow") {
-		t.Errorf("got the fix %q, want cascades: follow in it", f.Fix)
+	if f := p.wantProblem(t, warns, "R09", "changes rows"); !strings.Contains(f.Fix, "remove cascades: off") {
+		t.Errorf("got the fix %q, want the key in it", f.Fix)
 	}
 
-	p.cfg.FollowCascades = true
+	p.cfg.Cascades = mysql.CascadesAuto
 	p.execAsRoot(t, p.wantProblem(t, warns, "R09", "cascades through "+p.table("owners")).SQL)
 	p.wantNoProblem(t)
 }
@@ -604,6 +606,7 @@ func TestCheck_SuggestedSQLMakesForeignKeysVisibleToUser(t *testing.T) {
 	}
 
 	p.execAsRoot(t, found[at].Fix)
+	p.cfg.Cascades = mysql.CascadesOff
 	p.wantProblem(t, warns, "R09", "changes rows")
 }
 

@@ -147,7 +147,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 			return nil // the server has marked the event as safe to ignore
 		}
 
-		dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+		dec.cascades.observeUnreadChanges(ctx)
 
 		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
@@ -165,7 +165,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+	dec.cascades.observeUnreadChanges(ctx)
 
 	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 		"the server has recorded in its binlog that changes are missing (an incident event)",
@@ -237,7 +237,8 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		dec.tables.clearTableIDs()
 	}
 
-	return dec.cascades.observeRows(ctx, e, ends)
+	dec.cascades.observeRows(ctx, e, ends)
+	return nil
 }
 
 // insertsRows reports whether a rows event inserts its rows, rather than updating or deleting them.

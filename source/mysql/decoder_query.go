@@ -96,9 +96,7 @@ func (dec *decoder) handleChangingStatement(ctx context.Context, b *source.Batch
 	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
 		return err
 	}
-	if err := dec.cascades.observeDDL(ctx, s, dec.statements.normalizeName); err != nil {
-		return err
-	}
+	dec.cascades.observeDDL(ctx, s, dec.statements.normalizeName)
 
 	if dec.tx.untilCommit {
 		return nil

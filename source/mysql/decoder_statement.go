@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/replication"
@@ -30,7 +29,7 @@ type uncapturedTable struct {
 // trigger, a view or a function.
 func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
-	h.cascades.observeUnreadRows(ctx, func(table string) bool { return slices.Contains(h.normalizeNames(edit.Tables), table) })
+	h.cascades.observeUnreadRows(ctx, h.normalizeNames(edit.Tables))
 
 	for _, table := range edit.Tables {
 		table = h.normalizeName(table)
@@ -83,7 +82,7 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
 
-	h.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+	h.cascades.observeUnreadChanges(ctx)
 	h.coverage.QueueGap(ctx, capture.CauseStatementLogged, within...)
 	return nil
 }

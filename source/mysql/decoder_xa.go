@@ -253,7 +253,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+			dec.cascades.observeUnreadChanges(ctx)
 			dec.coverage.QueueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables()...)
 		}
 		return dec.endTransaction(e)
@@ -278,7 +278,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		dec.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+		dec.cascades.observeUnreadChanges(ctx)
 		return dec.coverage.SkipUnreadableEvent(ctx, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 

@@ -38,6 +38,7 @@ type monitor struct {
 	selector source.Selector
 	log      *slog.Logger
 	semiSync *semiSync
+	cascades *cascades
 	dump     *dump.Dump
 	problems *serverProblems
 
@@ -186,6 +187,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 		if err := m.pollServerRoleAndBinlogEnd(ctx, c); err != nil {
 			return err
 		}
+		m.cascades.probe(ctx, c)
 		if err := m.awaitNextPoll(ctx, c); err != nil {
 			return err
 		}

@@ -23,6 +23,9 @@ import (
 // Config holds the settings under pipelines[].source.mysql or .mariadb.
 type Config = server.Config
 
+// CascadeMode is the type of Config.Cascades.
+type CascadeMode = server.CascadeMode
+
 // CheckOptions holds the pipeline settings that Check needs in addition to Config.
 type CheckOptions = check.Options
 
@@ -30,6 +33,13 @@ type CheckOptions = check.Options
 const (
 	MySQL   = server.MySQL
 	MariaDB = server.MariaDB
+)
+
+// Values of Config.Cascades.
+const (
+	CascadesAuto   = server.CascadesAuto
+	CascadesFollow = server.CascadesFollow
+	CascadesOff    = server.CascadesOff
 )
 
 // Options holds what a Source needs beyond its Config.
@@ -58,8 +68,9 @@ type Source struct {
 	selector source.Selector
 	log      *slog.Logger
 
-	cascades      *cascade.Status // nil unless they are followed
+	cascades      *cascade.Status // nil with "cascades: off"
 	cascadeLimits cascade.Limits
+	noBackfills   bool
 
 	tables       atomic.Pointer[[]string]
 	streamServer atomic.Pointer[server.Pinned] // the server of the latest stream; nil before the first
@@ -103,9 +114,10 @@ func New(cfg Config, o Options) (*Source, error) {
 		selector: o.Selector,
 		log:      o.Logger,
 	}
-	if cfg.FollowCascades {
+	if cfg.Cascades != CascadesOff {
 		s.cascades = new(cascade.Status)
 		s.cascadeLimits = cascade.DefaultLimits()
+		s.noBackfills = cfg.NoBackfills
 	}
 
 	return s, nil

@@ -66,7 +66,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 
 	err = st.syncStoredTables(ctx, listed)
 	if err == nil {
-		err = s.followCascades(ctx, st, c)
+		err = s.followCascades(ctx, st, c, stored)
 	}
 	if err != nil {
 		d.Close()
@@ -163,7 +163,10 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 // storeFirstDefinitions stores the definitions for a stream that begins at a position. Those of an
 // interrupted first start are for an earlier one.
 func (s *Source) storeFirstDefinitions(ctx context.Context, c *server.Session, memory source.PipelineState, tables []string, at binlog.Position) (*history.Tables, error) {
-	defined := history.New(definition.NewSet(memory), history.Options{
+	stored := definition.NewSet(memory)
+	stored.SetWatchesCascades(s.cascades != nil) // none has been missed yet
+
+	defined := history.New(stored, history.Options{
 		MariaDB:  s.dialer.MariaDB,
 		Selector: s.selector,
 		Catalog:  &catalog.Client{Server: s.dialer.Pin(c)},

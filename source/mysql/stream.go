@@ -263,6 +263,11 @@ func (s *stream) flush(ctx context.Context, now bool) (bool, error) {
 		return false, err
 	}
 
+	// No checkpoint could follow now. After the round its gaps would have to wait, and so on for
+	// as long as parents are deleted.
+	if !now && s.cascades.isBusy() {
+		return false, nil
+	}
 	if stored, err := s.coverage.Flush(ctx, now); err != nil || !stored {
 		return false, err
 	}
@@ -286,6 +291,9 @@ func (s *stream) settleDefinitions(ctx context.Context) error {
 
 // flushDeadline returns when flush has more to do, or else the zero time.
 func (s *stream) flushDeadline() time.Time {
+	if s.cascades.isBusy() {
+		return time.Time{}
+	}
 	if deadline := s.coverage.FlushDeadline(); !deadline.IsZero() {
 		return deadline
 	}
@@ -311,7 +319,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.cascades.observeUnreadRows(ctx, capture.MatchEveryTable)
+		s.cascades.observeUnreadChanges(ctx)
 		s.coverage.QueueGap(ctx, capture.CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
@@ -338,10 +346,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		}
 	}
 
-	if err := s.cascades.observeListing(ctx, l.Tables); err != nil {
-		return err
-	}
-
+	s.cascades.observeListing(ctx, l.Tables)
 	s.history.ObserveListing(l.Tables)
 	s.history.ReadNewTables(ctx) // before a new table's gap starts a backfill
 	return s.coverage.CaptureNewlyVisibleTables(ctx, l)

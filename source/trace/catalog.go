@@ -116,7 +116,7 @@ type Cascade struct {
 	Parent        string
 	ParentColumns []string
 	Deletes       bool // ON DELETE CASCADE; other actions change only the Columns
-	Followed      bool // the config file has "cascades: follow"
+	Followed      bool // the config file lacks "cascades: off"
 }
 
 // Function describes the overloads of a function or an operator.

@@ -121,7 +121,7 @@ type Pipeline struct {
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 	// Transaction is a large, partly published transaction; null if there is none.
 	Transaction *Transaction `json:"transaction"`
-	// Cascades is absent unless the pipeline has "cascades: follow".
+	// Cascades is absent on Postgres, and with "cascades: off".
 	Cascades *Cascades `json:"cascades,omitempty"`
 	// Throttle is absent unless the pipeline's bulk work is throttled.
 	Throttle *Throttle `json:"throttle,omitempty"`

@@ -35,7 +35,7 @@ type Init struct {
 	Pipeline                            string
 	URL, PasswordVariable, PasswordFile string
 	Tables                              []string
-	Cascades                            string // follow, off, or "" to ask if there are any
+	Cascades                            string // the value of the key, or "" to leave it out
 
 	// Kafka.
 	Brokers    string
@@ -115,14 +115,6 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	}
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == finding.Brokers && isError(f.Finding) }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
-	}
-
-	if accepted, err := i.offerToFollowCascades(ctx, d, findings); err != nil {
-		return nil, err
-	} else if accepted {
-		if cfg, findings, err = d.check(ctx, i.File); err != nil {
-			return nil, err
-		}
 	}
 
 	if err := d.writeMappingForNewStore(ctx, cfg, i.File); err != nil {

@@ -158,7 +158,7 @@ func TestInit_OffersTablesOfMariaDB(t *testing.T) {
 	})
 }
 
-func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
+func TestInit_FollowsCascadesUnlessTheFlagDeclines(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	unsetenv(t, "MYSQL_PASSWORD")
 
@@ -171,30 +171,24 @@ func TestInit_AsksWhetherToFollowCascades(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for answer, follows := range map[string]bool{"": true, "No": false} {
+	for mode, declines := range map[string]bool{"": false, "off": true} {
 		i := &Init{
 			File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
-			Brokers: embeddedKafka, URL: server.URL(name), Tables: []string{name + ".books"},
+			Brokers: embeddedKafka, URL: server.URL(name), Tables: []string{name + ".books"}, Cascades: mode,
 		}
 
 		var result *Result
-		dialogue := []exchange{
-			{"Database password", "", ""},
-			{"Follow cascades", "maybe", "yes or no"},
-			{"Follow cascades", answer, ""},
-		}
-		converse(t, i, dialogue, func(ctx context.Context) (err error) {
+		converse(t, i, []exchange{{"Database password", "", ""}}, func(ctx context.Context) (err error) {
 			result, err = i.Run(ctx)
 			return err
 		})
 
 		text, err := os.ReadFile(i.File)
-		if err != nil || strings.Contains(string(text), "cascades: follow") != follows {
-			t.Errorf("%q: got %v and\n%s\nwant the key: %t", answer, err, text, follows)
+		if err != nil || strings.Contains(string(text), "cascades:") != declines {
+			t.Errorf("%q: got %v and\n%s\nwant the key: %t", mode, err, text, declines)
 		}
-		warns := slices.ContainsFunc(result.Problems, func(f Finding) bool { return f.ID == "R09" })
-		if warns == follows {
-			t.Errorf("%q: got %+v, want a warning only without the key", answer, result.Problems)
+		if warns := slices.ContainsFunc(result.Problems, func(f Finding) bool { return f.ID == "R09" }); warns != declines {
+			t.Errorf("%q: got %+v, want a warning only with the key", mode, result.Problems)
 		}
 	}
 }

@@ -236,10 +236,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if db, ok := m.Source.(source.Warner); ok {
 			shown.Warnings, shown.Notes = db.Warnings()
 		}
-		if cascades, problems := cascadesOf(m.Source); cascades != nil {
-			shown.Cascades = cascades
-			shown.Warnings = slices.Concat(shown.Warnings, problems)
-		}
+		addCascades(&shown, m.Source)
 		if m.SlowedBy != nil {
 			shown.SlowedBy = m.SlowedBy()
 		}
@@ -299,8 +296,7 @@ func (c *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	for _, m := range c.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
-			cascades, _ := cascadesOf(m.Source)
-			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes(), Cascades: cascades}
+			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes(), Cascades: cascadesOf(m.Source)}
 		}
 	}
 

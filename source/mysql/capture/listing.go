@@ -50,8 +50,3 @@ func findViews(ctx context.Context, prober rowProber, names, listed []string) (v
 
 	return views, nil
 }
-
-// EndOfBinlog is server.Session.EndOfBinlog.
-func EndOfBinlog(ctx context.Context, c *server.Session) (binlog.Position, error) {
-	return c.EndOfBinlog(ctx)
-}

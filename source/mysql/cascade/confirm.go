@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -16,53 +17,77 @@ import (
 // It first waits for all transactions that the stream has read, and not only for the parents'. One
 // of them may have inserted a row with a candidate's key, which would otherwise seem to be gone.
 func (f *Follower) confirm(ctx context.Context) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime, errTooSlow)
+	limited, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime, errTooSlow)
 	defer cancel()
 
-	byTable := map[*table][]candidate{}
-	var tables []*table
-	for _, c := range f.round.candidates {
-		if byTable[c.table] == nil {
-			tables = append(tables, c.table)
+	var refusals map[*table]error
+	var stamp history.Stamp
+
+	err := f.connection.use(limited, func(c *server.Session) (err error) {
+		if refusals, err = f.readCandidates(limited, c); err == nil {
+			stamp, err = history.NewStamp(limited, c)
 		}
-		byTable[c.table] = append(byTable[c.table], c)
-	}
-	tables = slicesx.Filter(tables, func(t *table) bool { return f.Coverage.Publishes(t.name) })
-
-	err := f.connection.use(ctx, func(c *server.Session) (err error) {
-		f.changes = nil
-		if len(tables) > 0 {
-			if err := awaitVisible(ctx, c, f.Cursor.ReadPosition()); err != nil {
-				return err
-			}
-		}
-
-		left := budget{2 * f.Limits.Rows, 2 * f.Limits.RoundBytes} // a changed key makes two candidates
-		for _, t := range tables {
-			current, err := t.readByKey(ctx, c, byTable[t], &left)
-			if err != nil {
-				return err
-			}
-
-			f.Status.rowsRead.Add(uint64(len(current)))
-			f.changes = append(f.changes, t.compare(byTable[t], current)...)
-		}
-
-		f.schema.consulted, err = c.CurrentPosition(ctx)
 		return err
 	})
 	if err != nil {
 		f.changes = nil
-		f.Status.missed.Add(uint64(f.round.traced))
-		f.misses.add(err, slicesx.Map(tables, func(t *table) string { return t.name })...)
+		for _, p := range f.round.parts {
+			f.missWork(ctx, p, err)
+		}
 		return
 	}
 
-	f.Status.followed.Add(uint64(f.round.traced))
+	for _, w := range f.round.work {
+		for t := range w.consulted {
+			t.consulted = stamp
+		}
+		for _, count := range w.traced {
+			f.Status.followed.Add(uint64(count))
+		}
+	}
+	for t, why := range refusals {
+		f.Status.missed.Add(1)
+		f.misses.add(why, t.name)
+	}
+
 	for i := range f.changes {
 		f.changes[i].Place = f.commit.Pos
 		f.changes[i].Committed = f.commit.At
 	}
+}
+
+// readCandidates sets f.changes. It leaves out the tables that the server refuses to read, as after
+// DDL that the stream has yet to reach.
+func (f *Follower) readCandidates(ctx context.Context, c *server.Session) (refusals map[*table]error, err error) {
+	f.changes = nil
+
+	tables, byTable := f.round.candidatesByTable()
+	tables = slicesx.Filter(tables, func(t *table) bool { return f.Coverage.Publishes(t.name) })
+	if len(tables) == 0 {
+		return nil, nil
+	}
+
+	if err := awaitVisible(ctx, c, f.Cursor.ReadPosition()); err != nil {
+		return nil, err
+	}
+
+	refusals = map[*table]error{}
+	left := budget{2 * f.Limits.Rows, 2 * f.Limits.RoundBytes} // a changed key makes two candidates
+
+	for _, t := range tables {
+		current, err := t.readByKey(ctx, c, byTable[t], &left)
+		switch {
+		case isRefusal(err):
+			refusals[t] = err
+		case err != nil:
+			return nil, err
+		default:
+			f.Status.rowsRead.Add(uint64(len(current)))
+			f.changes = append(f.changes, t.compare(byTable[t], current)...)
+		}
+	}
+
+	return refusals, nil
 }
 
 // readByKey returns the rows that now have the keys of some candidates.

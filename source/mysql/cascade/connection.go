@@ -2,8 +2,11 @@ package cascade
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -64,6 +67,9 @@ func (c *connection) close() {
 		c.session = nil
 	}
 }
+
+// isRefusal reports whether the server has answered with an error.
+func isRefusal(err error) bool { return errors.As(err, new(*mysql.MyError)) }
 
 // awaitVisible waits until queries see the transactions that the stream has read, up to a position.
 // The server sends a transaction before it commits, and may wait for a replica in between.

@@ -5,18 +5,26 @@
 // Follower keeps a view that trails the stream by a second or two.
 //
 //  1. The graph has the captured tables with cascading foreign keys, and all their ancestors
-//     (load.go, graph.go).
+//     (load.go, table.go). Its connected parts are independent of each other (graph.go).
 //  2. The Follower decodes the rows of these tables (observe.go). It remembers the children that
 //     were written since the view began (memory.go), and queues each delete or key change of a
 //     parent.
 //  3. It collects the candidates of the queued changes, level by level, from the view and from that
-//     memory (trace.go). The server compares text keys (sql.go).
+//     memory (round.go, trace.go). The server compares text keys (sql.go).
 //  4. Between two transactions, once they are visible, it reads the candidates by key (confirm.go).
 //     A missing row becomes a delete, and a living one an update. So a wrong candidate costs at
 //     most a repeated message, and never deletes a living row.
 //
 // The checkpoint waits for these steps. Whatever they cannot do is a miss: the descendants get a
-// gap or a notice, and their stores a pass (miss.go).
+// gap, and their stores a pass (miss.go). If the server lacks what views need (gate.go), changes of
+// parents are only detected, and the stores keep their periodic passes.
+//
+// # DDL
+//
+// Package history says which columns a row event has. Foreign keys are in no event, so they come
+// from the catalog, which may be ahead of the stream. A statement that shows this in hindsight
+// causes a miss (ddl.go). A part is replaced only if a statement changes its shape or its rows, and
+// what it had queued is then missed, because a lookup would find the new tables (schema.go).
 //
 // # The two boundaries of a view
 //

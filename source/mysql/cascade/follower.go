@@ -2,11 +2,13 @@ package cascade
 
 import (
 	"context"
-	"errors"
 	"time"
+
+	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -17,7 +19,7 @@ type Limits struct {
 	RoundTime   time.Duration // spent on finding them, and again on reading them by key
 	MemoryBytes int           // of the children that were written since the oldest view began
 	LockTime    time.Duration // see view
-	ResendRows  int64         // a larger table gets a notice instead of a gap
+	NoticeRows  int64         // for a larger table, a rule's "notices" can decline the gap
 }
 
 // DefaultLimits returns the limits that the manual lists.
@@ -28,13 +30,13 @@ func DefaultLimits() Limits {
 		RoundTime:   server.QueryTimeout,
 		MemoryBytes: 64 << 20,
 		LockTime:    time.Second,
-		ResendRows:  1_000_000,
+		NoticeRows:  1_000_000,
 	}
 }
 
 const (
 	// maxQueued is how many changes of parents are traced together.
-	maxQueued = 2000
+	maxQueued = 10_000
 	// After a round, the next one waits for pauseFactor times as long, within these bounds. Other
 	// tables flow meanwhile, and the server gets fewer and larger lookups.
 	pauseFactor        = 4
@@ -47,13 +49,23 @@ const (
 type Cursor interface {
 	// ReadPosition returns the end of the last complete transaction.
 	ReadPosition() binlog.Position
-	// CurrentTransaction returns a position that holds only the open transaction.
-	CurrentTransaction() binlog.Position
+}
+
+// History knows the columns of each table at the stream's position: see history.Tables.
+type History interface {
+	Describe(ctx context.Context, table string, m *replication.TableMapEvent, needed ...string) (*history.Description, error)
+	Keep(ctx context.Context, tables []string)
+	IsTooNew(s history.Stamp) bool
+	IsAhead(s history.Stamp) bool
 }
 
 // Coverage keeps the list of captured tables, and their gaps.
 type Coverage interface {
 	CapturedTables() []string
+	// Exists reports whether a captured table is known to exist.
+	Exists(table string) bool
+	// IsStored reports whether a table is captured, and needs no gap for being new.
+	IsStored(table string) bool
 	// Publishes reports whether a table is captured, and is not skipped.
 	Publishes(table string) bool
 	QueueGapOfKind(ctx context.Context, kind source.GapKind, cause string, tables ...string)
@@ -64,31 +76,57 @@ type Notices interface {
 	AddNotices(ctx context.Context, notices []source.Notice) error
 }
 
-// Options holds what a Follower needs.
-type Options struct {
-	Server   server.Pinned
-	Selector source.Selector
-	Cursor   Cursor
-	Coverage Coverage
-	Notices  Notices
-	Status   *Status
-	Limits   Limits
+// Record is what outlasts a stream: see definition.Set.
+type Record interface {
+	WatchesCascades() bool
+	SetWatchesCascades(watches bool)
+	IsCascading(table string) bool
+	SetCascading(table string, is bool)
+	CascadingTables() []string
 }
 
-// Follower follows the cascades of one stream. Only Run may be called beside the other methods.
+// Options holds what a Follower needs.
+type Options struct {
+	Server server.Pinned
+	// Connect opens a connection for the catalog, which the Follower closes at once.
+	Connect  func(context.Context) (*server.Session, error)
+	Selector source.Selector
+	Cursor   Cursor
+	History  History
+	Coverage Coverage
+	Notices  Notices
+	Record   Record
+	Status   *Status
+	Limits   Limits
+
+	// Insists is for "cascades: follow". The Follower then takes its connections even if they are
+	// scarce, and a cascade that it cannot follow is always a miss.
+	Insists bool
+	// NoBackfills means that no gap is ever repaired, so that detecting cascades is of no use.
+	NoBackfills bool
+}
+
+// Follower follows the cascades of one stream. It never fails the stream for want of a setting, a
+// privilege or a connection. Only Run and Probe may be called beside the other methods.
 type Follower struct {
 	Options
 
+	gate       *gate
 	pool       *pool
 	connection connection
 	schema     schema
-	memory     memory
+	memories   memories
 	misses     misses
+	notices    notices
 
 	number  uint64 // of the last change that was observed
 	settled uint64 // what number was when the last transaction ended
-	// blind means that the memory lacks a part of the open transaction, so that no view is of use.
-	blind    bool
+	// since is the number of the change after which the memories begin. It is noViews while no
+	// views are used.
+	since uint64
+	// blinded are the parts whose memory lacks some of the open transaction.
+	blinded  []*part
+	wanted   uint64 // see mark
 	markedAt time.Time
 
 	round   round
@@ -97,53 +135,48 @@ type Follower struct {
 	changes []source.Change // that no batch has taken yet
 }
 
-// round is the work for the cascades of some consecutive transactions.
-type round struct {
-	queued []parentChange  // not traced yet
-	before binlog.Position // the stream's position before the first of those
-
-	candidates []candidate
-	traced     int // the number of changes that the candidates are for
-	left       budget
-	took       time.Duration
-}
-
-func newRound(l Limits) round { return round{left: budget{l.Rows, l.RoundBytes}} }
-
 // NewFollower returns a Follower. It does not connect.
 func NewFollower(o Options) *Follower {
-	f := &Follower{
-		Options:    o,
-		pool:       newPool(o.Server, o.Limits.LockTime),
-		connection: connection{server: o.Server},
-		schema:     schema{graph: &graph{}, definitions: definitions{}},
-	}
+	g := &gate{insists: o.Insists, server: o.Server.Server}
 
-	f.round = newRound(o.Limits)
-	f.nextAt = time.Now()
-	return f
+	return &Follower{
+		Options:    o,
+		gate:       g,
+		pool:       newPool(o.Server, o.Limits.LockTime, g),
+		connection: connection{server: o.Server},
+		schema:     schema{graph: newGraph(), entries: entries{}},
+		memories:   memories{byPart: map[*part]*memory{}},
+		notices:    notices{addedAt: map[string]time.Time{}},
+		since:      noViews,
+		round:      newRound(o.Limits),
+		nextAt:     time.Now(),
+	}
 }
 
-// Start reads the foreign keys of the captured tables, and opens the first view. On a server that
-// logs its cascades, it leaves that to the first event that shows otherwise.
-func (f *Follower) Start(ctx context.Context, serverLogsCascades bool) error {
-	f.Status.attach(f.pool)
+// Start reads the foreign keys of the captured tables on c, and opens the first view. On a server
+// that logs its cascades, it leaves that to the first event that shows otherwise.
+func (f *Follower) Start(ctx context.Context, c *server.Session, serverLogsCascades bool) {
+	f.Status.attach(f.pool, f.Insists)
 	if serverLogsCascades {
-		f.Status.setGraph(f.schema.graph, nil)
-		return nil
+		return
 	}
 
-	if err := f.activate(ctx); err != nil {
-		return err
-	}
-
+	f.activate(ctx, c)
+	f.Probe(ctx, c)
 	f.mark()
 	_ = f.pool.tend(ctx) // Run tries again, and the status shows the error
-	return nil
+
+	if f.noteLacks(); !f.misses.detectsFrom.IsZero() {
+		f.misses.detectsFrom = time.Now() // the stores have never relied on this stream
+	}
 }
 
 // Run keeps the views open until ctx ends.
 func (f *Follower) Run(ctx context.Context) { f.pool.run(ctx) }
+
+// Probe must be called every second or so, with a connection that is open anyway. It decides
+// whether the server allows read views.
+func (f *Follower) Probe(ctx context.Context, c *server.Session) { f.gate.probeIfDue(ctx, c) }
 
 // Close ends the views and closes the connections. Run must have returned.
 func (f *Follower) Close() {
@@ -153,14 +186,14 @@ func (f *Follower) Close() {
 
 // IsBusy reports whether some cascades of the transactions read so far are in no batch yet. The
 // checkpoint must not advance then.
-func (f *Follower) IsBusy() bool { return f.round.hasWork() || len(f.changes) > 0 || !f.misses.empty() }
-
-func (r *round) hasWork() bool { return len(r.queued) > 0 || r.traced > 0 }
+func (f *Follower) IsBusy() bool {
+	return len(f.round.work) > 0 || len(f.changes) > 0 || !f.misses.empty() || len(f.notices.pending) > 0
+}
 
 // Deadline returns when Settle has more to do, or else the zero time.
 func (f *Follower) Deadline() time.Time {
 	switch {
-	case f.blind:
+	case len(f.blinded) > 0:
 		return time.Now()
 	case f.IsBusy():
 		return f.nextAt
@@ -178,14 +211,14 @@ func (f *Follower) Settle(ctx context.Context, b *source.Batch, idle bool) (sett
 	defer func() { f.settled = f.number }()
 
 	if !f.IsBusy() {
-		if idle || f.blind || time.Since(f.markedAt) >= markInterval {
+		if idle || len(f.blinded) > 0 || time.Since(f.markedAt) >= markInterval {
 			f.mark()
 		}
 		return false, nil
 	}
 
 	if len(f.changes) == 0 {
-		if time.Now().Before(f.nextAt) && !f.blind {
+		if time.Now().Before(f.nextAt) && len(f.blinded) == 0 {
 			return false, nil
 		}
 		if err := f.finishRound(ctx, b); err != nil {
@@ -207,10 +240,10 @@ func (f *Follower) Settle(ctx context.Context, b *source.Batch, idle bool) (sett
 }
 
 func (f *Follower) finishRound(ctx context.Context, b *source.Batch) error {
-	f.collect(ctx)
+	f.collectAll(ctx)
 
 	began := time.Now()
-	if f.round.traced > 0 {
+	if len(f.round.work) > 0 {
 		f.confirm(ctx)
 	}
 	if ctx.Err() != nil { // the stream ends, and reads these transactions again
@@ -228,114 +261,60 @@ func (f *Follower) finishRound(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
-// mark tells the pool that everything read so far is traced, and shrinks the memory.
+// mark tells the pool that everything read so far is traced, and shrinks the memories.
 func (f *Follower) mark() {
-	if f.blind {
-		f.blind = false
-		f.number++
-		f.memory = memory{after: f.number}
-	}
-	if !f.schema.active {
+	usesViews := f.schema.graph.links > 0 && f.gate.isOpen()
+	if !usesViews && f.since == noViews && len(f.blinded) == 0 {
 		return
 	}
 
-	needed := f.memory.after
-	if !f.usesViews() {
-		needed = noViews
+	if len(f.blinded) > 0 || f.since == noViews {
+		f.wantNewView()
+	}
+	for _, p := range f.blinded {
+		p.since = f.number
+	}
+	f.blinded = nil
+
+	switch {
+	case !usesViews:
+		f.since = noViews
+		f.memories = memories{byPart: map[*part]*memory{}}
+		f.connection.close()
+	case f.since == noViews:
+		f.since = f.number
 	}
 
 	f.markedAt = time.Now()
-	seen := f.pool.advance(mark{f.number, f.Cursor.ReadPosition().Clone()}, needed)
-	f.memory.shrink(f.number, seen)
+	seen := f.pool.advance(mark{number: f.number, at: f.Cursor.ReadPosition().Clone(), needed: f.since, wanted: f.wanted})
+	f.memories.shrink(f.number, seen)
 }
 
-// usesViews is false if there is nothing to follow, or no way to tell what a view shows.
-func (f *Follower) usesViews() bool { return len(f.schema.graph.tables) > 0 && f.Server.Server.GTID }
-
-// forget is called if the tables of the graph may have changed in a way that the Follower has not
-// seen. It makes all views useless that do not show the open transaction.
-func (f *Follower) forget(ctx context.Context) {
-	f.collect(ctx)
-	f.blind = true
-	f.memory = memory{after: noViews}
+// wantNewView makes the next mark ask for a view at once.
+func (f *Follower) wantNewView() {
+	f.number++
+	f.wanted = f.number
 }
 
-var (
-	errNoView  = errors.New("no read view from before it was open, as after a restart, DDL or a long lag")
-	errTooSlow = errors.New("finding its rows took too long")
-)
+// sinceOf returns the number up to which a view must show the changes, to be of use for a part.
+func (f *Follower) sinceOf(p *part) uint64 { return max(f.since, p.since) }
 
-// collect turns the queued changes into candidates.
-func (f *Follower) collect(ctx context.Context) {
-	queued := f.round.queued
-	if len(queued) == 0 {
-		return
-	}
-	f.round.queued = nil
-
-	began := time.Now()
-	r, err := f.traceInView(ctx, queued)
-	f.round.took += time.Since(began)
-
-	if err != nil {
-		for _, c := range queued {
-			f.miss(ctx, c.effect, err)
-		}
-		if errors.Is(err, errTooLarge) || errors.Is(err, errTooSlow) { // spare the server the rest
-			f.forget(ctx)
-		}
+// forget is called if the tables of a part may have changed in a way that the Follower has not
+// seen. For that part, it makes all views useless that do not show the open transaction.
+func (f *Follower) forget(ctx context.Context, p *part, why error) {
+	if f.sinceOf(p) == noViews {
 		return
 	}
 
-	f.round.traced += len(queued)
-	f.round.left = r.left
-	for _, c := range r.candidates {
-		if c.table.published != nil {
-			f.round.candidates = append(f.round.candidates, c)
-		}
-	}
-
-	for t, derived := range r.derived.byTable {
-		for _, v := range derived {
-			f.memory.add(t, v)
-		}
-	}
-	for _, e := range r.untraced {
-		f.miss(ctx, e, errors.New(e.problem))
-	}
+	f.collect(ctx, p)
+	f.memories.drop(p)
+	f.blind(p, why)
 }
 
-func (f *Follower) traceInView(ctx context.Context, queued []parentChange) (*replay, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime-f.round.took, errTooSlow)
-	defer cancel()
-
-	for {
-		v := f.pool.take(f.memory.after, f.round.before)
-		if v == nil {
-			return nil, errNoView
-		}
-
-		wasLocked := !v.lockedSince.IsZero()
-		r, err := trace(ctx, queued, &f.memory, lookups{v, collations{&f.connection}, f.Status}, f.round.left)
-		f.pool.giveBack(v, err != nil)
-
-		// A view of MariaDB that an earlier round has used had little time left.
-		if err == nil || !wasLocked || ctx.Err() != nil || errors.Is(err, errTooLarge) {
-			return r, err
-		}
+func (f *Follower) blind(p *part, why error) {
+	if p.since != noViews {
+		p.since = noViews
+		f.blinded = append(f.blinded, p)
 	}
-}
-
-// lookups implements oldRows, and counts the rows.
-type lookups struct {
-	view *view
-	weigher
-	status *Status
-}
-
-func (l lookups) children(ctx context.Context, of *link, values []row, b *budget) ([]row, error) {
-	before := b.rows
-	defer func() { l.status.rowsRead.Add(uint64(before - b.rows)) }()
-
-	return l.view.children(ctx, of, values, b)
+	p.blindedBy, p.blindedAt = why, time.Now()
 }

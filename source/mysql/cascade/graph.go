@@ -1,259 +1,164 @@
 package cascade
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/mysql/catalog"
-	"github.com/kafkasync/kafkasync/source/mysql/rows"
-	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// graph holds the tables through which a cascade can reach a captured table.
+// graph holds the tables through which a cascade can reach a captured table, and the captured
+// tables whose foreign keys are unknown.
 type graph struct {
 	tables map[string]*table
-	// problems are the reasons why some cascades are always missed, or even unknown.
-	problems []kafkasync.Fault
-	// incomplete means that the graph may lack foreign keys, which the user may not see.
-	incomplete bool
+	links  int
+	// uncaptured are the tables without a rule whose rows can be decoded.
+	uncaptured map[string]bool
+	// opaque are the tables that any other table may change through an unknown foreign key, if a
+	// captured table then needs a repair.
+	opaque map[*table]bool
 }
 
-// table is a table of the graph.
-type table struct {
-	name       string
-	definition *definition
-	captured   bool
+// part is a set of tables that foreign keys connect, such as those of one tenant. Nothing that
+// happens to one part hinders the cascades of another.
+type part struct {
+	tables []*table // sorted by name
+	// shape is the same for two parts if the rows that were read for one would serve the other.
+	shape [sha256.Size]byte
 
-	// columns are those of a row in this package. They begin with the columns of published.
-	columns   []catalog.Column
-	published *source.Table // nil if the table has no messages
-	key       []int         // the columns that identify a row; nil if there are none
-	needed    []int         // the columns of key and of the links
-
-	parents, children []*link
+	since     uint64 // like Follower.since
+	blindedBy error  // why since was last raised
+	blindedAt time.Time
 }
 
-// link is a foreign key between two tables of the graph.
-type link struct {
-	foreignKey
-
-	from, child           *table // from is the parent
-	fromSlots, childSlots []int  // the key's columns in the rows of each
-	problem               string // why its children cannot be found, or ""
+func newGraph() *graph {
+	return &graph{tables: map[string]*table{}, uncaptured: map[string]bool{}, opaque: map[*table]bool{}}
 }
 
-// newGraph links the captured tables and their ancestors, which the definitions must include.
-func newGraph(all definitions, captured []string, selector source.Selector, user string) *graph {
-	g := &graph{tables: map[string]*table{}}
+// newParts links some captured tables and their ancestors, which the entries must include.
+func newParts(all entries, captured []string, selector source.Selector) (parts []*part) {
+	tables := map[string]*table{}
 	for _, name := range captured {
-		if len(all[name].keys) > 0 {
-			g.add(all, name, selector)
+		if len(all[name].keys) > 0 || all[name].isOpaque() {
+			addTable(tables, all, name, selector)
 		}
 	}
 
-	members := slices.Sorted(maps.Keys(g.tables))
-	for _, name := range slicesx.SortedSet(captured, members) {
-		if all[name].hidden {
-			g.incomplete = true
-			g.problems = append(g.problems, *hiddenTableFault(name, user))
+	for _, name := range slices.Sorted(maps.Keys(tables)) {
+		t := tables[name]
+		if t.part == nil {
+			parts = append(parts, new(part))
+			t.join(parts[len(parts)-1])
+		}
+		t.part.tables = append(t.part.tables, t)
+	}
+
+	for _, p := range parts {
+		p.shape = shapeOf(p.tables)
+	}
+	return parts
+}
+
+// join assigns the table to a part, and so all that are connected with it.
+func (t *table) join(p *part) {
+	if t.part != nil {
+		return
+	}
+
+	t.part = p
+	for _, l := range t.parents {
+		l.from.join(p)
+	}
+	for _, l := range t.children {
+		l.child.join(p)
+	}
+}
+
+func shapeOf(tables []*table) [sha256.Size]byte {
+	var text []byte
+
+	for _, t := range tables {
+		text = fmt.Appendf(text, "%q %v %#v %v %#v\n", t.name, t.entry.state, t.columns, t.key, t.published)
+		for _, l := range t.parents {
+			text = fmt.Appendf(text, "%#v %q\n", l.foreignKey, l.problem)
 		}
 	}
 
-	for _, name := range members {
-		for _, l := range g.tables[name].parents {
-			if l.problem != "" && l.from.definition.table != nil {
-				g.problems = append(g.problems, untraceableFault(l))
+	return sha256.Sum256(text)
+}
+
+func (g *graph) add(p *part) {
+	for _, t := range p.tables {
+		g.tables[t.name] = t
+		g.links += len(t.parents)
+
+		if !t.captured && t.entry.state != hidden {
+			g.uncaptured[t.name] = true
+		}
+		if t.entry.isOpaque() && (len(t.children) > 0 || t.entry.state != hidden) {
+			g.opaque[t] = true
+		}
+	}
+}
+
+func (g *graph) remove(p *part) {
+	for _, t := range p.tables {
+		delete(g.tables, t.name)
+		delete(g.uncaptured, t.name)
+		delete(g.opaque, t)
+		g.links -= len(t.parents)
+	}
+}
+
+// partsOf returns the parts that have some of the tables.
+func (g *graph) partsOf(names []string) map[*part]bool {
+	parts := map[*part]bool{}
+	for _, name := range names {
+		if t := g.tables[name]; t != nil {
+			parts[t.part] = true
+		}
+	}
+	return parts
+}
+
+// withRelatives returns some tables and all that are connected with them, sorted.
+func (g *graph) withRelatives(names []string) []string {
+	var relatives []string
+	for p := range g.partsOf(names) {
+		for _, t := range p.tables {
+			relatives = append(relatives, t.name)
+		}
+	}
+	return slicesx.SortedSet(names, relatives)
+}
+
+// problems returns why some cascades of the part are never followed, or even unknown.
+func (p *part) problems(user string) (all []kafkasync.Fault) {
+	for _, t := range p.tables {
+		switch t.entry.state {
+		case hidden:
+			all = append(all, hiddenTableFault(t.name, user))
+		case unparsed, unread:
+			all = append(all, unknownKeysFault(t))
+		default:
+		}
+
+		for _, l := range t.parents {
+			if l.problem != "" && l.from.entry.table != nil && t.entry.table != nil {
+				all = append(all, untraceableFault(l))
 			}
 		}
 	}
 
-	return g
+	return all
 }
 
-// add returns a table of the graph, and first adds it with its ancestors if it is new.
-func (g *graph) add(all definitions, name string, selector source.Selector) *table {
-	if t := g.tables[name]; t != nil {
-		return t
-	}
-
-	t := &table{name: name, definition: all[name], captured: selector.Captures(name)}
-	g.tables[name] = t
-	if t.definition.table != nil {
-		t.chooseColumns(selector)
-	}
-
-	for _, key := range t.definition.keys {
-		l := &link{foreignKey: key, child: t, from: g.add(all, key.parent, selector)}
-		l.fromSlots = l.from.require(key.parentColumns)
-		l.childSlots = t.require(key.columns)
-		l.problem = l.findProblem()
-
-		t.parents = append(t.parents, l)
-		l.from.children = append(l.from.children, l)
-	}
-
-	return t
-}
-
-// chooseColumns chooses the published columns and the key.
-func (t *table) chooseColumns(selector source.Selector) {
-	described := t.definition.table
-	primary := described.Key()
-
-	wanted, err := selector.WantedColumns(t.name, described.ColumnNames(), primary)
-	if !t.captured || err != nil { // the stream skips a table whose rule does not fit
-		t.key = t.require(primary)
-		return
-	}
-
-	// Stores take a column that a change lacks for changed, so long values need not be kept.
-	short := slicesx.Filter(described.ColumnNames(), func(name string) bool { return !described.Column(name).IsBlob() })
-
-	t.published = &source.Table{Name: t.name, PrimaryKey: primary}
-	t.published.Columns, t.published.Optional = source.AppendColumnsReadByStores(selector, t.name, wanted, short)
-	for _, name := range t.published.Columns {
-		c := described.Column(name)
-		t.columns = append(t.columns, *c)
-		t.published.Types = append(t.published.Types, rows.TypeFromCatalog(c.DataType, c.Definition()))
-	}
-
-	t.key = t.require(identifyingColumns(described, selector.Key(t.name, primary)))
-}
-
-// identifyingColumns prefers a unique index within the message key to the primary key. Another row
-// may have taken over a deleted row's message key, which must then not be deleted.
-func identifyingColumns(t *catalog.Table, messageKey []string) []string {
-	for _, index := range t.Indexes {
-		if index.Usable && slicesx.ContainsAll(messageKey, index.Columns) {
-			return index.Columns
-		}
-	}
-	return t.Key()
-}
-
-// require adds columns to the table's rows, and returns their places. It returns nil if one of them
-// is unknown.
-func (t *table) require(names []string) (slots []int) {
-	if t.definition.table == nil {
-		return nil
-	}
-
-	for _, name := range names {
-		isNamed := func(c catalog.Column) bool { return strings.EqualFold(c.Name, name) }
-		c := slicesx.Find(t.definition.table.Columns, isNamed)
-		if c == nil {
-			return nil
-		}
-
-		if !slices.ContainsFunc(t.columns, isNamed) {
-			t.columns = append(t.columns, *c)
-		}
-		slots = append(slots, slices.IndexFunc(t.columns, isNamed))
-	}
-
-	t.needed = slicesx.SortedSet(t.needed, slots)
-	return slots
-}
-
-// isVersioned reports whether the table keeps its history, so that a delete is logged as an update.
-func (t *table) isVersioned() bool {
-	return t.definition.table != nil && t.definition.table.Kind == "SYSTEM VERSIONED"
-}
-
-func (l *link) findProblem() string {
-	switch {
-	case l.fromSlots == nil || len(l.fromSlots) != len(l.childSlots):
-		return "the columns of " + l.parent + " are unknown"
-	case l.from.isVersioned() || l.child.isVersioned():
-		return "one of the two tables is system-versioned"
-	case l.child.published != nil && l.child.key == nil:
-		return "the table has no primary key"
-	}
-
-	for i, slot := range l.childSlots {
-		own := &l.child.columns[slot]
-		if class := classOf(own); class == "" || class != classOf(&l.from.columns[l.fromSlots[i]]) {
-			return fmt.Sprintf("the type of the column %q is not supported, or differs from the parent's", own.Name)
-		}
-	}
-
-	for _, slot := range l.child.key {
-		if c := &l.child.columns[slot]; l.child.published != nil && classOf(c) == "" {
-			return fmt.Sprintf("the type of the key column %q is not supported", c.Name)
-		}
-	}
-
-	return ""
-}
-
-// effect is a link, and whether its parent is deleted rather than updated.
-type effect struct {
-	*link
-
-	deletes bool
-}
-
-func (e effect) action() action {
-	if e.deletes {
-		return e.onDelete
-	}
-	return e.onUpdate
-}
-
-// deletesChildren reports whether the children go, rather than change.
-func (e effect) deletesChildren() bool { return e.deletes && e.onDelete == cascades }
-
-// effects returns what deleting or updating a row of the table can set off.
-func (t *table) effects(deletes bool) []effect {
-	all := slicesx.Map(t.children, func(l *link) effect { return effect{l, deletes} })
-	return slicesx.Filter(all, func(e effect) bool { return e.action() != restricts })
-}
-
-// allEffects returns what any change of the table can set off.
-func (t *table) allEffects() []effect { return append(t.effects(true), t.effects(false)...) }
-
-// next returns what an effect can set off on the next level.
-func (e effect) next() []effect {
-	if e.deletesChildren() {
-		return e.child.effects(true)
-	}
-
-	isChanged := func(slot int) bool { return slices.Contains(e.childSlots, slot) }
-	return slicesx.Filter(e.child.effects(false), func(next effect) bool {
-		return next.fromSlots == nil || slices.ContainsFunc(next.fromSlots, isChanged)
-	})
-}
-
-// reach returns the captured tables whose rows an effect can change.
-func (e effect) reach() (tables []string) {
-	queue := []effect{e}
-	for i := 0; i < len(queue); i++ {
-		if child := queue[i].child; child.captured {
-			tables = slicesx.AppendNew(tables, child.name)
-		}
-		for _, next := range queue[i].next() {
-			queue = slicesx.AppendNew(queue, next)
-		}
-	}
-
-	return tables
-}
-
-func hiddenTableFault(table, user string) *kafkasync.Fault {
-	schema, name := source.SplitName(table)
-	return faults.SQLFix(server.GrantSelectSQL(schema, name, user), "").
-		ToRetryableFault(fmt.Sprintf("cascades through %s cannot be followed, because user %s may not read the table", table, user))
-}
-
-func untraceableFault(l *link) kafkasync.Fault {
-	return kafkasync.Fault{
-		What: fmt.Sprintf("the cascades of foreign key %s of %s cannot be followed, because %s", l.name, l.child.name, l.problem),
-		Fix:  "have the application change the child rows itself; until then, such a cascade resends the tables that it can reach",
-	}
+// isOpaque reports whether the part may lack foreign keys.
+func (p *part) isOpaque() bool {
+	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.entry.isOpaque() })
 }

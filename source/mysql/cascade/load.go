@@ -3,33 +3,47 @@ package cascade
 import (
 	"context"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/history"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// definition is what the catalog has said about a captured table, or about an ancestor of one.
-type definition struct {
-	keys    []foreignKey
-	hidden  bool           // the user may not see the table's foreign keys
-	missing bool           // there is no such table
-	table   *catalog.Table // loaded only for the tables of the graph
+// entry is what the catalog has said about a captured table, or about an ancestor of one.
+type entry struct {
+	state state
+	why   error // if it is unparsed or unread
+	keys  []foreignKey
+	// table has the present columns, for the lookups. It is loaded only for the tables of the graph.
+	table *catalog.Table
 
-	// asOf is where the binlog ended after the catalog was read. The stream may be before it.
-	asOf *binlog.Position
-	// parentEvents is the value that Follower.parentEvents had then.
+	outdated bool // the foreign keys must be read again
+
+	asOf history.Stamp // of the foreign keys
+	// parentEvents is what schema.parentEvents was when the entry began to be ahead of the stream.
 	parentEvents uint64
-	observed     bool // the stream has since read rows of the table
+}
 
-	rows      int64 // an estimate: see Follower.isLarge
-	countedAt time.Time
+// state says how much is known of a table's foreign keys.
+type state uint8
+
+const (
+	shown    state = iota
+	missing        // there is no such table
+	hidden         // the user may not see them
+	unparsed       // one of them is not understood
+	unread         // the server could not be asked
+)
+
+// isOpaque reports whether the table may have foreign keys that the entry lacks.
+func (e *entry) isOpaque() bool { return e.state != shown && e.state != missing }
+
+func (e *entry) lacksColumns() bool {
+	return e.table == nil && (e.state == shown || e.state == unparsed)
 }
 
 // foreignKey is a foreign key that has an action.
@@ -59,30 +73,27 @@ func actionOn(event string, actions []string) action {
 	return restricts
 }
 
-// definitions caches the catalog, by table.
-type definitions map[string]*definition
+// entries holds the entries by table.
+type entries map[string]*entry
 
-// load reads what the cache lacks of some tables and of all their ancestors.
-func (defs definitions) load(ctx context.Context, c *server.Session, tables []string) error {
-	var members []string
+func (all entries) lacksKeys(name string) bool { return all[name] == nil || all[name].outdated }
+
+func (all entries) exists(name string) bool { return all[name] != nil && all[name].state != missing }
+
+// walk visits some tables and their ancestors, level by level. It returns those that a foreign key
+// connects with another. visit may replace the entries of its level.
+func (all entries) walk(tables []string, visit func(level []string) error) (linked []string, err error) {
 	visited := slicesx.Set(tables)
 
 	for len(tables) > 0 {
-		unknown := slicesx.Filter(tables, func(name string) bool { return defs[name] == nil })
-		c.Prefetch(ctx, unknown, func(name string) []string { return []string{"SHOW CREATE TABLE " + quote(name)} })
-
-		for _, name := range unknown {
-			d, err := readForeignKeys(ctx, c, name)
-			if err != nil {
-				return err
-			}
-			defs[name] = d
+		if err := visit(tables); err != nil {
+			return nil, err
 		}
 
 		var parents []string
-		for _, name := range tables {
-			for _, key := range defs[name].keys {
-				members = append(members, name, key.parent)
+		for _, name := range slicesx.WithoutFunc(tables, all.lacksKeys) {
+			for _, key := range all[name].keys {
+				linked = append(linked, name, key.parent)
 				if !visited[key.parent] {
 					visited[key.parent] = true
 					parents = append(parents, key.parent)
@@ -92,70 +103,150 @@ func (defs definitions) load(ctx context.Context, c *server.Session, tables []st
 		tables = parents
 	}
 
-	return defs.loadColumns(ctx, c, slicesx.SortedSet(members))
+	return slicesx.SortedSet(linked), nil
 }
 
-func (defs definitions) loadColumns(ctx context.Context, c *server.Session, members []string) (err error) {
-	members = slicesx.Filter(members, func(name string) bool {
-		d := defs[name]
-		return d.table == nil && !d.hidden && !d.missing
-	})
-	catalog.PrefetchLoad(ctx, c, members)
+// linkedTo is like walk, for the entries as they are.
+func (all entries) linkedTo(tables []string) []string {
+	linked, _ := all.walk(tables, func([]string) error { return nil })
+	return linked
+}
 
-	for _, name := range members {
-		d := defs[name]
-		if d.table, err = catalog.Load(ctx, c, name); err != nil {
-			return err
+// isLoaded reports whether load has nothing to read.
+func (all entries) isLoaded(tables []string) bool {
+	isLacking := func(name string) bool { return all.lacksKeys(name) || all[name].lacksColumns() }
+	return !slices.ContainsFunc(tables, all.lacksKeys) && !slices.ContainsFunc(all.linkedTo(tables), isLacking)
+}
+
+// maxTablesPerReading is how many tables are looked up together. Their results are held in memory.
+const maxTablesPerReading = 500
+
+// load reads what the entries of some tables and of all their ancestors lack. It passes each new
+// entry to put, which must add it.
+func (all entries) load(ctx context.Context, c *server.Session, tables []string, put func(string, *entry)) error {
+	linked, err := all.walk(tables, func(level []string) error {
+		for some := range slices.Chunk(slicesx.Filter(level, all.lacksKeys), maxTablesPerReading) {
+			read, err := readEntries(ctx, c, some)
+			if err != nil {
+				return err
+			}
+			for i, name := range some {
+				put(name, read[i])
+			}
 		}
-		d.asOf = nil
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 
+	linked = slicesx.Filter(linked, func(name string) bool { return all[name].lacksColumns() })
+	for some := range slices.Chunk(linked, maxTablesPerReading) {
+		catalog.PrefetchLoad(ctx, c, some)
+
+		for _, name := range some {
+			if err := all[name].loadColumns(ctx, c, name); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }
 
-func readForeignKeys(ctx context.Context, c *server.Session, name string) (*definition, error) {
+// giveUp marks what load has failed to read.
+func (all entries) giveUp(tables []string, why error) {
+	linked, _ := all.walk(tables, func(level []string) error {
+		for _, name := range slicesx.Filter(level, all.lacksKeys) {
+			if all[name] == nil {
+				all[name] = new(entry)
+			}
+
+			e := all[name]
+			e.outdated = false
+			if !e.isOpaque() {
+				e.state, e.why = unread, why
+			}
+		}
+		return nil
+	})
+
+	for _, name := range linked {
+		if e := all[name]; e.lacksColumns() {
+			e.state, e.why = unread, why
+		}
+	}
+}
+
+func readEntries(ctx context.Context, c *server.Session, tables []string) ([]*entry, error) {
+	c.Prefetch(ctx, tables, func(name string) []string { return []string{"SHOW CREATE TABLE " + quote(name)} })
+
+	read := make([]*entry, len(tables))
+	for i, name := range tables {
+		var err error
+		if read[i], err = readEntry(ctx, c, name); err != nil {
+			return nil, err
+		}
+	}
+
+	stamp, err := history.NewStamp(ctx, c)
+	for _, e := range read {
+		e.asOf = stamp
+	}
+	return read, err
+}
+
+func readEntry(ctx context.Context, c *server.Session, name string) (*entry, error) {
 	t := &catalog.Table{FullName: name, QuotedName: quote(name)}
-	err := t.LoadCascades(ctx, c)
-	if server.HasErrorCode(err, mysql.ER_NO_SUCH_TABLE, mysql.ER_BAD_DB_ERROR) {
-		return &definition{missing: true}, nil
-	}
-	if err != nil {
+
+	switch err := t.LoadCascades(ctx, c); {
+	case server.HasErrorCode(err, mysql.ER_NO_SUCH_TABLE, mysql.ER_BAD_DB_ERROR):
+		return &entry{state: missing}, nil
+	case isRefusal(err): // as for a damaged table, which must not hinder the others
+		return &entry{state: unread, why: err}, nil
+	case err != nil:
 		return nil, err
+	case t.ColumnGrantsOnly:
+		return &entry{state: hidden}, nil
+	case t.UnparsedKeys != nil:
+		return &entry{state: unparsed, why: t.UnparsedKeys}, nil
 	}
 
-	d := &definition{hidden: t.ColumnGrantsOnly}
-	schema, _ := source.SplitName(name)
-
+	e := new(entry)
 	for _, found := range t.Cascades {
-		path := append([]string{schema, ""}[:max(0, 2-len(found.Parent))], found.Parent...)
 		key := foreignKey{
 			name:          found.Name,
-			parent:        source.FullName(path[0], path[1]),
+			parent:        found.Parent,
 			columns:       found.Columns,
 			parentColumns: found.ParentColumns,
 			onDelete:      actionOn("DELETE", found.Actions),
 			onUpdate:      actionOn("UPDATE", found.Actions),
 		}
-		if c.Server.LowerCaseNames {
-			key.parent = strings.ToLower(key.parent)
-		}
-
 		if key.onDelete != restricts || key.onUpdate != restricts {
-			d.keys = append(d.keys, key)
+			e.keys = append(e.keys, key)
 		}
 	}
 
-	return d, nil
+	return e, nil
+}
+
+// loadColumns fails only if the server cannot be asked.
+func (e *entry) loadColumns(ctx context.Context, c *server.Session, name string) error {
+	t, why := catalog.Load(ctx, c, name)
+	if why == nil {
+		e.table = t
+		return nil
+	}
+
+	now, err := readEntry(ctx, c, name)
+	switch {
+	case err != nil:
+		return err
+	case now.state == missing: // the stream has yet to read the statement
+		e.state = missing
+	default:
+		e.state, e.why = unread, why
+	}
+	return nil
 }
 
 func quote(table string) string { return server.QuoteTable(source.SplitName(table)) }
-
-// evict drops some tables from the cache. Their children go too, because a child's foreign key
-// repeats the names of its parent.
-func (defs definitions) evict(isChanged func(table string) bool) {
-	for name, d := range defs {
-		if isChanged(name) || slices.ContainsFunc(d.keys, func(key foreignKey) bool { return isChanged(key.parent) }) {
-			delete(defs, name)
-		}
-	}
-}

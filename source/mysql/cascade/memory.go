@@ -1,7 +1,9 @@
 package cascade
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"time"
 
@@ -44,15 +46,6 @@ func (r row) pick(slots []int) row {
 		picked[i] = r[slot]
 	}
 	return picked
-}
-
-// with returns a copy in which some columns have other values.
-func (r row) with(slots []int, values row) row {
-	changed := slices.Clone(r)
-	for i, slot := range slots {
-		changed[slot] = values[i]
-	}
-	return changed
 }
 
 func (r row) has(kind source.Kind) bool {
@@ -140,12 +133,56 @@ func (vs *versions) children(l *link, folded string, f *folder) (found []version
 // segmentSpan is how long a segment of the memory is written, and so the step in which it shrinks.
 const segmentSpan = 500 * time.Millisecond
 
-// memory holds what has happened to the children since some change. The changes are numbered in the
-// order of the binlog.
+// memories holds a memory for each part whose children were written since the oldest view began.
+type memories struct {
+	byPart map[*part]*memory
+	total  usage
+}
+
+// usage is what a memory, or some of it, holds.
+type usage struct {
+	bytes   int
+	parents int // in segment.emptied
+}
+
+func (ms *memories) of(p *part) *memory {
+	if ms.byPart[p] == nil {
+		ms.byPart[p] = &memory{total: &ms.total}
+	}
+	return ms.byPart[p]
+}
+
+func (ms *memories) drop(p *part) {
+	if m := ms.byPart[p]; m != nil {
+		m.dropSegments(len(m.segments))
+		delete(ms.byPart, p)
+	}
+}
+
+// largest returns the part that has the most bytes.
+func (ms *memories) largest() *part {
+	return slices.MaxFunc(slices.Collect(maps.Keys(ms.byPart)), func(a, b *part) int {
+		return cmp.Compare(ms.byPart[a].bytes, ms.byPart[b].bytes)
+	})
+}
+
+// shrink is called when the changes up to newest are traced. It drops those up to seen, which every
+// view shows.
+func (ms *memories) shrink(newest, seen uint64) {
+	for p, m := range ms.byPart {
+		if m.shrink(newest, seen); len(m.segments) == 0 {
+			delete(ms.byPart, p)
+		}
+	}
+}
+
+// memory holds what has happened to the children of one part. The changes are numbered in the order
+// of the binlog.
 type memory struct {
-	after    uint64 // the changes after this one are complete
 	segments []*segment
 	bytes    int
+	newest   uint64 // the number of the part's last logged change
+	total    *usage // of all memories
 }
 
 type segment struct {
@@ -155,7 +192,7 @@ type segment struct {
 	emptied  map[parentID][]uint64 // likewise, the logged changes that have taken a parent's children
 	began    time.Time
 	last     uint64 // the number of its last change; 0 while it is written
-	bytes    int
+	usage
 }
 
 // grow returns the segment that is being written, and accounts for more bytes in it.
@@ -172,6 +209,7 @@ func (m *memory) grow(bytes int) *segment {
 	s := m.segments[len(m.segments)-1]
 	s.bytes += bytes
 	m.bytes += bytes
+	m.total.bytes += bytes
 	return s
 }
 
@@ -179,6 +217,7 @@ func (m *memory) add(t *table, v version) { m.grow(v.row.size()).add(t, v) }
 
 // remember notes a change that the binlog has. old is nil for an insert, and now for a delete.
 func (m *memory) remember(t *table, old, now row, number uint64) {
+	m.newest = number
 	if now != nil {
 		m.add(t, version{now.clone(), number})
 	}
@@ -191,12 +230,23 @@ func (m *memory) remember(t *table, old, now row, number uint64) {
 	s.replaced[id] = append(s.replaced[id], number)
 }
 
+// maxEmptied bounds the parents that rememberEmptied notes. They only save work, so a purge of many
+// parents must not fill the memory with them.
+const maxEmptied = 50_000
+
 // rememberEmptied notes the logged change of a parent. Its children need not be found again if the
 // application keeps reusing its key.
 func (m *memory) rememberEmptied(c parentChange) {
+	m.newest = c.number
+	if m.total.parents >= maxEmptied {
+		return
+	}
+
 	id := parentID{c.link, c.old.encode()}
-	s := m.grow(rowOverhead + len(id.encoded))
+	s := m.grow(0)
 	s.emptied[id] = append(s.emptied[id], c.number)
+	s.parents++
+	m.total.parents++
 }
 
 // lastEmptied returns the last change before a number that has taken a parent's children, or 0.
@@ -224,16 +274,21 @@ func (m *memory) isCurrentAt(t *table, v version, number uint64) bool {
 	})
 }
 
-// shrink is called when the changes up to newest are traced. It drops those up to seen, which every
-// view shows.
 func (m *memory) shrink(newest, seen uint64) {
 	if n := len(m.segments); n > 0 && m.segments[n-1].last == 0 && time.Since(m.segments[n-1].began) >= segmentSpan {
 		m.segments[n-1].last = newest
 	}
 
 	for len(m.segments) > 0 && m.segments[0].last != 0 && m.segments[0].last <= seen {
-		m.after = m.segments[0].last
-		m.bytes -= m.segments[0].bytes
-		m.segments = slices.Delete(m.segments, 0, 1)
+		m.dropSegments(1)
 	}
+}
+
+func (m *memory) dropSegments(count int) {
+	for _, s := range m.segments[:count] {
+		m.bytes -= s.bytes
+		m.total.bytes -= s.bytes
+		m.total.parents -= s.parents
+	}
+	m.segments = slices.Delete(m.segments, 0, count)
 }

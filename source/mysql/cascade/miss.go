@@ -12,17 +12,37 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// lack is a reason for a miss that holds for every such cascade, until somebody changes a setting,
+// a privilege or a table.
+type lack string
+
+func (l lack) Error() string { return string(l) }
+
+func isLack(err error) bool { return errors.As(err, new(lack)) }
+
 // misses holds the cascades that could not be followed, until they are reported.
 type misses struct {
-	effects map[effect]bool
-	tables  map[string]error // each with its first cause
+	effects map[missedEffect]bool
+	tables  map[string]error // each with its first cause, unless that is a lack and another is not
+
+	// These are set if the graph has opaque tables, and any table at all has had such a change.
+	anyDelete, anyUpdate bool
+
+	// detectsFrom is the time from which a lack is left to the periodic passes of the stores. It
+	// is zero while the status shows no lack.
+	detectsFrom time.Time
 }
 
-func (m *misses) empty() bool { return len(m.tables) == 0 }
+type missedEffect struct {
+	effect
+
+	isLack bool
+}
+
+func (m *misses) empty() bool { return len(m.tables) == 0 && !m.anyUpdate }
 
 func (m *misses) add(why error, tables ...string) {
 	if m.tables == nil {
@@ -30,60 +50,146 @@ func (m *misses) add(why error, tables ...string) {
 	}
 
 	for _, table := range tables {
-		if m.tables[table] == nil {
+		if known := m.tables[table]; known == nil || isLack(known) && !isLack(why) {
 			m.tables[table] = why
 		}
 	}
 }
 
-// miss notes that a cascade is not followed.
-func (f *Follower) miss(ctx context.Context, e effect, why error) {
-	f.Status.missed.Add(1)
+// miss notes that some cascades with the same effect are not followed.
+func (f *Follower) miss(ctx context.Context, e effect, why error, count int) {
+	f.Status.missed.Add(uint64(count))
 
-	if !f.misses.effects[e] {
+	if key := (missedEffect{e, isLack(why)}); !f.misses.effects[key] {
 		if f.misses.effects == nil {
-			f.misses.effects = map[effect]bool{}
+			f.misses.effects = map[missedEffect]bool{}
 		}
-		f.misses.effects[e] = true
+		f.misses.effects[key] = true
 		f.misses.add(why, e.reach()...)
 	}
 
 	// The children may now have a foreign key that neither the views nor the memory know.
 	if !e.deletes && e.onUpdate == cascades {
-		f.forget(ctx)
+		f.forget(ctx, e.from.part, errNoView)
 	}
 }
 
-// reportMisses gives the stores of the missed tables a pass, and their consumers a gap. Resending a
-// large table after each restart would cost too much, so that gets a notice.
+// lackDelay is how long a new lack still causes misses. It gives the stores time to learn that they
+// need periodic passes, and keeps a passing trouble from waiting a day for its repair.
+const lackDelay = time.Minute
+
+// noteLacks updates misses.detectsFrom.
+func (f *Follower) noteLacks() {
+	switch {
+	case f.Insists || !f.Status.isIncomplete():
+		f.misses.detectsFrom = time.Time{}
+	case f.misses.detectsFrom.IsZero():
+		f.misses.detectsFrom = time.Now().Add(lackDelay)
+	}
+}
+
+// reportMisses gives the stores of the missed tables a pass, and their consumers a gap.
 func (f *Follower) reportMisses(ctx context.Context, b *source.Batch) error {
-	var notices []source.Notice
+	f.noteLacks()
+	detects := !f.misses.detectsFrom.IsZero() && !time.Now().Before(f.misses.detectsFrom)
 	commit := cmp.Or(f.commit, source.Commit{At: time.Now()})
+	f.detectThroughOpaqueTables(ctx)
 
 	for _, table := range slices.Sorted(maps.Keys(f.misses.tables)) {
-		if !f.Coverage.Publishes(table) {
-			continue
-		}
-
-		b.Altered = append(b.Altered, source.Alteration{Table: table, Cascaded: true, Commit: commit})
-		cause := source.CauseCascade + describeMiss(f.misses.tables[table])
-
-		switch policy := f.Selector.NoticePolicy(table); {
-		case policy == source.ResendOnNotice || !f.isLarge(ctx, table):
-			f.Coverage.QueueGapOfKind(ctx, source.GapCascade, cause, table)
-		case policy == source.ShowNotices:
-			notices = append(notices, source.Notice{Table: table, Cause: cause, Since: time.Now().UTC()})
+		switch why := f.misses.tables[table]; {
+		case !f.Coverage.Publishes(table):
+		case detects && isLack(why):
+			f.recordDetected(ctx, table, why)
+		default:
+			b.Altered = append(b.Altered, source.Alteration{Table: table, Cascaded: true, Commit: commit})
+			f.record(ctx, source.GapCascade, table, why)
 		}
 	}
 
-	if len(notices) > 0 {
-		if err := f.Notices.AddNotices(ctx, notices); err != nil {
-			return fmt.Errorf("storing the notices of missed cascades: %w", err)
-		}
+	f.misses = misses{detectsFrom: f.misses.detectsFrom}
+	return f.storeNotices(ctx)
+}
+
+// detectThroughOpaqueTables records a gap for the tables that unknown foreign keys can reach.
+func (f *Follower) detectThroughOpaqueTables(ctx context.Context) {
+	if !f.misses.anyUpdate {
+		return
 	}
 
-	f.misses = misses{}
+	for t := range f.schema.graph.opaque {
+		why := lack("the foreign keys of " + t.name + " are unknown, so any change may have cascaded")
+		if t.mayHaveParents() {
+			f.recordDetected(ctx, t.name, why)
+		}
+
+		for _, e := range t.allEffects() {
+			if e.deletes && !f.misses.anyDelete {
+				continue
+			}
+			for _, table := range e.reach() {
+				f.recordDetected(ctx, table, why)
+			}
+		}
+	}
+}
+
+// recordDetected records a cascade of which the stores need not learn.
+func (f *Follower) recordDetected(ctx context.Context, table string, why error) {
+	if !f.NoBackfills && f.Coverage.Publishes(table) {
+		f.record(ctx, source.GapUnfollowed, table, why)
+	}
+}
+
+// record queues a gap, unless the table is large and its rule asks for less.
+func (f *Follower) record(ctx context.Context, kind source.GapKind, table string, why error) {
+	cause := source.CauseCascade + describeMiss(why)
+
+	switch policy := f.Selector.NoticePolicy(table); {
+	case !f.Coverage.IsStored(table): // the gap takes the place of the table's first one
+		f.Coverage.QueueGapOfKind(ctx, source.GapMissed, cause, table)
+	case f.Selector.IsCapturedOnlyForStores(table): // it has no messages
+	case policy == source.ShowNotices && f.isLarge(table):
+		f.notices.add(source.Notice{Table: table, Cause: cause, Since: time.Now().UTC()})
+	case policy == source.OmitNotices && f.Selector.HasConsumers(table) && f.isLarge(table):
+	default:
+		f.Coverage.QueueGapOfKind(ctx, kind, cause, table)
+	}
+}
+
+// isLarge goes by the server's estimate when the table was last read. In doubt it returns false.
+func (f *Follower) isLarge(name string) bool {
+	e := f.schema.entries[name]
+	return e != nil && e.table != nil && e.table.Rows > f.Limits.NoticeRows
+}
+
+func (f *Follower) storeNotices(ctx context.Context) error {
+	if len(f.notices.pending) == 0 {
+		return nil
+	}
+
+	if err := f.Notices.AddNotices(ctx, f.notices.pending); err != nil {
+		return fmt.Errorf("storing the notices of missed cascades: %w", err)
+	}
+	f.notices.pending = nil
 	return nil
+}
+
+// notices holds the notices that are not stored yet.
+type notices struct {
+	pending []source.Notice
+	addedAt map[string]time.Time // by table
+}
+
+// noticeInterval keeps steady deletes from renewing a notice many times a second.
+const noticeInterval = time.Minute
+
+func (n *notices) add(notice source.Notice) {
+	maps.DeleteFunc(n.addedAt, func(_ string, at time.Time) bool { return time.Since(at) >= noticeInterval })
+
+	if _, isRecent := n.addedAt[notice.Table]; !isRecent {
+		n.addedAt[notice.Table] = time.Now()
+		n.pending = append(n.pending, notice)
+	}
 }
 
 // describeMiss returns a cause that stays the same when it recurs.
@@ -99,33 +205,4 @@ func describeMiss(err error) string {
 		return "the server has refused a lookup: " + refusal.Message
 	}
 	return err.Error()
-}
-
-// sizeLifetime is how long the estimated size of a table is cached.
-const sizeLifetime = time.Minute
-
-// isLarge reports whether the server estimates a table at more rows than a miss may resend. In
-// doubt it is not.
-func (f *Follower) isLarge(ctx context.Context, name string) bool {
-	d := f.schema.definitions[name]
-	if d == nil {
-		return false
-	}
-
-	if time.Since(d.countedAt) >= sizeLifetime {
-		ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
-		defer cancel()
-
-		d.countedAt = time.Now()
-		_ = f.connection.use(ctx, func(c *server.Session) error { // the last estimate stays
-			estimates, err := server.Query[int64](ctx, c, "estimating the size of "+name,
-				"SELECT TABLE_ROWS FROM information_schema.TABLES"+catalog.Where(name))
-			if len(estimates) > 0 {
-				d.rows = estimates[0]
-			}
-			return err
-		})
-	}
-
-	return d.rows > f.Limits.ResendRows
 }

@@ -3,27 +3,14 @@ package cascade
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/catalog"
-	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
-
-// TableMap is a table map event. It caches how the Follower decodes the rows that follow it.
-type TableMap struct {
-	Name  string
-	Parse func() (*replication.TableMapEvent, error)
-
-	table  *table // for which the layout was built
-	layout *rows.Layout
-	err    error
-}
 
 // Flags of a rows event.
 const (
@@ -34,54 +21,67 @@ const (
 
 var (
 	errPartialImage = errors.New("the binlog lacks a column of a key, because binlog_row_image is not FULL")
+	errMemoryFull   = errors.New("the application had just written more children than the pipeline can remember")
 	errStatement    = errors.New("the binlog lacks the rows that a statement has changed")
-	errNoGTIDs      = errors.New("the server has no GTIDs")
 )
 
 // Watches reports whether the Follower needs the rows of a table.
 func (f *Follower) Watches(table string) bool { return f.schema.graph.tables[table] != nil }
 
 // ObserveRows must be called once for each rows event, of any table.
-func (f *Follower) ObserveRows(ctx context.Context, m *TableMap, kind replication.EventType, body []byte) error {
+func (f *Follower) ObserveRows(ctx context.Context, m *TableMap, kind replication.EventType, body []byte) {
 	flags := body[flagsOffset]
 	isLogged := flags&logsCascades != 0 && f.Server.Server.Flavour == server.MySQL
 	inserts, deletes := classify(kind)
 
 	mayCascade := !inserts && !isLogged && flags&noForeignKeyChecks == 0
 	if mayCascade {
-		if err := f.activate(ctx); err != nil {
-			return err
-		}
-		f.schema.parentEvents++
+		f.activate(ctx, nil)
+		f.countParentEvent(deletes)
 	}
 
 	t := f.schema.graph.tables[m.Name]
 	if t == nil {
-		return nil
-	}
-	t.definition.observed = true
-
-	if len(t.parents) == 0 && (!mayCascade || len(t.effects(deletes)) == 0 && !t.isVersioned()) {
-		return nil
+		return
 	}
 
-	err := m.decode(t, f.Server.Server.Flavour == server.MariaDB, kind, body, func(old, now row) error { return f.observeRow(ctx, t, old, now, mayCascade) })
+	mayCascade = mayCascade && (len(t.effects(deletes)) > 0 || t.isVersioned())
+	if !mayCascade && !f.remembers(t) {
+		return
+	}
+
+	err := f.decode(ctx, t, m, kind, body, func(old, now row) { f.observeRow(ctx, t, old, now, mayCascade) })
 	if err == nil {
-		return nil
+		return
 	}
 
 	if mayCascade {
 		for _, e := range t.allEffects() {
 			if e.deletes == deletes || t.isVersioned() {
-				f.miss(ctx, e, err)
+				f.miss(ctx, e, e.problemOr(err), 1)
 			}
 		}
 	}
-	if slices.ContainsFunc(t.parents, func(l *link) bool { return l.problem == "" }) {
-		f.forget(ctx)
+	if f.remembers(t) {
+		f.forget(ctx, t.part, errNoView)
 	}
+}
 
-	return nil
+// countParentEvent notes that rows of some table were updated or deleted, which may have cascaded
+// through a foreign key that the graph lacks.
+func (f *Follower) countParentEvent(deletes bool) {
+	f.schema.parentEvents++
+
+	if len(f.schema.graph.opaque) > 0 {
+		f.misses.anyUpdate = true
+		f.misses.anyDelete = f.misses.anyDelete || deletes
+	}
+}
+
+// remembers reports whether the memory needs the changes of a table.
+func (f *Follower) remembers(t *table) bool {
+	isTraceable := func(l *link) bool { return l.problem == "" }
+	return f.sinceOf(t.part) != noViews && slices.ContainsFunc(t.parents, isTraceable)
 }
 
 func classify(kind replication.EventType) (inserts, deletes bool) {
@@ -95,72 +95,21 @@ func classify(kind replication.EventType) (inserts, deletes bool) {
 	}
 }
 
-func (m *TableMap) decode(t *table, mariaDB bool, kind replication.EventType, body []byte, each func(old, now row) error) error {
-	if m.table != t {
-		m.table = t
-		m.layout, m.err = t.newLayout(m, mariaDB)
-	}
-	if m.err != nil {
-		return m.err
-	}
-
-	return m.layout.DecodeRows(kind, body, func(old, now []source.Value) error { return each(old, now) })
-}
-
-// newLayout returns the decoder of the table's rows.
-func (t *table) newLayout(m *TableMap, mariaDB bool) (*rows.Layout, error) {
-	switch {
-	case t.definition.table == nil:
-		return nil, fmt.Errorf("the columns of %s are unknown", t.name)
-	case t.isVersioned():
-		return nil, fmt.Errorf("%s is system-versioned", t.name)
-	}
-
-	event, err := m.Parse()
-	if err != nil {
-		return nil, err
-	}
-
-	info, named, err := rows.TableInfoOf(event, mariaDB)
-	if err != nil {
-		return nil, err
-	}
-
-	current := describe(t.definition.table)
-	if named {
-		info.CompleteFromCatalog(current)
-	} else {
-		info = current
-		for mariaDB && len(info.Columns) < len(event.ColumnType) { // the hash of a long unique key
-			info.Columns = append(info.Columns, rows.ColumnInfo{DataType: "bigint"})
-		}
-	}
-
-	logged := info.Definition().Columns
-	return rows.NewLayout(event, info, slicesx.Map(t.columns, func(c catalog.Column) int { return slices.Index(logged, c.Name) }))
-}
-
-func describe(t *catalog.Table) *rows.TableInfo {
-	return &rows.TableInfo{Columns: slicesx.Map(t.Columns, func(c catalog.Column) rows.ColumnInfo {
-		info := rows.DescribeColumn(c.Name, c.DataType, c.Type, c.Charset)
-		info.Fraction = c.Fraction
-		return info
-	})}
-}
-
 // observeRow remembers a child, and queues what the change of a parent sets off. old is nil for an
 // insert, and now for a delete. Both are valid only during the call.
-func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCascade bool) error {
-	if err := t.complete(old, now); err != nil {
-		return err
-	}
+func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCascade bool) {
+	isComplete := t.complete(old, now)
 	if old != nil && now != nil && slices.EqualFunc(old, now, source.Value.Equal) {
-		return nil
+		return
 	}
 	f.number++
 
-	if len(t.parents) > 0 && !f.blind && f.usesViews() {
-		f.memory.remember(t, old, now, f.number)
+	switch {
+	case !f.remembers(t):
+	case isComplete:
+		f.memories.of(t.part).remember(t, old, now, f.number)
+	default:
+		f.forget(ctx, t.part, errPartialImage)
 	}
 
 	if mayCascade {
@@ -170,76 +119,53 @@ func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCa
 	}
 
 	switch {
-	case f.memory.bytes > f.Limits.MemoryBytes:
-		f.forget(ctx)
-	case len(f.round.queued) >= maxQueued:
-		f.collect(ctx)
+	case f.memories.total.bytes > f.Limits.MemoryBytes:
+		f.forget(ctx, f.memories.largest(), errMemoryFull)
+	case f.round.queued >= maxQueued:
+		f.collectAll(ctx)
 	}
-	return nil
 }
 
 // complete copies into an after image the values that it omits because they have not changed. It
-// fails if an image lacks a column of a key.
-func (t *table) complete(old, now row) error {
+// returns false if an image lacks a column of a key.
+func (t *table) complete(old, now row) bool {
 	for i := range min(len(old), len(now)) {
 		if now[i].Kind == source.Absent {
 			now[i] = old[i]
 		}
 	}
 
-	for _, slot := range t.needed {
-		if old != nil && old[slot].Kind == source.Absent || now != nil && now[slot].Kind == source.Absent {
-			return errPartialImage
-		}
-	}
-	return nil
-}
-
-func (f *Follower) queue(ctx context.Context, c parentChange) {
-	switch {
-	case c.problem != "":
-		f.miss(ctx, c.effect, errors.New(c.problem))
-		return
-	case !f.usesViews():
-		f.miss(ctx, c.effect, errNoGTIDs)
-		return
-	case f.blind:
-		f.miss(ctx, c.effect, errNoView)
-		return
-	}
-
-	if len(f.round.queued) == 0 {
-		f.round.before = f.Cursor.ReadPosition().Clone()
-	}
-
-	c.old = c.old.clone()
-	if c.now != nil {
-		c.now = c.now.clone()
-	}
-	f.round.queued = append(f.round.queued, c)
-	f.memory.rememberEmptied(c)
+	return !slices.ContainsFunc(t.needed, func(slot int) bool {
+		return old != nil && old[slot].Kind == source.Absent || now != nil && now[slot].Kind == source.Absent
+	})
 }
 
 // ObserveUnreadRows must be called if rows of some tables have changed that the stream cannot read.
-func (f *Follower) ObserveUnreadRows(ctx context.Context, mayHaveChanged func(table string) bool) {
-	f.schema.parentEvents++
+func (f *Follower) ObserveUnreadRows(ctx context.Context, tables []string) {
+	f.countParentEvent(true)
 
-	for name, t := range f.schema.graph.tables {
-		if !mayHaveChanged(name) {
+	for _, name := range tables {
+		t := f.schema.graph.tables[name]
+		if t == nil {
 			continue
 		}
 
-		f.forget(ctx)
+		f.forget(ctx, t.part, errNoView)
 		for _, e := range t.allEffects() {
-			f.miss(ctx, e, errStatement)
+			f.miss(ctx, e, errStatement, 1)
 		}
 	}
 }
+
+// Tables returns the tables whose rows the Follower needs.
+func (f *Follower) Tables() []string { return slices.Collect(maps.Keys(f.schema.graph.tables)) }
 
 // ObserveRollback must be called if the binlog takes back rows of the open transaction, which may
 // have replaced the true ones in the memory.
 func (f *Follower) ObserveRollback(ctx context.Context) {
-	if f.number != f.settled {
-		f.forget(ctx)
+	for p, m := range f.memories.byPart {
+		if m.newest > f.settled {
+			f.forget(ctx, p, errNoView)
+		}
 	}
 }

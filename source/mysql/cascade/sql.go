@@ -91,7 +91,7 @@ func (t *table) selectSQL(slots []int, values []row, limit int) string {
 }
 
 // selectRows runs a query of selectSQL, and returns the values that the binlog would have. After an
-// error the session must be closed, because a part of the result may still be on its way.
+// error that is no refusal, the session must be closed: a part of the result may be on its way.
 func (t *table) selectRows(ctx context.Context, c *server.Session, sql string, b *budget) (found []row, err error) {
 	stmt, err := c.Prepare(ctx, sql)
 	if err != nil {
@@ -119,6 +119,9 @@ func (t *table) selectRows(ctx context.Context, c *server.Session, sql string, b
 		found = append(found, row(values).clone())
 		return b.charge(values)
 	})
+	if isRefusal(err) {
+		_ = stmt.Close() // the session's next statement notices a broken connection
+	}
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", t.name, err)
 	}

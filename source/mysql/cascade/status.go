@@ -1,108 +1,186 @@
 package cascade
 
 import (
+	"cmp"
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
+
+// maxProblems bounds a report. Thousands of tenants may all have the same one.
+const maxProblems = 10
 
 // Status is what the Followers of a pipeline report. It outlives them, and is safe for concurrent
 // use. The zero Status is ready to use.
 type Status struct {
 	followed, missed, rowsRead atomic.Uint64
 
-	mu         sync.Mutex
-	pool       *pool
-	incomplete bool
-	problems   []kafkasync.Fault
+	mu       sync.Mutex
+	pool     *pool
+	insists  bool                         // see Options
+	problems map[string][]kafkasync.Fault // by the first table of a part
+	opaque   map[string]bool              // likewise
+	denied   map[string]bool              // the tables whose last lookup the server has denied
 }
 
-func (s *Status) attach(p *pool) {
+func (s *Status) attach(p *pool, insists bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.pool = p
+	s.insists = insists
+	s.problems = map[string][]kafkasync.Fault{}
+	s.opaque = map[string]bool{}
+	s.denied = map[string]bool{}
 }
 
-func (s *Status) setGraph(g *graph, serverProblems []kafkasync.Fault) {
+func (s *Status) addPart(p *part, user string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.incomplete = g.incomplete
-	s.problems = slices.Concat(serverProblems, g.problems)
+	if problems := p.problems(user); len(problems) > 0 {
+		s.problems[p.tables[0].name] = problems[:min(len(problems), maxProblems)]
+	}
+	if p.isOpaque() {
+		s.opaque[p.tables[0].name] = true
+	}
+}
+
+func (s *Status) removePart(p *part) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	delete(s.problems, p.tables[0].name)
+	delete(s.opaque, p.tables[0].name)
+	for _, t := range p.tables {
+		delete(s.denied, t.name)
+	}
+}
+
+func (s *Status) setDenied(table string, is bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if is {
+		s.denied[table] = true
+	} else {
+		delete(s.denied, table)
+	}
+}
+
+// isIncomplete reports whether the stores may not be told of some cascades.
+func (s *Status) isIncomplete() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.pool == nil || s.insists {
+		return len(s.opaque) > 0
+	}
+	return len(s.problems) > 0 || len(s.denied) > 0 || s.pool.hindrance() != nil
 }
 
 // Report returns the current state.
 func (s *Status) Report() source.Cascades {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
 	r := source.Cascades{
 		Followed:   s.followed.Load(),
 		Missed:     s.missed.Load(),
 		RowsRead:   s.rowsRead.Load(),
-		Incomplete: s.incomplete,
-		Problems:   slices.Clone(s.problems),
-	}
-	if s.pool == nil {
-		return r
+		Incomplete: s.isIncomplete(),
 	}
 
-	var problem error
-	if r.Views, r.OldestView, problem = s.pool.describe(); problem != nil && r.Views == 0 {
-		r.Problems = append(r.Problems, kafkasync.Fault{
-			What: "cascades cannot be followed, because no read view can be opened",
-			Err:  problem,
-			Fix:  "let the database user open six more connections, and see that the server commits its transactions",
-		})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.pool != nil {
+		r.Views, r.OldestView = s.pool.describe()
+		r.Insists = s.insists
+		r.Problems = s.firstProblems()
 	}
 	return r
 }
 
-func serverProblem(g *graph, s server.Info) []kafkasync.Fault {
-	if s.GTID || len(g.tables) == 0 {
-		return nil
+func (s *Status) firstProblems() (all []kafkasync.Fault) {
+	for _, problems := range s.problems {
+		all = append(all, problems...)
 	}
+	for table := range s.denied {
+		all = append(all, hiddenTableFault(table, s.pool.server.Server.User))
+	}
+	slices.SortFunc(all, func(a, b kafkasync.Fault) int { return cmp.Compare(a.What, b.What) })
 
-	return []kafkasync.Fault{{
-		What: "cascades cannot be followed, because the server has no GTIDs",
-		Fix: "set enforce_gtid_consistency = ON, and step gtid_mode through OFF_PERMISSIVE and ON_PERMISSIVE to ON; " +
-			"until then, each cascade resends the tables that it can reach",
-	}}
+	if h := s.pool.hindrance(); h != nil {
+		all = slices.Insert(all, 0, h.fault())
+	}
+	return all[:min(len(all), maxProblems)]
+}
+
+func hiddenTableFault(table, user string) kafkasync.Fault {
+	schema, name := source.SplitName(table)
+	return *faults.SQLFix(server.GrantSelectSQL(schema, name, user), "").
+		ToRetryableFault(fmt.Sprintf("cascades through %s cannot be followed, because user %s may not read the table", table, user))
+}
+
+func unknownKeysFault(t *table) kafkasync.Fault {
+	fault := kafkasync.Fault{
+		What: fmt.Sprintf("cascades through %s cannot be followed, because its foreign keys cannot be read", t.name),
+		Err:  t.entry.why,
+		Fix:  faults.Check,
+	}
+	if t.entry.state == unparsed {
+		fault.Fix = "report the output of SHOW CREATE TABLE " + quote(t.name) + " as a bug"
+	}
+	return fault
+}
+
+func untraceableFault(l *link) kafkasync.Fault {
+	return kafkasync.Fault{
+		What: fmt.Sprintf("the cascades of foreign key %s of %s cannot be followed, because %s", l.name, l.child.name, l.problem),
+		Fix:  "have the application change the child rows itself",
+	}
 }
 
 // Inspect returns the tables through which cascades can reach some captured tables, and what would
-// keep a Follower from following them. It changes nothing.
-func Inspect(ctx context.Context, c *server.Session, selector source.Selector, captured []string) (tables []string, problems []kafkasync.Fault, err error) {
-	all := definitions{}
-	if err := all.load(ctx, c, captured); err != nil {
+// keep a Follower from following them. It changes nothing. For insists, see Options.
+func Inspect(ctx context.Context, c *server.Session, selector source.Selector, captured []string, insists bool) (tables []string, problems []kafkasync.Fault, err error) {
+	all := entries{}
+	if err := all.load(ctx, c, captured, func(name string, e *entry) { all[name] = e }); err != nil {
 		return nil, nil, err
 	}
 
-	g := newGraph(all, captured, selector, c.Server.User)
-	tables = slices.Sorted(maps.Keys(g.tables))
-	problems = slices.Concat(serverProblem(g, c.Server), g.problems)
+	var children []string
+	for _, p := range newParts(all, captured, selector) {
+		problems = append(problems, p.problems(c.Server.User)...)
+		for _, t := range p.tables {
+			if len(t.parents) > 0 {
+				children = append(children, t.name)
+			}
+		}
+	}
+
+	g := &gate{insists: insists, server: c.Server, hasLinks: len(children) > 0}
+	if g.probeIfDue(ctx, c); g.hindrance() != nil {
+		problems = slices.Insert(problems, 0, g.hindrance().fault())
+	}
 
 	// Any privilege on a table shows its definition, but the lookups need SELECT.
-	children := slicesx.Filter(tables, func(name string) bool { return len(g.tables[name].parents) > 0 })
 	probe := func(name string) []string { return []string{"SELECT * FROM " + quote(name) + " LIMIT 0"} }
 	c.Prefetch(ctx, children, probe)
 
 	for _, name := range children {
 		_, err := c.QueryStrings(ctx, "reading "+name, probe(name)[0])
 		if server.IsMissingPrivilege(err) {
-			problems = append(problems, *hiddenTableFault(name, c.Server.User))
+			problems = append(problems, hiddenTableFault(name, c.Server.User))
 		} else if err != nil {
 			return nil, nil, err
 		}
 	}
 
-	return tables, problems, nil
+	return all.linkedTo(captured), problems, nil
 }

@@ -27,12 +27,17 @@ func (t *table) changesOf(old, now row, number uint64) (changes []parentChange) 
 			continue
 		}
 
+		if l.fromSlots == nil {
+			changes = append(changes, c)
+			continue
+		}
+
 		c.old = old.pick(l.fromSlots)
 		if now != nil {
 			c.now = now.pick(l.fromSlots)
 		}
 
-		if !c.old.has(source.Null) && (now == nil || c.old.encode() != c.now.encode()) {
+		if !c.old.has(source.Null) && (now == nil || !slices.EqualFunc(c.old, c.now, source.Value.Equal)) {
 			changes = append(changes, c)
 		}
 	}
@@ -185,11 +190,16 @@ func (r *replay) apply(c parentChange, old row) (now row) {
 		return nil
 	}
 
-	values := c.now
-	if c.action() == setsNull {
-		values = slices.Repeat(row{{Kind: source.Null}}, len(c.old))
+	// InnoDB copies only the columns that have changed. The child may spell the others differently.
+	now = slices.Clone(old)
+	for i, slot := range c.childSlots {
+		switch {
+		case c.action() == setsNull:
+			now[slot] = source.Value{Kind: source.Null}
+		case !c.old[i].Equal(c.now[i]):
+			now[slot] = c.now[i]
+		}
 	}
-	now = old.with(c.childSlots, values)
 
 	r.derived.add(child, version{now, c.number})
 	r.candidates = append(r.candidates, candidate{table: child, row: now, isNew: child.idOf(now) != child.idOf(old)})

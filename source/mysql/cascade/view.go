@@ -21,7 +21,7 @@ var errLockExpired = errors.New("the lookups took longer than a table's lock may
 // A view that has read a table holds up its DDL. It runs statements for at most lockTime, and with
 // a wait_timeout of as long, so the server frees the lock within twice that time whatever becomes
 // of this process. MySQL frees the lock after each statement, by a rollback to a savepoint. MariaDB
-// does not, so there the view's first use begins its end.
+// does not, so there a view ends with its first round, or as soon as another one is ready.
 type view struct {
 	connection
 
@@ -34,6 +34,7 @@ type view struct {
 	expires     time.Time // it must not be taken after this
 	lockedSince time.Time // zero if it holds no lock
 	taken       bool
+	rests       bool // the round that has used it is over
 }
 
 // begin opens the read view.
@@ -130,6 +131,13 @@ func (v *view) unlock(ctx context.Context) error {
 
 	v.lockedSince = time.Time{}
 	return v.session.Set(ctx, operation, v.idleTimeoutSetting())
+}
+
+// survives reports whether the view is still open after a lookup has failed. Other tables can then
+// use it, as when only one was altered.
+func (v *view) survives(ctx context.Context, err error) bool {
+	return isRefusal(err) && v.unlock(ctx) == nil &&
+		v.session.Exec(ctx, "checking a read view", "DO 0") == nil && v.session.Conn.IsInTransaction()
 }
 
 // collations implements weigher on a connection that has no view, and so holds no lock longer.

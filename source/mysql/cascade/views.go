@@ -9,14 +9,15 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
-	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 const (
 	maxViews     = 4
-	viewInterval = time.Second // between two views, while the stream keeps up
+	viewInterval = time.Second     // between two views, while the stream keeps up
+	idleInterval = 5 * time.Second // likewise, while nothing is written
 	tendInterval = 100 * time.Millisecond
 	// openPause follows each new view. It bounds the load if views keep becoming useless.
 	openPause = 25 * time.Millisecond
@@ -26,12 +27,16 @@ const (
 type mark struct {
 	number uint64 // of the last change before it
 	at     binlog.Position
+
+	needed uint64 // a view must show the changes up to this number, because the memory lacks them
+	wanted uint64 // likewise, for some of the parts
 }
 
 // pool keeps views open for the stream, which takes one for each round of lookups.
 type pool struct {
 	server   server.Pinned
 	lockTime time.Duration
+	gate     *gate
 	wake     chan struct{}
 
 	// These belong to tend.
@@ -41,7 +46,6 @@ type pool struct {
 	mu      sync.Mutex
 	views   []*view // the oldest first
 	mark    mark
-	needed  uint64 // a view must show the changes up to this number, because the memory lacks them
 	opening uint64 // what the next view will show, if it is being opened; else noViews
 	problem error  // why the last view could not be opened
 }
@@ -49,31 +53,35 @@ type pool struct {
 // noViews is a number that no view shows.
 const noViews = math.MaxUint64
 
-func newPool(s server.Pinned, lockTime time.Duration) *pool {
+func newPool(s server.Pinned, lockTime time.Duration, g *gate) *pool {
 	return &pool{
 		server:   s,
 		lockTime: lockTime,
+		gate:     g,
 		wake:     make(chan struct{}, 1),
 		control:  connection{server: s},
-		needed:   noViews,
+		mark:     mark{needed: noViews},
 		opening:  noViews,
 	}
 }
 
 // advance notes the stream's progress, and returns the number up to which all views show changes.
-func (p *pool) advance(m mark, needed uint64) (seen uint64) {
+func (p *pool) advance(m mark) (seen uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.mark = m
-	p.needed = needed
-	if p.wantsView() {
-		wait.Notify(p.wake)
-	}
+	wakes := p.wantsView()
 
 	seen = min(m.number, p.opening)
 	for _, v := range p.views {
 		seen = min(seen, v.seen)
+		v.rests = !v.lockedSince.IsZero()
+		wakes = wakes || v.rests
+	}
+
+	if wakes {
+		wait.Notify(p.wake)
 	}
 	return seen
 }
@@ -87,7 +95,7 @@ func (p *pool) take(needed uint64, before binlog.Position) *view {
 	for i, v := range p.views {
 		if v.seen >= needed && time.Now().Before(v.expires) && before.HasReached(v.end) {
 			// The stream gets a copy, so that the pool can continue reading the original.
-			v.taken = true
+			v.taken, v.rests = true, false
 			p.views[i] = new(*v)
 			return v
 		}
@@ -137,12 +145,18 @@ func (p *pool) close() {
 	for _, v := range p.views {
 		v.close()
 	}
+	p.views = nil
+	p.disconnect()
+}
+
+// disconnect closes the connections that have no view.
+func (p *pool) disconnect() {
 	for i := range p.idle {
 		p.idle[i].close()
 	}
 
+	p.idle = nil
 	p.control.close()
-	p.views, p.idle = nil, nil
 }
 
 // tend ends the views that are of no more use, and opens those that are due.
@@ -155,12 +169,18 @@ func (p *pool) tend(ctx context.Context) error {
 			p.retire(ctx, v)
 		}
 
+		if p.isOff() {
+			p.disconnect()
+			return nil
+		}
+
 		m, wanted := p.beginOpening()
 		if !wanted {
 			return nil
 		}
 
 		v, err := p.open(ctx, m)
+		p.gate.observeError(err)
 		if kept := p.endOpening(v, err); err == nil && !kept {
 			p.retire(ctx, v)
 		}
@@ -168,6 +188,26 @@ func (p *pool) tend(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// needed returns the number up to which a view must show the changes.
+func (p *pool) needed() uint64 {
+	if !p.gate.isOpen() {
+		return noViews
+	}
+	return p.mark.needed
+}
+
+// isOff reports whether no view is of use. Then none has a problem.
+func (p *pool) isOff() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.needed() != noViews {
+		return false
+	}
+	p.problem = nil
+	return true
 }
 
 // retire ends a view that is not in the pool, and keeps its connection for the next one.
@@ -193,7 +233,8 @@ func (p *pool) removeSpentViews() (spent []*view) {
 	ready := 0
 	for i, v := range slices.Backward(p.views) {
 		isReady := v.lockedSince.IsZero() && p.mark.at.HasReached(v.end)
-		isSpent := v.seen < p.needed || !time.Now().Before(v.expires) || isReady && ready >= p.spares()
+		isReplaced := isReady && ready >= p.spares() || v.rests && ready > 0
+		isSpent := v.seen < p.needed() || !time.Now().Before(v.expires) || isReplaced
 
 		switch {
 		case v.taken:
@@ -211,17 +252,25 @@ func (p *pool) removeSpentViews() (spent []*view) {
 // wantsView reports whether another view should be opened. The further the stream lags, the wider
 // the views are spaced, so that the few of them span the lag.
 func (p *pool) wantsView() bool {
-	if p.mark.number < p.needed {
+	if p.mark.number < p.needed() {
 		return false
 	}
 
-	unused := slicesx.Filter(p.views, func(v *view) bool { return v.seen >= p.needed && v.lockedSince.IsZero() })
+	unused := slicesx.Filter(p.views, func(v *view) bool { return v.seen >= p.mark.needed && v.lockedSince.IsZero() })
 	if len(unused) < p.spares() {
 		return true
 	}
 
 	ahead := slicesx.Filter(unused, func(v *view) bool { return !p.mark.at.HasReached(v.end) })
-	return time.Since(unused[len(unused)-1].opened) >= viewInterval<<len(ahead)
+
+	switch newest := unused[len(unused)-1]; {
+	case len(ahead) == 0 && newest.seen < p.mark.wanted:
+		return true
+	case len(ahead) == 0 && newest.end.HasReached(p.mark.at):
+		return time.Since(newest.opened) >= idleInterval
+	default:
+		return time.Since(newest.opened) >= viewInterval<<len(ahead)
+	}
 }
 
 func (p *pool) beginOpening() (m mark, wanted bool) {
@@ -243,7 +292,7 @@ func (p *pool) endOpening(v *view, err error) (kept bool) {
 
 	p.opening = noViews
 	p.problem = err
-	if err != nil || v.seen < p.needed {
+	if err != nil || v.seen < p.needed() {
 		return false
 	}
 
@@ -268,7 +317,7 @@ func (p *pool) open(ctx context.Context, m mark) (*view, error) {
 	}
 
 	err = p.control.use(ctx, func(c *server.Session) (err error) {
-		v.end, err = capture.EndOfBinlog(ctx, c)
+		v.end, err = c.EndOfBinlog(ctx)
 		return err
 	})
 	if err != nil {
@@ -279,13 +328,32 @@ func (p *pool) open(ctx context.Context, m mark) (*view, error) {
 	return v, nil
 }
 
-// describe returns the number of open views, the age of the oldest, and the pool's problem.
-func (p *pool) describe() (views int, oldest time.Duration, problem error) {
+// hindrance returns what keeps the pool from having views, or nil.
+func (p *pool) hindrance() *hindrance {
+	if h := p.gate.hindrance(); h != nil {
+		return h
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.problem == nil || len(p.views) > 0 {
+		return nil
+	}
+	return &hindrance{
+		why: "no read view can be opened",
+		err: p.problem,
+		fix: faults.Fix{Text: "let the database user open six more connections, and see that the server commits its transactions"},
+	}
+}
+
+// describe returns the number of open views, and the age of the oldest.
+func (p *pool) describe() (views int, oldest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if len(p.views) > 0 {
 		oldest = time.Since(p.views[0].opened)
 	}
-	return len(p.views), oldest, p.problem
+	return len(p.views), oldest
 }

@@ -22,6 +22,11 @@ func positionAt(t *testing.T, transaction int) binlog.Position {
 	return at
 }
 
+func newOpenPool(flavour string) *pool {
+	info := server.Info{Flavour: flavour, GTID: true}
+	return newPool(server.Pinned{Server: info}, time.Second, &gate{insists: true, server: info})
+}
+
 // addView adds a view without a connection. It shows the changes up to seen, and none beyond end.
 func (p *pool) addView(seen uint64, end binlog.Position) {
 	p.views = append(p.views, &view{seen: seen, end: end, opened: time.Now(), expires: time.Now().Add(viewLifetime)})
@@ -41,7 +46,7 @@ func TestPool_TakesOnlyViewWithinBothBoundaries(t *testing.T) {
 		{"expired", 5, 10, viewLifetime, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPool(server.Pinned{}, time.Second)
+			p := newOpenPool(server.MySQL)
 			p.addView(5, positionAt(t, 10))
 			<-time.After(c.age)
 
@@ -54,12 +59,12 @@ func TestPool_TakesOnlyViewWithinBothBoundaries(t *testing.T) {
 
 func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 	for flavour, want := range map[string][]uint64{server.MySQL: {3, 4}, server.MariaDB: {2, 3, 4}} {
-		p := newPool(server.Pinned{Server: server.Info{Flavour: flavour}}, time.Second)
+		p := newOpenPool(flavour)
 		for i := 1; i <= maxViews; i++ {
 			p.addView(uint64(i), positionAt(t, 10*i))
 		}
 
-		p.advance(mark{9, positionAt(t, 35)}, 0)
+		p.advance(mark{number: 9, at: positionAt(t, 35)})
 		if _, wanted := p.beginOpening(); wanted {
 			t.Errorf("%s: got a fifth view, want at most four", flavour)
 		}
@@ -68,28 +73,57 @@ func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 		if got := slicesx.Map(p.views, func(v *view) uint64 { return v.seen }); !slices.Equal(got, want) {
 			t.Errorf("%s: got the views %v, want %v", flavour, got, want)
 		}
-		if got := p.advance(mark{9, positionAt(t, 35)}, 0); got != want[0] {
+		if got := p.advance(mark{number: 9, at: positionAt(t, 35)}); got != want[0] {
 			t.Errorf("%s: got a memory from change %d on, want %d", flavour, got, want[0])
 		}
 	}
 }
 
 func TestPool_ShowsNoViewThatBecameUselessWhileItOpened(t *testing.T) {
-	p := newPool(server.Pinned{}, time.Second)
-	p.advance(mark{1, positionAt(t, 10)}, 0)
+	p := newOpenPool(server.MySQL)
+	p.advance(mark{number: 1, at: positionAt(t, 10)})
 	m, _ := p.beginOpening()
 
-	p.advance(mark{2, positionAt(t, 11)}, 2)
+	p.advance(mark{number: 2, at: positionAt(t, 11), needed: 2})
 	p.endOpening(&view{seen: m.number}, nil)
 
-	if got, _, _ := p.describe(); got != 0 {
+	if got, _ := p.describe(); got != 0 {
 		t.Errorf("got %d views, want none", got)
 	}
 }
 
+func TestPool_EndsUsedViewAfterItsRoundOnceAnotherIsReady(t *testing.T) {
+	p := newOpenPool(server.MariaDB)
+	p.addView(1, positionAt(t, 10))
+	p.addView(2, positionAt(t, 20))
+
+	wantSpent := func(when string, want int) {
+		t.Helper()
+		if got := len(p.removeSpentViews()); got != want {
+			t.Errorf("%s: got %d ended views, want %d", when, got, want)
+		}
+	}
+	use := func() {
+		v := p.take(0, positionAt(t, 10))
+		v.lockedSince = time.Now()
+		p.giveBack(v, false)
+	}
+
+	use()
+	p.advance(mark{number: 3, at: positionAt(t, 15)})
+	wantSpent("before the stream has reached the other view", 0)
+
+	p.advance(mark{number: 4, at: positionAt(t, 20)})
+	use()
+	wantSpent("during a round", 0)
+
+	p.advance(mark{number: 5, at: positionAt(t, 21)})
+	wantSpent("after the round", 1)
+}
+
 func TestMemory_ShrinksToWhatNoViewShows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m memory
+		m := memory{total: new(usage)}
 		child := &table{}
 		one := row{{Kind: source.Int, Bytes: []byte("1")}}
 
@@ -100,8 +134,8 @@ func TestMemory_ShrinksToWhatNoViewShows(t *testing.T) {
 		}
 
 		m.shrink(3, 2)
-		if m.after != 2 || m.bytes != one.size() {
-			t.Errorf("got %d bytes after change %d, want one row after change 2", m.bytes, m.after)
+		if m.bytes != one.size() || m.total.bytes != m.bytes {
+			t.Errorf("got %d bytes of %d in all, want one row", m.bytes, m.total.bytes)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package catalog
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
-	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
 // primaryIndex is the name of the primary key. If a table has none, the server substitutes the
@@ -163,63 +161,4 @@ func firstIndexInServerOrder(ctx context.Context, c *server.Session, table strin
 	}
 
 	return names[0], nil // the table was just dropped
-}
-
-// ForeignKey is a foreign key through which a parent changes the rows of a table. The binlog may
-// lack these changes.
-type ForeignKey struct {
-	Name          string
-	Columns       []string
-	Parent        []string // the table, preceded by its database if that is another one
-	ParentColumns []string
-	Actions       []string // such as ON DELETE CASCADE
-}
-
-var (
-	// foreignKeyLine matches a foreign key as SHOW CREATE TABLE prints it: its name, its columns,
-	// the parent, the parent's columns and the actions.
-	foreignKeyLine = regexp.MustCompile(`(?m)^  CONSTRAINT (.*) FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
-	// foreignKeyAction matches the actions that change rows.
-	foreignKeyAction = regexp.MustCompile(`ON (DELETE|UPDATE) (CASCADE|SET NULL|SET DEFAULT)`)
-)
-
-// LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
-// user who may change the table.
-func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
-	shown, err := server.QueryRow[struct{ Table, SQL string }](ctx, c, "reading the foreign keys of "+t.FullName,
-		"SHOW CREATE TABLE "+t.QuotedName)
-	if server.IsMissingPrivilege(err) {
-		t.ColumnGrantsOnly = true
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-
-	for _, match := range foreignKeyLine.FindAllStringSubmatch(shown.SQL, -1) {
-		if actions := foreignKeyAction.FindAllString(match[5], -1); len(actions) > 0 {
-			t.Cascades = append(t.Cascades, ForeignKey{
-				Name:          strings.Join(parseIdentifiers(match[1]), ""),
-				Columns:       parseIdentifiers(match[2]),
-				Parent:        parseIdentifiers(match[3]),
-				ParentColumns: parseIdentifiers(match[4]),
-				Actions:       actions,
-			})
-		}
-	}
-
-	return nil
-}
-
-// parseIdentifiers returns the unquoted identifiers in a fragment of SHOW CREATE TABLE, such as a
-// list of columns. A qualified name yields its database and its table separately.
-func parseIdentifiers(list string) (names []string) {
-	// After a lexer error, no names are returned. That is safe: a cascading foreign key with
-	// unknown columns is assumed to be able to change any document.
-	tokens, _ := sqltree.Lex(list, sqltree.Syntax{MySQL: true, ANSIQuotes: true})
-	for _, t := range tokens {
-		names = append(names, t.Path...)
-	}
-
-	return names
 }

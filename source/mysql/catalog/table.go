@@ -33,7 +33,11 @@ type Table struct {
 	Columns []Column
 	Indexes []Index // of unique indexes, the key comes first, if there is one
 
-	Cascades []ForeignKey
+	// Cascades are the foreign keys through which a parent changes the table's rows. The binlog may
+	// lack these changes.
+	Cascades []ddl.ForeignKey
+	// UnparsedKeys is why the foreign keys are unknown although the server has shown them, or nil.
+	UnparsedKeys error
 	// ColumnGrantsOnly means that the user has only column-level privileges, and sees neither the
 	// other columns nor the foreign keys. It is loaded with Cascades.
 	ColumnGrantsOnly bool

@@ -19,23 +19,34 @@ func (c *tableChecker) checkCascades(ctx context.Context, conn *server.Session) 
 	switch id := c.chooseByFlavour(finding.Cascades, finding.MariaDBCascades); {
 	case c.server.LogsCascades():
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
-	case c.dialer.FollowsCascades:
-		c.checkFollowedCascades(ctx, conn, id)
-	default:
+	case c.dialer.Cascades == server.CascadesOff:
 		c.checkUnfollowedCascades(id)
+	default:
+		c.checkFollowedCascades(ctx, conn, id)
 	}
 }
 
-// checkFollowedCascades reports what keeps "cascades: follow" from working.
+// checkFollowedCascades reports what keeps the pipeline from following cascades.
 func (c *tableChecker) checkFollowedCascades(ctx context.Context, conn *server.Session, id string) {
-	tables, problems, err := cascade.Inspect(ctx, conn, c.sel, catalog.FullNames(c.captured))
+	insists := c.dialer.Cascades == server.CascadesFollow
+
+	var captured []string
+	for _, t := range c.captured {
+		if t.ColumnGrantsOnly && !insists {
+			c.hintAtHiddenKeys(id, t)
+		} else {
+			captured = append(captured, t.FullName)
+		}
+	}
+
+	tables, problems, err := cascade.Inspect(ctx, conn, c.sel, captured, insists)
 	if err != nil {
 		c.reportFailure(id, err)
 		return
 	}
 
 	for _, p := range problems {
-		c.WarnWithSQLFixf(id, "the server does not write cascaded changes to the binlog, so their rows arrive late or never",
+		c.WarnWithSQLFixf(id, "the server does not write cascaded changes to the binlog, so their tables are resent instead, and their rows arrive late",
 			faults.Fix{Text: p.Fix, SQL: p.SQL}, "%s", p.What)
 	}
 
@@ -44,7 +55,7 @@ func (c *tableChecker) checkFollowedCascades(ctx context.Context, conn *server.S
 		return
 	}
 
-	if image := c.server.Variables["binlog_row_image"]; strings.EqualFold(image, "MINIMAL") {
+	if image := c.server.Variables["binlog_row_image"]; insists && strings.EqualFold(image, "MINIMAL") {
 		c.WarnWithSQLFixf(id, "the binlog lacks the foreign keys of changed rows, so cascades often resend whole tables",
 			c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'"), "cascades cannot be followed with binlog_row_image = %s", image)
 	}
@@ -59,7 +70,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 		instead = ""
 	}
 
-	const follow = "set cascades: follow in the pipeline, which finds these rows in a read view on the server"
+	const follow = "remove cascades: off from the pipeline, which then finds these rows in a read view on the server"
 
 	for _, t := range c.captured {
 		if len(t.Cascades) > 0 && c.sel.PeriodicBackfillInterval(t.FullName) > 0 {
@@ -69,18 +80,22 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 		}
 
 		if t.ColumnGrantsOnly {
-			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				t.GrantSelectSQL(c.server.User),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
+			c.hintAtHiddenKeys(id, t)
 		}
 
 		for _, link := range t.Cascades {
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				follow+". Otherwise set refresh: 1d in the table's rule, which resends all rows once a day"+instead,
 				"foreign key %s of %s (%s) changes rows when %s changes",
-				link.Name, t.FullName, strings.Join(link.Actions, ", "), strings.Join(link.Parent, "."))
+				link.Name, t.FullName, strings.Join(link.Actions, ", "), link.Parent)
 		}
 	}
 
 	c.Okf(id, noCascades)
+}
+
+func (c *tableChecker) hintAtHiddenKeys(id string, t *catalog.Table) {
+	c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
+		t.GrantSelectSQL(c.server.User),
+		"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
 }

@@ -63,6 +63,7 @@ type Statement struct {
 
 	MayDropForeignKey bool // of Altered
 	ClearsPartitions  bool // Discard loses only the rows of dropped or truncated partitions
+	AddsCascade       bool // a new foreign key has an action such as ON DELETE CASCADE
 
 	DroppedViews []string // the names in DROP VIEW or DROP SEQUENCE
 
@@ -109,7 +110,9 @@ func Parse(sql, schema string, d Dialect) Statement {
 	}
 
 	view, function := parseViewOrFunction(*p)
+	whole := *p
 	if s, ok := p.parseDDL(); ok {
+		s.AddsCascade = hasCascadingAction(whole)
 		s.View, s.Function = view, function
 		s.ByGhost = isSignedByGhost(sql)
 		return s

@@ -28,6 +28,9 @@ func NewStamp(ctx context.Context, c *server.Session) (Stamp, error) {
 // then no answer for the transactions before it.
 func (t *Tables) IsTooNew(s Stamp) bool { return s.at.HasReached(t.Cursor.CurrentTransaction()) }
 
+// IsAhead reports whether the stream has yet to read a transaction that an answer may show.
+func (t *Tables) IsAhead(s Stamp) bool { return !hasPassed(t.Cursor.ReadPosition(), s.at) }
+
 // guess records what rows have taken from the catalog, which was asked before a position. The
 // record is stored, because the statement that refutes it may be read only after a restart.
 func (t *Tables) guess(table string, until binlog.Position, g definition.Guess) {

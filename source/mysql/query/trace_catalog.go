@@ -32,7 +32,7 @@ type traceCatalog struct {
 }
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
-	c := &traceCatalog{session: conn.session, schema: schema, followsCascades: conn.dialer.FollowsCascades}
+	c := &traceCatalog{session: conn.session, schema: schema, followsCascades: conn.dialer.Cascades != server.CascadesOff}
 
 	facts, err := c.session.Inspect(ctx)
 	if err != nil {
@@ -114,14 +114,14 @@ func qualify(defaultSchema string, path []string) (schema, name string) {
 }
 
 func describeCascades(t *catalog.Table, followed bool) (all []trace.Cascade) {
-	if t.ColumnGrantsOnly {
+	if t.ColumnGrantsOnly || t.UnparsedKeys != nil {
 		return []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
 	}
 
 	for _, link := range t.Cascades {
 		all = append(all, trace.Cascade{
 			Columns:       link.Columns,
-			Parent:        source.FullName(qualify(t.Schema, link.Parent)),
+			Parent:        link.Parent,
 			ParentColumns: link.ParentColumns,
 			Deletes:       slices.Contains(link.Actions, "ON DELETE CASCADE"),
 			Followed:      followed,

@@ -39,9 +39,21 @@ type Config struct {
 	// ReadURL is the URL of a read replica, or "". ReadPassword is the password for that replica.
 	ReadURL, ReadPassword string
 
-	// FollowCascades is set by the pipeline's "cascades: follow": see package cascade.
-	FollowCascades bool
+	// Cascades is the pipeline's key of that name: see package cascade.
+	Cascades CascadeMode
+	// NoBackfills is set by the pipeline's "backfill: off".
+	NoBackfills bool
 }
+
+// CascadeMode says what to do about the changes that foreign keys make without logging them.
+type CascadeMode int
+
+// The values of CascadeMode.
+const (
+	CascadesAuto   CascadeMode = iota // follow them where that is possible, and otherwise detect them
+	CascadesFollow                    // follow them, and report what that lacks as a problem
+	CascadesOff
+)
 
 // parseAddress validates the settings and parses the URL. It reads the files that the URL names.
 func (c Config) parseAddress() (*address, error) {

@@ -30,7 +30,7 @@ type Dialer struct {
 	Hosts       []string // host:port
 	Application string   // the name under which the server shows the connections
 
-	FollowsCascades bool // see Config
+	Cascades CascadeMode // see Config
 
 	cfg           Config
 	address       *address
@@ -61,7 +61,7 @@ func NewDialer(cfg Config, pipeline, application string, log *slog.Logger) (*Dia
 		pipeline:    pipeline,
 		log:         log,
 
-		FollowsCascades: cfg.FollowCascades,
+		Cascades: cfg.Cascades,
 	}, nil
 }
 

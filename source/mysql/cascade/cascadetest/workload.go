@@ -58,11 +58,19 @@ func Tables() []Table {
 type Writer struct {
 	random *rand.Rand
 	name   string
+	graph  *Graph // nil for the tables of Schema
 }
 
 // NewWriter returns one of the writers of a seed.
 func NewWriter(seed uint64, number int) *Writer {
 	return &Writer{random: rand.New(rand.NewPCG(seed, uint64(number))), name: fmt.Sprintf("w%d-%d", rand.Uint32(), number)}
+}
+
+// NewWriterOf returns a writer for the tables of a graph.
+func NewWriterOf(g *Graph, seed uint64) *Writer {
+	w := NewWriter(seed, 0)
+	w.graph = g
+	return w
 }
 
 // Transaction returns the next statements. Run all of them: IsExpected tells which errors belong to
@@ -98,6 +106,10 @@ func IsExpected(code uint16) bool {
 }
 
 func (w *Writer) statement() string {
+	if w.graph != nil {
+		return w.graph.Statement(w.random)
+	}
+
 	switch n := w.random.IntN(20); {
 	case n < 14:
 		return "INSERT IGNORE " + w.insert()
@@ -140,6 +152,11 @@ func (w *Writer) insert() string {
 }
 
 func (w *Writer) delete() string {
+	if w.graph != nil {
+		t := pick(w.random, w.graph.tables)
+		return "DELETE FROM " + t.name + t.someRows(w.random)
+	}
+
 	return w.fill(w.pick(
 		"DELETE FROM shops WHERE id = ?s",
 		"DELETE FROM brands WHERE code = ?b",

@@ -1,0 +1,241 @@
+package cascade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// round is the work for the cascades of some consecutive transactions.
+type round struct {
+	work  map[*part]*work
+	parts []*part // in the order of their first change; some may have lost their work since
+
+	queued int // the number of changes that are not traced yet
+	left   budget
+	took   time.Duration
+}
+
+// work is one part's share of a round. It succeeds or fails on its own.
+type work struct {
+	queued []parentChange  // not traced yet
+	before binlog.Position // the stream's position before the first of those
+
+	candidates []candidate
+	traced     map[effect]int  // counts the changes that the candidates are for
+	consulted  map[*table]bool // the tables that the server was asked about
+}
+
+func newRound(l Limits) round {
+	return round{work: map[*part]*work{}, left: budget{l.Rows, l.RoundBytes}}
+}
+
+func (r *round) workOf(p *part) *work {
+	if r.work[p] == nil {
+		r.work[p] = &work{traced: map[effect]int{}, consulted: map[*table]bool{}}
+		r.parts = slicesx.AppendNew(r.parts, p)
+	}
+	return r.work[p]
+}
+
+// takeQueued returns the changes that a part has queued, and empties its queue.
+func (r *round) takeQueued(w *work) []parentChange {
+	queued := w.queued
+	w.queued = nil
+	r.queued -= len(queued)
+	return queued
+}
+
+func (r *round) candidatesByTable() (tables []*table, byTable map[*table][]candidate) {
+	byTable = map[*table][]candidate{}
+
+	for _, p := range r.parts {
+		if r.work[p] == nil {
+			continue
+		}
+
+		for _, c := range r.work[p].candidates {
+			if byTable[c.table] == nil {
+				tables = append(tables, c.table)
+			}
+			byTable[c.table] = append(byTable[c.table], c)
+		}
+	}
+
+	return tables, byTable
+}
+
+var (
+	errNoView  = errors.New("no read view from before it was open, as after a restart, DDL or a long lag")
+	errTooSlow = errors.New("finding its rows took too long")
+)
+
+func (f *Follower) queue(ctx context.Context, c parentChange) {
+	p := c.from.part
+
+	switch {
+	case c.problem != "":
+		f.miss(ctx, c.effect, lack(c.problem), 1)
+		return
+	case f.sinceOf(p) == noViews:
+		f.miss(ctx, c.effect, f.whyNoView(p), 1)
+		return
+	case c.old.has(source.Absent):
+		f.miss(ctx, c.effect, errPartialImage, 1)
+		return
+	}
+
+	w := f.round.workOf(p)
+	if len(w.queued) == 0 {
+		w.before = f.Cursor.ReadPosition().Clone()
+	}
+
+	c.old = c.old.clone()
+	if c.now != nil {
+		c.now = c.now.clone()
+	}
+	w.queued = append(w.queued, c)
+	f.round.queued++
+	f.memories.of(p).rememberEmptied(c)
+}
+
+func (f *Follower) whyNoView(p *part) error {
+	switch hindrance := f.pool.hindrance(); {
+	case hindrance != nil:
+		return lack(hindrance.why)
+	case time.Since(p.blindedAt) < viewLifetime:
+		return p.blindedBy
+	}
+	return errNoView
+}
+
+func (f *Follower) collectAll(ctx context.Context) {
+	for _, p := range f.round.parts {
+		f.collect(ctx, p)
+	}
+}
+
+// collect turns the queued changes of a part into candidates.
+func (f *Follower) collect(ctx context.Context, p *part) {
+	w := f.round.work[p]
+	if w == nil || len(w.queued) == 0 {
+		return
+	}
+	queued := f.round.takeQueued(w)
+
+	began := time.Now()
+	r, err := f.traceInView(ctx, p, queued)
+	f.round.took += time.Since(began)
+
+	if err != nil {
+		if len(w.traced) == 0 {
+			delete(f.round.work, p)
+		}
+		for _, c := range queued {
+			f.miss(ctx, c.effect, err, 1)
+		}
+		if errors.Is(err, errTooLarge) || errors.Is(err, errTooSlow) { // spare the server the rest
+			f.forget(ctx, p, err)
+		}
+		return
+	}
+
+	f.round.left = r.left
+	for _, c := range queued {
+		w.traced[c.effect]++
+	}
+	for _, c := range r.candidates {
+		if c.table.published != nil {
+			w.candidates = append(w.candidates, c)
+		}
+	}
+
+	for t, derived := range r.derived.byTable {
+		for _, v := range derived {
+			f.memories.of(p).add(t, v)
+		}
+	}
+	for _, e := range r.untraced {
+		f.miss(ctx, e, lack(e.problem), 1)
+	}
+}
+
+// missWork gives up all that the round has queued or traced for a part.
+func (f *Follower) missWork(ctx context.Context, p *part, why error) {
+	w := f.round.work[p]
+	if w == nil {
+		return
+	}
+	delete(f.round.work, p)
+
+	for _, c := range f.round.takeQueued(w) {
+		f.miss(ctx, c.effect, why, 1)
+	}
+	for e, count := range w.traced {
+		f.miss(ctx, e, why, count)
+	}
+}
+
+func (f *Follower) traceInView(ctx context.Context, p *part, queued []parentChange) (*replay, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime-f.round.took, errTooSlow)
+	defer cancel()
+
+	w := f.round.work[p]
+	needed := f.sinceOf(p)
+
+	for ctx.Err() == nil {
+		v := f.pool.take(needed, w.before)
+		if v == nil {
+			return nil, f.whyNoView(p)
+		}
+
+		wasLocked := !v.lockedSince.IsZero()
+		old := lookups{v, collations{&f.connection}, f.Status, w.consulted}
+		r, err := trace(ctx, queued, f.memories.of(p), old, f.round.left)
+		f.pool.giveBack(v, err != nil && !v.survives(ctx, err))
+
+		switch {
+		case server.HasErrorCode(err, mysql.ER_TABLE_DEF_CHANGED): // a table was rebuilt since
+			needed = v.seen + 1
+		case err == nil, !wasLocked, errors.Is(err, errTooLarge), isRefusal(err) && !server.IsStatementTimeout(err):
+			return r, err
+		}
+		// A view of MariaDB that was used before may have had too little time left.
+	}
+
+	return nil, context.Cause(ctx)
+}
+
+// lookups implements oldRows, and keeps the books.
+type lookups struct {
+	view *view
+	weigher
+	status    *Status
+	consulted map[*table]bool
+}
+
+func (l lookups) children(ctx context.Context, of *link, values []row, b *budget) ([]row, error) {
+	before := b.rows
+	found, err := l.view.children(ctx, of, values, b)
+
+	l.consulted[of.child] = true
+	l.status.rowsRead.Add(uint64(before - b.rows))
+
+	// Any privilege on a table shows its definition, but the lookups need SELECT.
+	if server.HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+		l.status.setDenied(of.child.name, true)
+		return nil, fmt.Errorf("%w: %w", lack("a privilege is missing"), err)
+	}
+	if err == nil {
+		l.status.setDenied(of.child.name, false)
+	}
+	return found, err
+}
