@@ -57,6 +57,7 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 
 	mode := c.Pipelines.BackfillMode(p.Name)
 	waits := c.routineWaits(p, all)
+	paused := pausedRepairs(all)
 	m := c.Pipelines.Find(p.Name)
 	awaitsLog := m != nil && m.Status.RepairAwaitsLog()
 
@@ -64,6 +65,9 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 	for _, g := range p.Gaps {
 		shown := GapStatusOf(p.Name, g, mode)
 		one, known := closedBy[g]
+		if !known && g.Routine() {
+			one, known = paused[g.Table]
+		}
 		if known {
 			shown.Fix = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix)
 			shown.Closing = one.State == backfill.Running && one.Error == ""

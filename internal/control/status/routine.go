@@ -57,20 +57,32 @@ func showWait(shown *api.Gap, w backfill.Wait) {
 // countOpenGaps counts the gaps that should raise an alert if they last. The repair of a routine
 // gap may take weeks, so such a gap counts only if nothing will repair it.
 func countOpenGaps(gaps []source.Gap, backfills []backfill.Backfill, mode backfill.AutoStartMode) (open int) {
-	halted := map[source.Gap]bool{}
+	paused := pausedRepairs(backfills)
+	canceled := map[source.Gap]bool{}
 	for i := range backfills {
-		if b := &backfills[i]; b.State == backfill.Canceled || b.State == backfill.Paused {
+		if b := &backfills[i]; b.State == backfill.Canceled {
 			for _, g := range b.Gaps {
-				halted[g] = true
+				canceled[g] = true
 			}
 		}
 	}
 
 	for _, g := range gaps {
-		isInHand := g.Routine() && mode.ShouldStartBackfillFor(g) && !halted[g]
+		isInHand := g.Routine() && mode.ShouldStartBackfillFor(g) && !canceled[g] && paused[g.Table] == nil
 		if supervisor.HasMissedChanges(g) && !isInHand {
 			open++
 		}
 	}
 	return open
+}
+
+// pausedRepairs returns the paused repairs by table. They also hold up later routine gaps.
+func pausedRepairs(backfills []backfill.Backfill) map[string]*backfill.Backfill {
+	paused := map[string]*backfill.Backfill{}
+	for i := range backfills {
+		if b := &backfills[i]; b.State == backfill.Paused && b.IsUnfinishedRepair() {
+			paused[b.Table] = b
+		}
+	}
+	return paused
 }

@@ -26,8 +26,11 @@ func TestCountOpenGaps_CountsRoutineGapOnlyIfNothingWillRepairIt(t *testing.T) {
 		"it waits for its turn": {nil, backfill.All, 0},
 		"its repair runs":       {repair(backfill.Running), backfill.All, 0},
 		"its repair is paused":  {repair(backfill.Paused), backfill.All, 1},
-		"it was canceled":       {repair(backfill.Canceled), backfill.Gaps, 1},
-		"backfills are off":     {nil, backfill.Off, 1},
+		"that of an earlier gap is paused": {
+			[]backfill.Backfill{{Table: "t", Why: backfill.GapRepair, State: backfill.Paused}}, backfill.All, 1,
+		},
+		"it was canceled":   {repair(backfill.Canceled), backfill.Gaps, 1},
+		"backfills are off": {nil, backfill.Off, 1},
 	} {
 		if got := countOpenGaps(routine, c.backfills, c.mode); got != c.want {
 			t.Errorf("%s: got %d open gaps, want %d", name, got, c.want)

@@ -109,7 +109,7 @@ func (p *Pacing) waitingGaps(view *View) gapsByTable {
 			for _, g := range b.Gaps {
 				canceled[g] = true
 			}
-		case b.isUnfinishedRepair():
+		case b.IsUnfinishedRepair():
 			delete(waiting, b.Table)
 		}
 	}
@@ -187,7 +187,7 @@ func (s *schedule) dueGaps(view *View, taken map[source.Gap]bool) []source.Gap {
 		}
 	}
 	for _, b := range s.backfills {
-		if b.ID != 0 && b.State == Running && b.Since == 0 && b.isUnfinishedRepair() {
+		if b.ID != 0 && b.State == Running && b.Since == 0 && b.IsUnfinishedRepair() {
 			due[b.Table] = true
 		}
 	}

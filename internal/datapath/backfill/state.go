@@ -109,9 +109,9 @@ func (b *Backfill) hasEnded() bool {
 	return b.State == Done || b.State == Canceled || b.State == Failed
 }
 
-// isUnfinishedRepair reports whether the backfill will close the gaps that its table had at its
+// IsUnfinishedRepair reports whether the backfill will close the gaps that its table had at its
 // start.
-func (b *Backfill) isUnfinishedRepair() bool {
+func (b *Backfill) IsUnfinishedRepair() bool {
 	return !b.hasEnded() && b.canRepairGaps() && b.Why != Refresh
 }
 
