@@ -88,7 +88,7 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 	}{
 		"written":         {`"status":201`, 1, 0},
 		"a newer version": {`"status":409,"error":{"type":"version_conflict_engine_exception"}`, 1, 0},
-		"rejected":        {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 0, 0},
+		"rejected":        {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 1, 1},
 		"a busy model":    {`"status":400,"error":{"type":"status_exception"}`, 0, 0},
 		"no model":        {`"status":409,"error":{"type":"status_exception"}`, 0, 0},
 		"closed":          {`"status":400,"error":{"type":"index_closed_exception"}`, 0, 0},

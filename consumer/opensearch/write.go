@@ -29,7 +29,7 @@ func (w write) rejected(err error) error {
 	if w.message == nil {
 		return err
 	}
-	return consumer.Failed(*w.message, err)
+	return consumer.Rejected(*w.message, err)
 }
 
 // Upsert is for consumer.Sync. It writes the rows, except those of which the index has a newer
