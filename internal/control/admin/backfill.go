@@ -44,6 +44,15 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "",
 			"give a number above 0, or omit the rate to use the pipeline's backfill_rate")
 	}
+	if err := checkBackfillIDs(cmd, names); err != nil {
+		return api.Result{}, err
+	}
+	if cmd.For != "" && !cmd.New && op.RefuseUnknownGroup != nil {
+		if fault := op.RefuseUnknownGroup(ctx, cmd.For); fault != nil {
+			return api.Result{}, api.Refuse(api.NotFound, fault.What, "", fault.Fix)
+		}
+	}
+
 	started, err := m.Backfills.StartBackfills(ctx, names, cmd)
 	if err != nil {
 		return api.Result{}, err
@@ -58,6 +67,23 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		result.Backfills = append(result.Backfills, status.BackfillOf(m.Name, &started[i]))
 	}
 	return result, nil
+}
+
+// checkBackfillIDs checks what it can without the database. The backfill parses the ids.
+func checkBackfillIDs(cmd api.StartBackfill, tables []string) error {
+	switch {
+	case len(cmd.IDs) == 0:
+		return nil
+	case cmd.Where != "":
+		return api.Refuse(api.Invalid, "a backfill cannot have both ids and a condition", "", "omit --id or --where")
+	case len(tables) > 1:
+		return api.Refuse(api.Invalid, fmt.Sprintf("ids belong to one table, but %s matches %d", cmd.Table, len(tables)), "",
+			"name the table without wildcards")
+	case len(cmd.IDs) > backfill.MaxIDs:
+		return api.Refuse(api.Invalid, fmt.Sprintf("a backfill can have at most %d ids, but this one has %d", backfill.MaxIDs, len(cmd.IDs)), "",
+			"start several backfills, or omit --id to resend the whole table")
+	}
+	return nil
 }
 
 // changeBackfillState pauses, resumes or cancels a backfill. Canceling a failed backfill

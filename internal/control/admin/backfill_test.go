@@ -2,16 +2,19 @@ package admin_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -111,5 +114,31 @@ func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 
 	if got := store.View().Backfills[0]; got.State != backfill.Canceled || len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want it canceled, without gaps", got)
+	}
+}
+
+func TestStartBackfill_RefusesMisplacedIDsAndUnknownConsumer(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	n.Operator.RefuseUnknownGroup = func(_ context.Context, name string) *kafkasync.Fault {
+		return &kafkasync.Fault{What: "Kafka has no consumer group " + name}
+	}
+	one := []string{"1"}
+
+	for want, cmd := range map[string]api.StartBackfill{
+		"both ids and a condition":     {Table: sourcetest.Items, IDs: one, Where: "true"},
+		"at most 1000 ids":             {Table: sourcetest.Items, IDs: make([]string, backfill.MaxIDs+1)},
+		"has no consumer group indexr": {Table: sourcetest.Items, For: "indexr"},
+	} {
+		cmd.Pipeline = "shop"
+		if _, err := n.Operator.ExecuteCommand(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want a refusal with %q", err, want)
+		}
+	}
+
+	n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, IDs: []string{"1", "2", "1"}, For: "indexer-2", New: true})
+	stored := slicesx.Filter(n.Pipelines[0].Backfills.View().Backfills, func(b backfill.Backfill) bool { return b.Why == backfill.Requested })
+	if len(stored) != 1 || !slices.Equal(stored[0].IDs, []string{"1", "2"}) {
+		t.Errorf("got %+v, want one backfill with each id once", stored)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
@@ -29,6 +30,9 @@ type Operator struct {
 	Roster     *status.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
+
+	// RefuseUnknownGroup returns a fault if Kafka has no such consumer group. It may be nil.
+	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
 
 	// Executed is told of each operator's command that has been executed on this node, except for
 	// dry runs and 'store wait'. It must not block, and may be nil.

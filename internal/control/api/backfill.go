@@ -102,6 +102,9 @@ type StartBackfill struct {
 	Where    string `json:"where"`
 	For      string `json:"for"`
 	Rate     int    `json:"rate"`
+
+	IDs []string `json:"ids,omitempty"` // message keys to publish, whether or not their rows exist
+	New bool     `json:"new,omitempty"` // For may name a consumer group that does not exist yet
 }
 
 // ChangeBackfillState pauses, resumes or cancels a backfill.

@@ -61,7 +61,12 @@ func (c ForgetConsumer) CommandLine() string {
 
 // CommandLine implements Command.
 func (b StartBackfill) CommandLine() string {
-	line := quote.Kafkasync("backfill start", b.Pipeline).WithFlag("--table", b.Table).WithFlag("--where", b.Where).WithFlag("--for", b.For)
+	line := quote.Kafkasync("backfill start", b.Pipeline).WithFlag("--table", b.Table).WithFlag("--where", b.Where)
+	for _, id := range b.IDs {
+		line = line.WithFlagIf(true, quote.Flag("--id", id)) // an id may be empty
+	}
+
+	line = line.WithFlag("--for", b.For).WithFlagIf(b.New, "--new")
 	if b.Rate != 0 {
 		line = line.WithFlag("--rate", strconv.Itoa(b.Rate))
 	}

@@ -27,6 +27,9 @@ func (r *Recorder) RecordCommand(cmd api.Command, result api.Result, began time.
 			c.Where = "CONDITION"
 			e.Detail = ""
 		}
+		if len(c.IDs) > 0 {
+			c.IDs = []string{"ID"}
+		}
 		cmd = c
 		e.Pipeline = c.Pipeline
 	case api.ManageStore:

@@ -52,7 +52,7 @@ func TestRecorder_StoresNoRowData(t *testing.T) {
 			})
 			w.RecordCommand(api.ExplainDocument{Store: "search", ID: secret, Repair: true}, api.Result{}, time.Now())
 			w.RecordCommand(api.StartBackfill{
-				Pipeline: "shop", Table: "public.users", Where: "email = " + secret,
+				Pipeline: "shop", Table: "public.users", Where: "email = " + secret, IDs: []string{secret},
 			}, api.Result{}, time.Now())
 			w.advance(time.Minute)
 

@@ -121,6 +121,8 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Reload:     parts.Reload,
 		Executed:   n.events.RecordCommand,
 		Roster:     roster,
+
+		RefuseUnknownGroup: parts.RefuseUnknownGroup,
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 

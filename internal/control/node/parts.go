@@ -27,6 +27,8 @@ type Dependencies struct {
 	ReachKafka func(ctx context.Context) error
 	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
 	KafkaClusterID func(context.Context) (string, error)
+	// RefuseUnknownGroup is kafka.RefuseUnknownGroup. It may be nil.
+	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
 	// CheckWriters returns a warning for each foreign pipeline that has recently written to the
 	// topics. A foreign pipeline is one from another config file. See
 	// kafka.CheckForOtherPipelinesOnTopics.
@@ -67,6 +69,9 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 			return openSink(ctx, cfg.Kafka, o, status)
 		},
 		ReachKafka: func(ctx context.Context) error { return kafka.CheckBrokersReachable(ctx, cfg.Kafka) },
+		RefuseUnknownGroup: func(ctx context.Context, name string) *kafkasync.Fault {
+			return kafka.RefuseUnknownGroup(ctx, cfg.Kafka, name)
+		},
 		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
 			return kafka.CheckForOtherPipelinesOnTopics(ctx, cfg.Kafka, topics)
 		},

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -33,6 +34,7 @@ func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o a
 			bf := backfill.Backfill{
 				Table: table,
 				Where: o.Where,
+				IDs:   slicesx.Distinct(o.IDs),
 				For:   o.For,
 				Rate:  o.Rate,
 				Why:   backfill.Requested,

@@ -126,7 +126,7 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	for _, o := range r.commands {
 		given = append(given, strings.TrimPrefix(o.CommandLine(), "kafkasync "))
 	}
-	want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer"
+	want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer --new"
 	if !slices.Equal(given, want) {
 		t.Errorf("got the commands %q, want %q", given, want)
 	}

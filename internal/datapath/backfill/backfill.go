@@ -82,6 +82,8 @@ type Router interface {
 	// AppendTouchMessages appends a message for each row of another table that the change affects,
 	// such as the changed row's parent. It appends no message for the changed row itself.
 	AppendTouchMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// NameRows parses the ids of a table's rows, given any row of that table.
+	NameRows(sample *source.Change, ids []string) (route.NamedRows, error)
 	// CombineTouchQueries merges the queries in set, which select rows to republish. It joins the
 	// WHERE conditions for each table with OR.
 	CombineTouchQueries(set *route.TouchQuerySet) []route.TouchQuery

@@ -45,6 +45,8 @@ type Backfill struct {
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
+	// IDs names the rows to publish, whether or not they exist; see publishIDs.
+	IDs []string `json:"ids,omitempty"`
 	// Through is set for the middle table of a chained touch, such as image -> variant ->
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).
@@ -90,7 +92,7 @@ type Backfill struct {
 // delete the rows that were not sent. That is safe only if all rows were published. A touch
 // backfill never sweeps: it republishes rows because another table changed, so consumers have
 // missed no deletes.
-func (b *Backfill) endsWithSweep() bool { return b.Where == "" && b.Why != Touch }
+func (b *Backfill) endsWithSweep() bool { return b.Where == "" && len(b.IDs) == 0 && b.Why != Touch }
 
 // canRepairGaps reports whether the backfill publishes all rows to all consumers. Only
 // then does it repair the table's gaps (missed changes).

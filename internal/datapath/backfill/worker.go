@@ -188,6 +188,9 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		w.markComplete(b)
 		return nil
 	}
+	if len(b.IDs) > 0 {
+		return w.publishIDs(ctx, b)
+	}
 
 	var before *pageBuffer
 	began := time.Now()

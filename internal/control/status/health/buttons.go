@@ -103,7 +103,8 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 				return nil
 			}
 			if read[p.Topics[table]] {
-				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: source.PatternOf(table), For: c.Group})
+				// Kafka may have deleted the group with its offsets.
+				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: source.PatternOf(table), For: c.Group, New: true})
 			}
 		}
 	}
