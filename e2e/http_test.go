@@ -131,7 +131,7 @@ func (s *sandbox) checkBackfillCommands(t *testing.T, topic string) {
 		}
 	}
 
-	s.mustRun(t, "consumer", "rebuild", "indexer", "--topic", topic)
+	s.mustRun(t, "consumer", "rebuild", "indexer", "--new", "--topic", topic)
 	s.mustRun(t, "pipeline", "resume", "told")
 	eventually(t, time.Minute, func() string { return backfillProblem(1, "canceled", "done") })
 

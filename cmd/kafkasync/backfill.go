@@ -37,11 +37,12 @@ func newBackfillStartCmd() *cobra.Command {
 		Long: `Publishes the id of every row of a table as a message with op=r, so that consumers can
 load or check an index. Live changes from the WAL or binlog take priority.
 A final message, the sweep, lets stores and consumers delete the rows that are no longer
-in the table. A consumer that uses the Go library must set Sync.Stale to delete them.
+in the table. With --id, only those ids are published, even if their rows do not exist.
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
   kafkasync backfill start shop --table public.orders --where "created_at > now() - interval '1 day'"
+  kafkasync backfill start shop --table public.products --id 42 --id 43 --watch
   kafkasync backfill start shop --table public.products --for indexer-2`,
 		Args: requireArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -73,6 +74,8 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
 		"a filtered backfill does not tell consumers to purge deleted rows")
+	flags.StringArrayVar(&request.IDs, "id", nil, "publish only this `ID`, such as 42 or '[\"acme\",7]'; may be repeated")
+	flags.BoolVar(&request.New, "new", false, newFlagUsage)
 	flags.StringVar(&request.For, "for", "", "publish the rows for consumer `NAME` only; "+
 		"other consumers skip them if they use the Go library")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+

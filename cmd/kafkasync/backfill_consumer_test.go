@@ -62,7 +62,7 @@ func TestRebuildCommand_WatchesUntilConsumerCatchesUp(t *testing.T) {
 		switch {
 		case strings.Contains(text, "4 messages left"): // the consumer reads them, and newer changes come
 			got := runCommand(ctx, "consumer", "reset", "indexer", "--brokers", broker,
-				"--topic", "products", "--to", "latest", "--yes")
+				"--new", "--topic", "products", "--to", "latest", "--yes")
 			if got.exit != 0 {
 				t.Errorf("moving the consumer: got %+v", got)
 				interrupt()

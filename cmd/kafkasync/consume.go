@@ -28,18 +28,21 @@ import (
 func newConsumeCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var options tail.Options
+	var selection selectionFlags
 
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the messages of a topic, one per line",
 		Long: `Prints each message of a topic as one line: commit time, operation, table, key, value,
 sequence number (seq), partition and offset. It starts at the end of the topic and runs
-until interrupted. It commits offsets only if --group is given.
+until interrupted. With --until, it starts at the oldest message or at --since, and exits
+by itself. It commits offsets only if --group is given.
 
 With --json, each line is an object. Fields that a record lacks are omitted; the value
 of a tombstone is null.`,
 		Example: `  kafkasync consume products
   kafkasync consume products --from-beginning --limit 10
+  kafkasync consume products --key 42 --since 2h --until now
   kafkasync consume products --json | jq -c '{op, id: .value.id}'
   kafkasync consume products --brokers 127.0.0.1:9092`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -52,6 +55,9 @@ of a tombstone is null.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if options.Limit < 0 {
 				return usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", options.Limit)
+			}
+			if err := selection.apply(cmd, &options); err != nil {
+				return err
 			}
 
 			c, err := g.consumerConfig(cmd, "")
@@ -74,6 +80,7 @@ of a tombstone is null.`,
 	}
 
 	g.addKafkaFlags(cmd)
+	selection.addFlags(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
 	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and resume from its offsets")
@@ -248,6 +255,10 @@ type jsonMessage struct {
 
 // writeMessageJSON prints a message as one line of JSON.
 func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
+	return writeJSONLine(w, newJSONMessage(&m))
+}
+
+func newJSONMessage(m *kafkasync.Message) jsonMessage {
 	r := jsonMessage{
 		Topic:     m.Topic,
 		Partition: m.Partition,
@@ -271,7 +282,7 @@ func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 	if !m.Committed.IsZero() {
 		r.TS = new(m.Committed.UnixMilli())
 	}
-	return writeJSONLine(w, r)
+	return r
 }
 
 // keyAndValueForJSON returns the key and value of a record for --json. A value that is not valid

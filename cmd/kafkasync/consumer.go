@@ -28,10 +28,12 @@ import (
 // lag, however many requests the operation needs.
 const groupTimeout = 30 * time.Second
 
+const newFlagUsage = "accept a consumer whose group does not exist yet"
+
 func newConsumerCmd() *cobra.Command {
-	return newParentCmd("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
+	return newParentCmd("consumer", "Show a consumer's lag, explain a stale row, reset its offsets, or resend its rows", "",
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest",
-		newConsumerLagCmd(), newConsumerResetCmd(), newConsumerSkipCmd(), newConsumerRebuildCmd(), newConsumerForgetCmd())
+		newConsumerLagCmd(), newConsumerExplainCmd(), newConsumerResetCmd(), newConsumerSkipCmd(), newConsumerRebuildCmd(), newConsumerForgetCmd())
 }
 
 // consumerGroupFlags holds the flags of a command about a consumer group.
@@ -171,7 +173,7 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 func newConsumerResetCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var to string
-	var yes bool
+	var yes, isNew bool
 
 	cmd := &cobra.Command{
 		Use:   "reset NAME",
@@ -195,6 +197,11 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 			if err != nil {
 				return err
 			}
+			if !isNew {
+				if fault := kafka.RefuseUnknownGroup(ctx, kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}, c.Name); fault != nil {
+					return fault
+				}
+			}
 
 			if !yes {
 				if err := g.printLag(cmd, all); err != nil {
@@ -214,6 +221,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "`POSITION` to resume from: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
+	cmd.Flags().BoolVar(&isNew, "new", false, newFlagUsage)
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
 }
@@ -292,7 +300,7 @@ func newConsumerRebuildCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var address string
 	var rate int
-	var follow bool
+	var follow, isNew bool
 
 	cmd := &cobra.Command{
 		Use:   "rebuild NAME",
@@ -302,7 +310,7 @@ messages are addressed to this consumer; other consumers skip them if they use t
 library. The consumer receives a message for every row. If the consumer sets Sync.Stale
 (Go library), it also removes the rows that no longer exist.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
-  kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
+  kafkasync consumer rebuild indexer-2 --new --topic products --rate 5000`,
 		Args:              requireArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -318,6 +326,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			var begun []api.Backfill
 			for _, request := range requests {
 				request.Rate = rate
+				request.New = isNew
 				result, err := node.Execute(cmd.Context(), "/api/backfills", request)
 				if err != nil {
 					return err
@@ -339,6 +348,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; the API token is still read from the config file")
 	cmd.Flags().IntVar(&rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"the rate never exceeds backfill_rate in the config file")
+	cmd.Flags().BoolVar(&isNew, "new", false, newFlagUsage)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")
 	return cmd
 }

@@ -245,6 +245,10 @@ type deadLetterJSON struct {
 }
 
 func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
+	return writeJSONLine(w, newDeadLetterJSON(d))
+}
+
+func newDeadLetterJSON(d *consumer.DeadLetter) deadLetterJSON {
 	line := deadLetterJSON{
 		At:        d.At.UnixMilli(),
 		Consumer:  d.Consumer,
@@ -256,5 +260,5 @@ func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
 		Sweep:     d.IsSweep(),
 	}
 	line.Key, line.Value = keyAndValueForJSON(d.Key, d.Value)
-	return writeJSONLine(w, line)
+	return line
 }
