@@ -192,8 +192,10 @@ func (d *drawnTable) widen() []ddlClause {
 func isInteger(c *drawnColumn) bool { return isPlain(c) && (c.is("int") || c.is("bigint")) }
 
 func (d *drawnTable) swapNames() []ddlClause {
+	// The columns that can be the key keep their unique values.
+	isKey := func(c *drawnColumn) bool { return c.name == "id" || c.name == "code" }
 	a, b := d.pick(isInteger), d.pick(isInteger)
-	if a == b {
+	if a == b || isKey(a) != isKey(b) {
 		return nil
 	}
 

@@ -274,7 +274,7 @@ func (f *ddlFixture) runRound() {
 
 	changes = append(changes, f.settle()...)
 	for _, table := range f.tables {
-		f.judge(table, changes, f.reader.memory.Gaps()[gaps:])
+		f.judge(table, changes, f.gapsOf(table, gaps))
 	}
 	f.wantLaterWritesRight()
 }
@@ -347,8 +347,12 @@ func linesOf(table *judgedTable, changes []string) (lines []string) {
 	return lines
 }
 
+// gapsOf returns a table's gaps, except for the first few of all tables.
+func (f *ddlFixture) gapsOf(table *judgedTable, skipped int) []source.Gap {
+	return slicesx.Filter(f.reader.memory.Gaps()[skipped:], func(g source.Gap) bool { return g.Table == f.db.prefix()+table.name })
+}
+
 func (f *ddlFixture) judge(table *judgedTable, changes []string, gaps []source.Gap) {
-	gaps = slicesx.Filter(gaps, func(g source.Gap) bool { return g.Table == f.db.prefix()+table.name })
 	hasGap := func(text string) bool {
 		return slices.ContainsFunc(gaps, func(g source.Gap) bool { return strings.Contains(g.Cause, text) })
 	}
@@ -429,7 +433,7 @@ func (f *ddlFixture) wantLaterWritesRight() {
 	changes := f.read()
 	for _, table := range f.tables {
 		if got := linesOf(table, changes); !slices.Equal(got, table.want) {
-			f.fail(table, "got the messages %q after the round, want %q", got, table.want)
+			f.fail(table, "got the messages %q after the round, want %q; the gaps are %+v", got, table.want, f.gapsOf(table, 0))
 		}
 	}
 }

@@ -253,6 +253,7 @@ func (t *Tables) isVoid(r *reading) bool {
 // Settle adopts the readings that the stream has reached. Call it between any two transactions. It
 // returns the tables whose definitions the catalog has corrected.
 func (t *Tables) Settle(ctx context.Context) (corrected []string, err error) {
+	t.expireRevisions()
 	if len(t.readings) == 0 {
 		return nil, nil
 	}

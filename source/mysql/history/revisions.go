@@ -37,7 +37,7 @@ func (t *Tables) advancePosition() {
 }
 
 // definitionInTransaction returns the definition that a table has in the current transaction, or
-// nil if it is unknown. After a crash, that may be older than the stored one.
+// nil if it is unknown. After a crash, that may be older than the stored one, and then expires.
 func (t *Tables) definitionInTransaction(table string) *definition.Table {
 	stored := t.definitions.Get(table)
 	if t.isAhead(table) {
@@ -54,7 +54,21 @@ func (t *Tables) definitionInTransaction(table string) *definition.Table {
 		}
 		if r.ID == table {
 			stored = r.Table
+			t.expiries[table] = until
 		}
 	}
+
+	t.expiries[table] = t.savedAt
 	return nil // the history begins after the transaction
+}
+
+// expireRevisions outdates the descriptions whose revisions the stream has left. No statement does
+// that if a reading of the catalog has ended the revision.
+func (t *Tables) expireRevisions() {
+	for table, until := range t.expiries {
+		if hasPassed(t.Cursor.ReadPosition(), until) {
+			t.outdate(table)
+			delete(t.expiries, table)
+		}
+	}
 }

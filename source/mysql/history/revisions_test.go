@@ -46,6 +46,26 @@ func TestTables_DescribesEarlierColumnsAfterCrash(t *testing.T) {
 	f.wantColumn("b", first, "c0")
 }
 
+// Only the catalog has shown which index serves as the key after the statement.
+func TestTables_OutdatesRevisionThatReadingHasEnded(t *testing.T) {
+	f := newFixture(t, 0)
+	f.server.key, f.server.end = "c0", 3
+
+	f.read("a", "DROP PRIMARY KEY")
+	f.commit()
+	f.commit()
+	f.crash()
+
+	f.read("a", "DROP PRIMARY KEY")
+	predicted := f.wantRows("a", 1, "id c0")
+	coveredBefore := predicted.Covers(1)
+	f.commit()
+
+	if !coveredBefore || predicted.Covers(1) {
+		t.Errorf("got the prediction in use: %t before the reading, and %t after it, want only before", coveredBefore, predicted.Covers(1))
+	}
+}
+
 func TestTables_DescribesReplacedTableAfterCrash(t *testing.T) {
 	f := newFixture(t, 0)
 

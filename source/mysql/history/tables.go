@@ -58,6 +58,7 @@ type Tables struct {
 	// savedAt is the stream's position when an earlier stream stored the definitions. The
 	// checkpoint may be older, so statements up to it are read again, and must not count twice.
 	savedAt  binlog.Position
+	expiries map[string]binlog.Position // of the revisions that describe such transactions, by table
 	nextSave time.Time
 	kept     map[string]bool // see Keep
 
@@ -74,6 +75,7 @@ func New(definitions *definition.Set, o Options) *Tables {
 		Options:     o,
 		OnMisread:   func(context.Context, string) {},
 		definitions: definitions,
+		expiries:    map[string]binlog.Position{},
 		described:   map[string]*version{},
 		agenda:      newAgenda(),
 	}
