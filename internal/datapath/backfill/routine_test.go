@@ -54,7 +54,7 @@ func (s *simulation) sweptTables() (tables []string) {
 	return tables
 }
 
-// lead lets a new leader run for a minute. The rest of the time passes without one, which is cheaper.
+// lead lets a new leader run for a minute. To save CPU, the rest of the time has no leader.
 func (s *simulation) lead(t *testing.T, total time.Duration, change func(*backfill.Config)) {
 	t.Helper()
 	end := s.run(t, change)

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newLogEnd returns the logEnd of a run that starts at a position, on a server whose log ends at "5".
+// newLogEnd returns the logEnd of a run on a server whose log ends at "5".
 func newLogEnd(db source.Source, start source.Position) *logEnd {
 	newCheck := func(context.Context, source.Position) (func(source.Position) bool, error) {
 		return func(p source.Position) bool { return p >= "5" }, nil

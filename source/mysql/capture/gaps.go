@@ -37,7 +37,8 @@ func (t *Tracker) QueueGapOfKind(ctx context.Context, kind source.GapKind, cause
 			t.state.logGap(ctx, g)
 		}
 
-		if isPending && !g.StartsPass() { // the pending gap may have to start a pass in stores
+		// The pending gap may have to start a pass in stores, or need a stricter repair.
+		if isPending && !g.StartsPass() && !g.Outranks(pending) {
 			g.Kind = pending.Kind
 			g.Cause = pending.Cause
 		}
