@@ -45,7 +45,7 @@ func TestMigrations_ConsumerEqualsMariaDBTables(t *testing.T) {
 // runQuickMigrations plays a round with each of the named outages. It leaves out the kinds whose
 // sweep waits for a minute.
 func runQuickMigrations(t *testing.T, setup migrationSetup, outages ...string) {
-	setup.binary = alwaysHurriedBuild
+	setup.binary = raceBuild
 	setup.seed = tier.Seed(t)
 	setup.kinds = slices.DeleteFunc(migrationKinds(), func(k migrationKind) bool { return k.replacesTable })
 	w := startRandomMigrations(t, setup)

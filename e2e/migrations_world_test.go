@@ -270,6 +270,8 @@ func (f *migrationFixture) awaitRepairs() (status migrationStatus) {
 			return err.Error() + "\n" + f.describeNamed(err.Error())
 		}
 
+		f.hastenRepeatedRepairs(&status)
+
 		for _, table := range f.allTables() {
 			if pending := status.pendingWork(f.qualified(table)); pending != "" {
 				return fmt.Sprintf("%s: got %s, want it repaired\n%s", table.name, pending, table.describe())
@@ -278,6 +280,20 @@ func (f *migrationFixture) awaitRepairs() (status migrationStatus) {
 		return ""
 	})
 	return status
+}
+
+// hastenRepeatedRepairs starts the routine repairs that would come only in an hour, as the status
+// advises. A table's first one must come by itself.
+func (f *migrationFixture) hastenRepeatedRepairs(status *migrationStatus) {
+	for _, g := range status.Gaps {
+		isFarOff := g.Turn != nil && g.Turn.NotBefore != nil && time.Until(*g.Turn.NotBefore) > settleLimit
+		hadRepair := len(status.causes(g.Table)) > 0
+		isRunning := func(b api.Backfill) bool { return b.Table == g.Table && b.State == "running" }
+
+		if isFarOff && hadRepair && !slices.ContainsFunc(status.Backfills, isRunning) {
+			f.cluster.anyNode().mustRun(f.t, "backfill", "start", f.db.name, "--table", g.Table)
+		}
+	}
 }
 
 func (s *migrationStatus) pendingWork(table string) string {

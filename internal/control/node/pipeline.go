@@ -91,6 +91,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		},
 		Carried:          func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
 		OnlyForStores:    router.IsPublishedOnlyForStores,
+		Children:         router.ChildrenWithoutRule,
 		OpenSink:         func(ctx context.Context) (sink.Sink, error) { return n.deps.OpenSink(ctx, producers, pipe.Status()) },
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})

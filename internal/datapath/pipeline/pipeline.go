@@ -66,6 +66,9 @@ type Config struct {
 	// OnlyForStores reports whether a table has a topic only because a store needs one. It may be
 	// nil.
 	OnlyForStores func(table string) bool
+	// Children returns the tables that are captured only because they inherit from a table with a
+	// rule. It is called once the source is open, and may be nil.
+	Children func() []string
 
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
@@ -118,6 +121,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.Topics == nil {
 		cfg.Topics = func(context.Context) ([]string, error) { return nil, nil }
+	}
+	if cfg.Children == nil {
+		cfg.Children = func() []string { return nil }
 	}
 	if cfg.OnlyForStores == nil {
 		cfg.OnlyForStores = func(string) bool { return false }
@@ -204,6 +210,11 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	defer p.closeOrWarn("source", stream)
 	p.status.setStream(stream, time.Now())
 	defer func() { p.status.setStream(nil, time.Now()) }()
+
+	// Like the tables of stores, children come and go without an edit of the config file.
+	if err := lease.SaveQueryOnlyTables(ctx, slicesx.SortedSet(lease.QueryOnlyTables(), p.cfg.Children())); err != nil {
+		return err
+	}
 
 	topics, err := p.cfg.Topics(ctx)
 	if err != nil {

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
@@ -63,6 +64,12 @@ func (r *Router) followedFamilies() families {
 
 // FamilyOf implements source.Inheritance.
 func (r *Router) FamilyOf(parent string) *source.Family { return r.followedFamilies().byParent[parent] }
+
+// ChildrenWithoutRule returns the inheriting tables that are captured although no rule matches them.
+func (r *Router) ChildrenWithoutRule() []string {
+	children := slices.Collect(maps.Keys(r.followedFamilies().rules))
+	return slices.DeleteFunc(children, func(table string) bool { return firstMatchingRule(r.rules, table) != nil })
+}
 
 func (r *Router) ancestorsOf(table string) []*source.Family {
 	return r.followedFamilies().ancestors[table]

@@ -128,7 +128,7 @@ func (r *Router) isStoreTarget(table string) bool {
 
 // IsNoLongerNeededByStores reports whether a table stopped being captured because the stores
 // changed. There are three cases:
-//   - The table was captured only for stores, and no store reads it any more.
+//   - The table was captured only for stores or as a child, and is now needed for neither.
 //   - The table's schema is no longer among a store's tenants.
 //   - A store now writes to the table, which excludes the table from wildcard rules.
 func (r *Router) IsNoLongerNeededByStores(table string) bool {

@@ -447,11 +447,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 		}
 
 		if tr.selector.IsNoLongerNeededByStores(c.Table) {
-			tr.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
-			return c, false, nil
-		}
-		if tr.Migrations.WasChildAtStart(e.OID) {
-			tr.log.InfoContext(ctx, "a table is no longer captured, because it inherits from no table with a rule", "table", c.Table)
+			tr.log.InfoContext(ctx, "a table is no longer captured, because no store or parent table depends on it", "table", c.Table)
 			return c, false, nil
 		}
 		if err := tr.requireConfigRuleForTable(c.Table); err != nil {

@@ -4,33 +4,7 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/kafkasync/kafkasync/source/definition"
 )
-
-// WasChildAtStart reports whether the rows of a table counted as another's before this stream.
-func (w *Watch) WasChildAtStart(oid uint32) bool { return w.children[oid] }
-
-// childrenIn returns the inheriting tables whose files are in the definitions of their ancestors.
-func childrenIn(definitions *definition.Set) map[uint32]bool {
-	children := map[uint32]bool{}
-
-	for id, t := range definitions.All() {
-		var others []uint32
-		for _, f := range t.Files {
-			if idOf(f.Relation) != id {
-				others = append(others, f.Relation)
-			}
-		}
-
-		if hasOwnFile := len(others) < len(t.Files); hasOwnFile {
-			for _, oid := range others {
-				children[oid] = true
-			}
-		}
-	}
-	return children
-}
 
 // addVersionsOfChildren makes a child's new file change the versions of its ancestors.
 func (w *Watch) addVersionsOfChildren(versions map[uint32]tableVersion, storage map[uint32]int64) {

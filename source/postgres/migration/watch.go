@@ -66,7 +66,6 @@ type Watch struct {
 
 	definitions *definition.Set  // by OID
 	tables      map[uint32]Table // by OID
-	children    map[uint32]bool  // in the definitions that were stored at the start
 
 	compared map[uint32]tableVersion // the tables whose definitions were current at that version
 	scanned  Catalog                 // of the last scan that left nothing to do
@@ -104,7 +103,6 @@ func NewWatch(
 		log:         log,
 		definitions: definitions,
 		compared:    map[uint32]tableVersion{},
-		children:    childrenIn(definitions),
 	}, nil
 }
 
