@@ -283,6 +283,7 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
+		p.cfg.Cascades = mysql.CascadesOff
 
 		capture := func(table string, payload ...string) func(*checkTarget) {
 			return func(p *checkTarget) { p.rules.payload[p.table(table)] = payload }
@@ -798,7 +799,10 @@ func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
 			{
 				severity: warns, id: "M23", what: "of_product",
 				cause: "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, CONSTRAINT of_product FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)",
-				rules: func(p *checkTarget) { p.rules.payload[p.table("parts")] = nil },
+				rules: func(p *checkTarget) {
+					p.rules.payload[p.table("parts")] = nil
+					p.cfg.Cascades = mysql.CascadesOff
+				},
 			},
 		}},
 	} {

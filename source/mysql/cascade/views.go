@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	maxViews     = 4
-	viewInterval = time.Second     // between two views, while the stream keeps up
-	idleInterval = 5 * time.Second // likewise, while nothing is written
-	tendInterval = 100 * time.Millisecond
+	maxViews      = 4
+	viewInterval  = time.Second     // between two views, while the stream keeps up
+	idleInterval  = 5 * time.Second // likewise, while nothing is written
+	tendInterval  = 100 * time.Millisecond
+	maxRetryPause = 30 * time.Second
 	// openPause follows each new view. It bounds the load if views keep becoming useless.
 	openPause = 25 * time.Millisecond
 )
@@ -123,11 +124,16 @@ func (p *pool) giveBack(v *view, failed bool) {
 
 // run tends the views until ctx ends.
 func (p *pool) run(ctx context.Context) {
-	for ctx.Err() == nil {
+	for failures := 0; ctx.Err() == nil; {
 		if p.tend(ctx) != nil {
-			wait.For(ctx, p.lockTime/2) // no longer, because a view may have to be ended
+			failures++
+			if views, _ := p.describe(); views > 0 { // one of them may have to be ended soon
+				failures = 1
+			}
+			wait.For(ctx, wait.Backoff(failures, p.lockTime/2, maxRetryPause))
 			continue
 		}
+		failures = 0
 
 		select {
 		case <-p.wake:
