@@ -39,6 +39,8 @@ type Message struct {
 	Value []byte // compact JSON; nil for a tombstone
 
 	Op Op
+	// Dropped is set on a truncate whose table was dropped, so that no row can be loaded from it.
+	Dropped bool
 	// Xid is the Postgres transaction id, which lets a consumer wait until the row is visible; 0 if
 	// there is none.
 	Xid       uint32
@@ -114,6 +116,9 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	if m.Sweep != 0 {
 		add("sweep", strconv.AppendInt(buf, m.Sweep, 10))
 	}
+	if m.Dropped {
+		add("dropped", append(buf, '1'))
+	}
 
 	add("seq", strconv.AppendInt(buf, m.Seq, 10))
 	return append(dst, m.Extra...), buf
@@ -131,6 +136,8 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Table = string(value)
 	case "pos":
 		m.Pos = string(value)
+	case "dropped":
+		m.Dropped = true
 	case "for":
 		m.For = string(value)
 	case "seq", "ts", "delay", "delayed", "sweep", "xid", "routine":

@@ -74,6 +74,7 @@ type Delayer struct {
 	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 	outside    outside
+	refusals   sink.Refusals
 }
 
 // New validates cfg and returns a delayer. Call Run to start it.
@@ -196,7 +197,7 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's error
-	wg.Go(func() { failed = publishBatches(flight, out, batches, acked, m.group.InterruptPoll) })
+	wg.Go(func() { failed = d.publishBatches(flight, out, batches, acked, m.group.InterruptPoll) })
 	wg.Go(func() { polls.run(ctx) })
 	wg.Go(func() { // in wg, because InterruptPoll must not be called after the group is closed
 		<-ctx.Done()

@@ -290,11 +290,19 @@ func (m *groupMember) handleBatchAck(b *batch) {
 
 // publishBatches is the publisher: it publishes one batch at a time while the member continues
 // reading, until the channel is closed or publishing fails. Canceling ctx aborts publishing.
-func publishBatches(ctx context.Context, out sink.Sink, batches <-chan *batch, acked chan<- *batch, wake func()) error {
+func (d *Delayer) publishBatches(ctx context.Context, out sink.Sink, batches <-chan *batch, acked chan<- *batch, wake func()) error {
 	defer wake()
 	defer close(acked)
 	for b := range batches {
+		// A delay message is two bytes longer than its original, and a topic's limit may have been
+		// lowered since. Such a message must not hold up all others.
+		b.messages = d.refusals.Filter(b.messages, func(m *kafkasync.Message, why string) {
+			d.status.countLostMessages(m.Topic, 1)
+			d.log.WarnContext(ctx, "a delay message is lost, because Kafka refuses it", "topic", m.Topic, "why", why)
+		})
+
 		if err := out.Publish(ctx, b.messages); err != nil {
+			d.refusals.Add(err)
 			return fmt.Errorf("publishing delay messages: %w", err)
 		}
 		acked <- b // never blocks: there is only one batch

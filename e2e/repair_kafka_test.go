@@ -124,6 +124,14 @@ func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	f.restart(t, func() { f.restore(t, "earlier") })
 	execute(t, url, "UPDATE products SET name = 'after the log was cut back' WHERE id = 51")
 	f.follow(t)
+
+	// A power failure: the node ends without a last checkpoint.
+	f.restart(t, func() { f.snapshot(t, "synced") })
+	f.change(t, "unsynced")
+	n.kill(t)
+	f.restart(t, func() { f.restore(t, "synced") })
+	f.sandbox.start(t).awaitState(t, "streaming")
+	f.follow(t)
 }
 
 // change updates and deletes rows, and waits until Kafka has acknowledged the messages. No consumer

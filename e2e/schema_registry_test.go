@@ -194,8 +194,9 @@ func TestSchemaRegistry_EveryMessageKindUsesFormatConfiguredForTable(t *testing.
 		"the schema of public.labels is registered")
 
 	execute(t, s.url, "INSERT INTO products VALUES (4, 'forty')")
-	n.awaitState(t, "waiting", "a value of the field code does not fit")
+	s.awaitStatusText(t, "a value of the field code does not fit")
+	n.awaitState(t, "streaming")
 
 	s.setLevel("NONE")
-	s.awaitOutput(s.topic, `created    public.products  4  {"id":4,"code":"forty"}`)
+	s.awaitOutput(s.topic, `public.products  4  {"id":4,"code":"forty"}`)
 }

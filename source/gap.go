@@ -32,6 +32,8 @@ const (
 	// GapColumns is for DDL that has changed columns or keys, or has rewritten rows. The log
 	// accounts for each row that is gone.
 	GapColumns GapKind = "columns"
+	// GapTruncate is for a TRUNCATE whose message could have emptied the rows of another database.
+	GapTruncate GapKind = "truncate"
 	// GapPartition is for a partition that has left its table with rows.
 	GapPartition GapKind = "partition"
 	// GapCascade is for the changes of a foreign key that the source has failed to follow.
@@ -56,7 +58,7 @@ func (g Gap) Routine() bool {
 
 // Guarded reports whether the delete guard applies to the gap's sweep. It does unless the log or
 // the catalog has shown why rows are gone.
-func (g Gap) Guarded() bool { return g.Kind != GapColumns && !g.Routine() }
+func (g Gap) Guarded() bool { return g.Kind != GapColumns && g.Kind != GapTruncate && !g.Routine() }
 
 // Outranks reports whether the gap's repair is more guarded or more urgent than that of another
 // gap, which therefore must not take its place.

@@ -184,6 +184,9 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	if m.Routine {
 		line.WriteString("  routine")
 	}
+	if m.Dropped {
+		line.WriteString("  the table was dropped")
+	}
 	if m.Sweep != 0 {
 		line.WriteString("  ends a backfill")
 	}
@@ -251,6 +254,7 @@ type jsonMessage struct {
 	For     string `json:"for,omitempty"`
 	Routine bool   `json:"routine,omitempty"`
 	Sweep   int64  `json:"sweep,omitempty"`
+	Dropped bool   `json:"dropped,omitempty"`
 }
 
 // writeMessageJSON prints a message as one line of JSON.
@@ -273,6 +277,7 @@ func newJSONMessage(m *kafkasync.Message) jsonMessage {
 		For:       m.For,
 		Routine:   m.Routine,
 		Sweep:     m.Sweep,
+		Dropped:   m.Dropped,
 	}
 
 	r.Key, r.Value = keyAndValueForJSON(m.Key, m.Value)

@@ -74,20 +74,27 @@ func newTableCmd() *cobra.Command {
 }
 
 func newTableForgetCmd() *cobra.Command {
-	return asDestructiveAdminCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "forget PIPELINE TABLE",
-		Short: "Forget a table that the config file no longer captures",
+		Short: "Forget a table that was dropped, or that the config file no longer captures",
 		Long: `Removes a table from the pipeline's list of captured tables, and deletes the record of
 its gaps (missed changes). If a table rule in the config file still matches the table,
 the command is rejected. Remove the rule and restart the node first.
 
 The table stays in the publication, which may have other subscribers. The command prints
-the SQL that removes the table from the publication.`,
+the SQL that removes the table from the publication.
+
+For a dropped table, the command declines the truncate that its consumers would get. With
+--truncate, they get it now, even if the delete guard holds it. TABLE may then be a pattern.`,
 		Example: `  kafkasync table forget shop public.products
-  kafkasync table forget shop public.products --yes`,
+  kafkasync table forget shop public.products --yes
+  kafkasync table forget shop 'acme.*' --truncate --yes`,
 		Args: requireArgs("PIPELINE", "TABLE"),
-	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
-		return "/api/tables/forget", api.ForgetTable{Pipeline: args[0], Table: args[1], DryRun: dry}
+	}
+	truncate := cmd.Flags().Bool("truncate", false, "remove the rows of a dropped table from its consumers")
+
+	return asDestructiveAdminCommand(cmd, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
+		return "/api/tables/forget", api.ForgetTable{Pipeline: args[0], Table: args[1], Truncate: *truncate, DryRun: dry}
 	})
 }
 

@@ -27,6 +27,7 @@ const (
 	kindUnregisterTopic
 	kindBackfill
 	kindPut
+	kindUpdateTopicOffsets
 )
 
 // versions returns the oldest version that Decode reads for commands of kind k, and the version
@@ -253,6 +254,8 @@ func Decode(data []byte) (Command, error) {
 		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps(version > 1)}
 	case kindPut:
 		c = Put{Bucket: r.Text(), Key: r.Text(), Value: r.Text(), Epoch: r.Uint()}
+	case kindUpdateTopicOffsets:
+		c = UpdateTopicOffsets{Pipeline: r.Text(), Epoch: r.Uint(), Entries: codec.List(&r.Reader, r.Text)}
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}

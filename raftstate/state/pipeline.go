@@ -21,6 +21,7 @@ type Pipeline struct {
 	Declared bool  // the database setup has started
 
 	Covered   []source.Coverage // the captured tables, except dropped ones
+	Dropped   []source.Coverage // the dropped tables that await their truncate
 	Shadows   []string          // the dropped tables of online schema changes
 	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill
@@ -61,6 +62,7 @@ func (l *Lister) Pipelines(s *State) []Pipeline {
 			Ceiling:   r.Ceiling,
 			Declared:  r.Declared,
 			Covered:   current.covered,
+			Dropped:   current.dropped,
 			Shadows:   current.shadows,
 			Gaps:      current.gaps,
 			Backfills: current.backfills,
@@ -77,6 +79,7 @@ type lists struct {
 	edits int // from.edits is changed in place, so its size is noted here
 
 	covered   []source.Coverage
+	dropped   []source.Coverage
 	shadows   []string
 	gaps      []source.Gap
 	backfills []Backfill
@@ -88,6 +91,7 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 
 	if !sameTables {
 		l.covered = slices.Clip(slicesx.WithoutFunc(r.Covered, isTableDropped))
+		l.dropped = nilIfEmpty(slicesx.Filter(r.Covered, source.Coverage.AwaitsTruncate))
 		l.shadows = droppedShadowTables(r.Covered)
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {

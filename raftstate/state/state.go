@@ -116,6 +116,8 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.applySaveBackfill(c)
 	case Put:
 		return s.applyPut(c)
+	case UpdateTopicOffsets:
+		return s.updateTopicOffsets(c)
 	case disguisedPut:
 		s.applyDisguisedPut(c)
 		return PipelineState{}, nil

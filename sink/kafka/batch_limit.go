@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 // A broker limits the size of a record batch, not of a message, and its refusal names neither the
@@ -116,9 +117,9 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
-		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
-		Fix: "remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the " +
-			"topic's limit: " + raise,
-		Err: err,
+		Risk: riskOfRefusal,
+		Fix: "delete the row or shorten its key; or remove the large column from the table rule's payload; " +
+			"or, unless the broker is embedded, raise both message.max.bytes (under kafka.config) and the topic's limit: " + raise,
+		Err: &sink.RefusedError{Topic: m.Topic, MinBytes: len(m.Key) + len(m.Value), Err: err},
 	}
 }

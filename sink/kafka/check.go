@@ -52,7 +52,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 		findings = append(findings, s.checkWideBatches(ctx)...)
 		findings = append(findings, s.admin.checkTopics(ctx, topics, brokers)...)
 		findings = append(findings, s.checkGroups(ctx, groups)...)
-		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
+		findings = append(findings, FindOtherWriters(ctx, cfg, topics).Findings()...)
 	}
 
 	if err := s.Close(); err != nil {
@@ -256,9 +256,9 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 	}
 
 	partitions := missing * a.cfg.partitions()
-	replicas := a.cfg.replicationFactor()
-	if replicas < 0 {
-		replicas = min(3, brokers) // the usual default of brokers
+	replicas := a.cfg.Topics.Replication
+	if replicas <= 0 {
+		replicas = min(rdkafka.SafeReplicas, brokers) // also the usual default of hosted brokers
 	}
 
 	found := finding.OK(finding.TopicPartitions,

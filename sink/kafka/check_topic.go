@@ -42,7 +42,7 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 	case replicas < min(3, brokers):
 		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, replicaCount, brokers),
 			"messages may be lost if the disks of the brokers that hold the replicas fail",
-			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
+			"raise the topic's replication factor with kafka-reassign-partitions.sh; new topics get three replicas unless kafka.topics.replication is set")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
 			"a message may be acknowledged by a single broker, and lost if that broker fails",
@@ -68,7 +68,7 @@ func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) [
 }
 
 // whyTruncateWouldStop explains the effect of a TRUNCATE on a compacted topic.
-const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, " +
+const whyTruncateWouldStop = "a TRUNCATE would stop the pipeline, or make it resend the table, " +
 	"because a truncate message has no key and a compacted topic rejects messages without a key"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay messages,

@@ -16,21 +16,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-// recordsToSample is how many records of a topic CheckForOtherPipelinesOnTopics reads.
+// recordsToSample is how many records of a topic FindOtherWriters reads.
 const recordsToSample = 100
 
-// CheckForOtherPipelinesOnTopics reads the topics' latest messages, to find out which pipelines
-// wrote them. It returns a warning (finding K09) for each such pipeline that is not in this config
-// file. It checks only topics whose Pipelines field is set. It skips topics that it cannot read
-// within 10 s, because publishing does not require the Read ACL.
-func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
+// OtherWriters holds, for each pipeline of another config file, the topics that it has written to.
+type OtherWriters map[string][]string
+
+// FindOtherWriters reads the topics' latest messages, to find out which pipelines wrote them. It
+// checks only topics whose Pipelines field is set. It skips topics that it cannot read within 10 s,
+// because publishing does not require the Read ACL.
+func FindOtherWriters(ctx context.Context, cfg Config, topics []Topic) OtherWriters {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
 	topics = slicesx.WithoutFunc(topics, func(t Topic) bool { return t.Pipelines == nil })
 	writers := findRecentWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
 
-	shared := map[string][]string{} // the topics of each other pipeline
+	shared := OtherWriters{}
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
 			if !slices.Contains(t.Pipelines, pipeline) {
@@ -38,11 +40,14 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 			}
 		}
 	}
+	return shared
+}
 
-	var findings []kafkasync.Finding
-	for _, pipeline := range slices.Sorted(maps.Keys(shared)) {
+// Findings returns a warning (finding K09) for each of the pipelines.
+func (w OtherWriters) Findings() (findings []kafkasync.Finding) {
+	for _, pipeline := range slices.Sorted(maps.Keys(w)) {
 		const maxListed = 10
-		names := shared[pipeline]
+		names := w[pipeline]
 		listed := strings.Join(names[:min(len(names), maxListed)], ", ")
 		if len(names) > maxListed {
 			listed += ", ..."

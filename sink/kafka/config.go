@@ -15,11 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka/wide"
 )
 
-// The default settings for the topics that kafkasync creates.
-const (
-	DefaultPartitions  = 12
-	DefaultReplication = -1
-)
+// DefaultPartitions is the number of partitions of the topics that kafkasync creates.
+const DefaultPartitions = 12
 
 // Config holds the settings in the `kafka` section of the config file.
 type Config struct {
@@ -62,7 +59,7 @@ func (c *Config) ShareOIDCTokens() {
 type Topics struct {
 	Create      bool              // create missing topics; if false, the pipeline waits for them
 	Partitions  int               // for new topics; 0 means DefaultPartitions
-	Replication int               // for new topics; -1 and 0 mean the broker's default
+	Replication int               // for new topics; -1: the broker's default; 0: three if possible
 	Config      map[string]string // extra settings for new topics
 	Delay       time.Duration     // the longest configured delay, added to new topics' retention
 }
@@ -139,8 +136,6 @@ func (c Config) formatGrantACLCommand(rights string) string {
 }
 
 func (c Config) partitions() int { return cmp.Or(c.Topics.Partitions, DefaultPartitions) }
-
-func (c Config) replicationFactor() int { return cmp.Or(c.Topics.Replication, DefaultReplication) }
 
 // producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
 // flight.

@@ -129,7 +129,7 @@ func (a *topicAdmin) topicSpec(name string, given map[string]string) ck.TopicSpe
 	return ck.TopicSpecification{
 		Topic:             name,
 		NumPartitions:     a.cfg.partitions(),
-		ReplicationFactor: a.cfg.replicationFactor(),
+		ReplicationFactor: a.cfg.Topics.Replication,
 		Config:            settings,
 	}
 }
@@ -143,15 +143,7 @@ func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[st
 	failed := map[string]error{}
 	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/a.cfg.partitions()), maxCreatedTopics)) {
 		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return a.topicSpec(name, given) })
-		results, err := a.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), rdkafka.TimeoutOption(ctx))
-		for _, name := range some {
-			failed[name] = err
-		}
-		for _, r := range results {
-			if r.Error.Code() != ck.ErrTopicAlreadyExists {
-				failed[r.Topic] = nilIfNoError(r.Error)
-			}
-		}
+		maps.Copy(failed, a.CreateReplicatedTopics(ctx, specs, dryRun))
 	}
 	return failed
 }
@@ -159,12 +151,17 @@ func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[st
 // formatCreateTopicCommand returns the command with which an operator can create the topic as
 // kafkasync would.
 func (a *topicAdmin) formatCreateTopicCommand(name string) string {
+	spec := a.topicSpec(name, a.cfg.defaultTopicSettings())
+	if spec.ReplicationFactor > 0 || len(a.cfg.Brokers) >= rdkafka.SafeReplicas { // the command cannot fall back
+		spec = rdkafka.ReplicationChoices(spec)[0]
+	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s --create %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), quote.Flag("--topic", name), a.cfg.partitions())
-	if r := a.cfg.replicationFactor(); r > 0 {
-		fmt.Fprintf(&b, " --replication-factor %d", r)
+	if spec.ReplicationFactor > 0 {
+		fmt.Fprintf(&b, " --replication-factor %d", spec.ReplicationFactor)
 	}
-	for _, setting := range formatSettings(a.topicSpec(name, a.cfg.defaultTopicSettings()).Config) {
+	for _, setting := range formatSettings(spec.Config) {
 		b.WriteString(" " + quote.Flag("--config", setting))
 	}
 	return b.String()

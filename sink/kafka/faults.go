@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 // explainKafkaError turns a librdkafka error into a Fault for the operator.
@@ -108,14 +109,17 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	}
 }
 
+const riskOfRefusal = "consumers lack this message, and those that wait behind it"
+
 // invalidRecordFault describes a record that a broker permanently rejects because of its content.
 func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Message) error {
+	refused := &sink.RefusedError{Topic: topic, Err: err}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("Kafka rejects a message for the topic %s because of its content", topic),
-		Risk:  "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
+		Risk:  riskOfRefusal,
 		Fix:   "turn off broker-side validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
-		Err:   err,
+		Err:   refused,
 	}
 
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
@@ -123,6 +127,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
 			topic, msgs[i].Table)
 		fault.Fix = s.admin.adviceForTruncateOnCompactedTopic(topic)
+		refused.Keyless = true
 	}
 	return fault
 }
@@ -172,8 +177,10 @@ func (a *topicAdmin) explainTopicError(name string, err error) error {
 			fault.Fix = a.formatCreateTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s",
-			name, human.PluralizeWithoutCommas(a.cfg.replicationFactor(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with the brokers' default number of replicas", name)
+		if replicas := a.cfg.Topics.Replication; replicas > 0 {
+			fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(replicas, "replica"))
+		}
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)

@@ -308,7 +308,7 @@ func TestPublish_ExplainsBrokerRejections(t *testing.T) {
 
 func TestPublish_ErrorOnOldBrokerNamesMinimumKafkaVersion(t *testing.T) {
 	_, cfg := startFake(t, kfake.MaxVersions(kversion.V2_3_0()))
-	cfg.Topics.Replication = kafka.DefaultReplication
+	cfg.Topics.Replication = -1
 	_, returned := startPublish(t, t.Context(), cfg, "products")
 	if err := receive(t, returned, "Publish"); err == nil || !strings.Contains(err.Error(), "use Kafka 2.4 or later") {
 		t.Errorf("got %v, want the oldest Kafka that works", err)

@@ -41,10 +41,11 @@ type SetPosition struct {
 }
 
 // ForgetTable removes a table that no rule captures any more from the pipeline's list of captured
-// tables.
+// tables. For dropped tables, it declines or approves their truncate.
 type ForgetTable struct {
 	Pipeline string `json:"pipeline"`
-	Table    string `json:"table"`
+	Table    string `json:"table"` // for dropped tables, it may be a pattern
+	Truncate bool   `json:"truncate,omitempty"`
 	DryRun   bool   `json:"dry_run"`
 }
 

@@ -19,7 +19,7 @@ func (p SetPosition) CommandLine() string {
 
 // CommandLine implements Command.
 func (t ForgetTable) CommandLine() string {
-	return quote.Kafkasync("table forget", t.Pipeline, t.Table).WithFlagIf(!t.DryRun, "--yes").String()
+	return quote.Kafkasync("table forget", t.Pipeline, t.Table).WithFlagIf(t.Truncate, "--truncate").WithFlagIf(!t.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.

@@ -45,7 +45,7 @@ func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 	}
 	o := &sharedTopicCheck{
 		cfg:           cfg,
-		check:         ProductionDependencies(cfg).CheckWriters,
+		check:         ProductionDependencies(cfg).FindWriters,
 		log:           slog.New(slog.NewTextHandler(&logged, nil)),
 		isNewPipeline: true,
 	}

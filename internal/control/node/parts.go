@@ -29,10 +29,9 @@ type Dependencies struct {
 	KafkaClusterID func(context.Context) (string, error)
 	// RefuseUnknownGroup is kafka.RefuseUnknownGroup. It may be nil.
 	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
-	// CheckWriters returns a warning for each foreign pipeline that has recently written to the
-	// topics. A foreign pipeline is one from another config file. See
-	// kafka.CheckForOtherPipelinesOnTopics.
-	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
+	// FindWriters returns the pipelines of other config files that have recently written to the
+	// topics.
+	FindWriters func(ctx context.Context, topics []kafka.Topic) kafka.OtherWriters
 
 	// ListenHTTP opens the listener of the HTTP server. If it is nil, the node listens on the
 	// address in the http.listen setting.
@@ -72,8 +71,8 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		RefuseUnknownGroup: func(ctx context.Context, name string) *kafkasync.Fault {
 			return kafka.RefuseUnknownGroup(ctx, cfg.Kafka, name)
 		},
-		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
-			return kafka.CheckForOtherPipelinesOnTopics(ctx, cfg.Kafka, topics)
+		FindWriters: func(ctx context.Context, topics []kafka.Topic) kafka.OtherWriters {
+			return kafka.FindOtherWriters(ctx, cfg.Kafka, topics)
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),

@@ -53,17 +53,21 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	stored.Pacing = n.newPacing(p, router)
+
+	var pipe *pipeline.Pipeline
+	saveOffsets := func(ctx context.Context) error { return pipe.SaveAckedOffsets(ctx) }
+
 	wake := make(chan struct{}, 1)
 	buckets := &leasedBuckets{raft: n.raft, pipeline: p.Name}
-	tracker := n.newDependencyTracker(p, router, source, buckets, log)
-	beside, err := n.newBackfillRunner(p, router, source, stored, buckets, tracker, wake, log)
+	tracker := n.newDependencyTracker(p, router, source, deferredRowsAfterOffsets{buckets, saveOffsets}, log)
+	beside, err := n.newBackfillRunner(p, router, source, backfillsAfterOffsets{stored, saveOffsets}, buckets, tracker, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
 
-	var pipe *pipeline.Pipeline
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
-	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
+	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.FindWriters, log: log}
+	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router, writers: writers}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 
 	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
@@ -80,6 +84,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		QueuePartitions: newQueuePartitionsFunc(stored, stored.Mode, wake),
 		Dependents:      tracker,
 		SkipsOddRows:    heals,
+		IsTopicMixed:    neighbors.isTopicMixed,
+		Drops:           n.newDrops(neighbors, source, log),
 
 		NewCaughtUpCheck: source.NewCaughtUpCheck,
 		Topics: func(ctx context.Context) ([]string, error) {
@@ -93,6 +99,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		OnlyForStores:    router.IsPublishedOnlyForStores,
 		Children:         router.ChildrenWithoutRule,
 		OpenSink:         func(ctx context.Context) (sink.Sink, error) { return n.deps.OpenSink(ctx, producers, pipe.Status()) },
+		IsBrokerEmbedded: n.cfg.Embedded,
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})
 	if err != nil {

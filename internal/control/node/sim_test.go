@@ -18,7 +18,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
@@ -148,7 +147,7 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	parts.ReachKafka = s.kafka.reach
 	parts.Groups, parts.StoreGroups = s.kafka, s.kafka
 	parts.KafkaClusterID = nil
-	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
+	parts.FindWriters = func(context.Context, []kafka.Topic) kafka.OtherWriters { return nil }
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) {
 		return s.network.Listen(ctx, cfg.NodeID+":7480")
 	}

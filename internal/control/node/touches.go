@@ -10,7 +10,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
-	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -104,7 +103,7 @@ func withPeriodicTableSchemaReload(runBackfills backfillsFunc, router *route.Rou
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
 func (n *Node) newBackfillRunner(
-	p config.Pipeline, router *route.Router, db source.Readable, store *raftstore.Repository, horizons backfill.HorizonStore,
+	p config.Pipeline, router *route.Router, db source.Readable, store backfillsAfterOffsets, horizons backfill.HorizonStore,
 	dependents backfill.Dependents, wake <-chan struct{}, log *slog.Logger,
 ) (backfillsFunc, error) {
 	runner, err := backfill.New(backfill.Config{

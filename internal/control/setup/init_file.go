@@ -81,7 +81,7 @@ kafka:
     {{yaml .Key}}: {{yaml .Value}}
 {{- end}}
 {{- end}}
-  # topics: {partitions: 12, replication: -1}   # for topics that kafkasync creates; -1 is the broker default
+  # topics: {partitions: 12, replication: 3}   # for topics that kafkasync creates
 {{- end}}
 
 pipelines:

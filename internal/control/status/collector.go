@@ -237,6 +237,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 			shown.Warnings, shown.Notes = db.Warnings()
 		}
 		addCascades(&shown, m.Source)
+		addDrops(&shown, p.Dropped, time.Now())
 		if m.SlowedBy != nil {
 			shown.SlowedBy = m.SlowedBy()
 		}

@@ -44,12 +44,13 @@ type BackfillPublisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	status          *Status
+	topics          *topicMonitor
 	topicIDs        map[string]string // see newDelayedTopicRegistry
 	fail            func(error)       // ends the run
 
 	sink          sink.Sink             // opened for the first page
 	delayedTopics *delayedTopicRegistry // uses sink
-	unwatch       func()                // see Status.watchSink
+	unwatch       []func()              // see the methods watchSink
 }
 
 func (p *Pipeline) newBackfillPublisher(
@@ -63,6 +64,7 @@ func (p *Pipeline) newBackfillPublisher(
 		tombstones:      stream.tombstones,
 		recentlyChanged: stream.recentlyChanged,
 		status:          p.status,
+		topics:          p.topics.Load(),
 		topicIDs:        topicIDs,
 		fail:            fail,
 	}
@@ -176,7 +178,7 @@ func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 		}
 		p.sink = opened
 		p.delayedTopics = newDelayedTopicRegistry(opened, p.lease, p.topicIDs)
-		p.unwatch = p.status.watchSink(opened)
+		p.unwatch = []func(){p.status.watchSink(opened), p.topics.watchSink(opened)}
 	}
 
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
@@ -190,7 +192,10 @@ func (p *BackfillPublisher) Close() error {
 	if p.sink == nil {
 		return nil
 	}
-	p.unwatch()
+
+	for _, unwatch := range p.unwatch {
+		unwatch()
+	}
 	return p.sink.Close()
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate/state"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -118,7 +119,7 @@ func (l *fakeLease) HeldSinceEpoch() uint64            { return l.epoch }
 func (l *fakeLease) FirstMessageSequenceNumber() int64 { return l.floor }
 func (l *fakeLease) ClusterID() string                 { return "world" }
 func (l *fakeLease) CapturedTables() []source.Coverage {
-	return l.read().covered
+	return slices.Clone(l.read().covered)
 }
 
 func (l *fakeLease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
@@ -176,6 +177,10 @@ func (l *fakeLease) Topics() []string {
 
 func (l *fakeLease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	return l.apply(ctx, "KeepTopics", func() { l.c.topics = topics })
+}
+
+func (l *fakeLease) UpdateTopicOffsets(ctx context.Context, entries []string) error {
+	return l.apply(ctx, "UpdateTopics", func() { l.c.topics = state.UpdateTopicOffsets{Entries: entries}.Merge(l.c.topics) })
 }
 
 func (l *fakeLease) TruncatedTables() []string {

@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -85,8 +86,17 @@ type Config struct {
 	QueuePartitions func(ctx context.Context, table string, p source.Partitions) error
 	Dependents      Dependents
 
-	// SkipsOddRows makes a route.RowError a gap of the row's table, instead of the end of the run.
+	// SkipsOddRows makes a route.RowError or a sink.RefusedError a gap of the row's table, instead
+	// of a stop.
 	SkipsOddRows bool
+	// IsTopicMixed reports whether a table's truncate could empty the rows of another database. The
+	// table then gets a gap instead. It may be nil.
+	IsTopicMixed func(table string) bool
+	// Drops may be nil. Dropped tables then get no truncate.
+	Drops Drops
+	// IsBrokerEmbedded says that Kafka's messages end with this process, so that their offsets need
+	// not be stored.
+	IsBrokerEmbedded bool
 
 	CommitEvery time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
@@ -101,6 +111,9 @@ type Pipeline struct {
 	log           *slog.Logger
 	status        *Status
 	checkpointNow chan struct{} // see RequestCheckpoint
+
+	topics   atomic.Pointer[topicMonitor] // of the current run, or nil
+	refusals sink.Refusals
 }
 
 // New validates the configuration; it starts nothing.
@@ -130,6 +143,12 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.Carried == nil {
 		cfg.Carried = func([]string) map[string][]string { return nil }
+	}
+	if cfg.IsTopicMixed == nil {
+		cfg.IsTopicMixed = func(string) bool { return false }
+	}
+	if cfg.Drops == nil {
+		cfg.Drops = noDrops{}
 	}
 	if cfg.Dependents == nil {
 		cfg.Dependents = noopDependencyTracker{}
@@ -180,7 +199,7 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	fresh := held.Position() == ""
-	lease := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
+	lease := &runLease{Lease: held, router: p.cfg.Router, drops: p.cfg.Drops, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}
@@ -205,6 +224,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 
 	stream, err := p.cfg.Source.Open(ctx, from, lease)
 	if err != nil {
+		p.newTopicMonitor(lease, out, fresh).checkWithoutSource(ctx)
 		return fmt.Errorf("opening the source: %w", err)
 	}
 	defer p.closeOrWarn("source", stream)

@@ -8,26 +8,40 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// skippedRows turns rows that have no message, such as one with a NULL in its key, into gaps, so
-// that one table does not stop the others. The gaps are stored before the checkpoint passes the
-// rows.
-type skippedRows struct {
-	enabled bool
-	lease   *runLease
-	log     *slog.Logger
+const causeMixedTruncate = "the table was truncated, and a truncate could also empty the rows of another database in its topic"
 
-	mu     sync.Mutex
-	causes map[string]string // by table, for the gaps that are not stored yet
-	logged map[string]string // by table, the last cause in the log
+// skippedRows turns changes that must not or cannot be published into gaps, so that one table does
+// not stop or harm the others. Examples are a row with a NULL in its key, and a message that is too
+// large. The gaps are stored before the checkpoint passes the changes.
+type skippedRows struct {
+	enabled      bool // see Config.SkipsOddRows
+	refusals     *sink.Refusals
+	isTopicMixed func(table string) bool
+	lease        *runLease
+	log          *slog.Logger
+
+	mu      sync.Mutex
+	pending map[string]source.Gap // by table, the gaps that are not stored yet
+	logged  map[string]string     // by table, the last cause in the log
 }
 
-func newSkippedRows(enabled bool, lease *runLease, log *slog.Logger) *skippedRows {
-	return &skippedRows{enabled: enabled, lease: lease, log: log, causes: map[string]string{}, logged: map[string]string{}}
+func (p *Pipeline) newSkippedRows(lease *runLease) *skippedRows {
+	return &skippedRows{
+		enabled:      p.cfg.SkipsOddRows,
+		refusals:     &p.refusals,
+		isTopicMixed: p.cfg.IsTopicMixed,
+		lease:        lease,
+		log:          p.log,
+		pending:      map[string]source.Gap{},
+		logged:       map[string]string{},
+	}
 }
 
 // skip reports whether a change may be skipped although the router has returned err.
@@ -37,17 +51,53 @@ func (s *skippedRows) skip(c *source.Change, err error) bool {
 		return false
 	}
 
+	s.add(source.Gap{Table: c.Table.Name, Cause: row.What})
+	return true
+}
+
+// withholdsTruncate reports whether a table's truncate could empty the rows of another database.
+// The sweep that then replaces it removes only rows that a consumer cannot load.
+func (s *skippedRows) withholdsTruncate(table string) bool {
+	if !s.isTopicMixed(table) {
+		return false
+	}
+
+	s.add(source.Gap{Table: table, Kind: source.GapTruncate, Cause: causeMixedTruncate})
+	return true
+}
+
+// withoutRefused removes the messages that Kafka has refused in an earlier run.
+func (s *skippedRows) withoutRefused(msgs []kafkasync.Message) []kafkasync.Message {
+	return s.refusals.Filter(msgs, func(m *kafkasync.Message, why string) { s.add(source.Gap{Table: m.Table, Cause: why}) })
+}
+
+// skipIfRefused makes the next run skip the messages that a failed publish was refused for. It
+// returns the error that ends this run, whose sink is unusable.
+func (s *skippedRows) skipIfRefused(err error) error {
+	if !s.enabled || !s.refusals.Add(err) {
+		return err
+	}
+
+	_, refused := kafkasync.FaultOf(err)
+	return &kafkasync.Fault{
+		Class: kafkasync.Retry,
+		What:  refused.What,
+		Fix:   "no action is needed yet: the pipeline continues without that message, and records a gap (missed changes) for its table",
+	}
+}
+
+func (s *skippedRows) add(g source.Gap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	table := c.Table.Name
-	s.causes[table] = row.What
-
-	if s.logged[table] != row.What {
-		s.logged[table] = row.What
-		s.log.Warn("skipping a row that cannot be published; the whole table is resent instead", "table", table, "why", row.What)
+	if earlier, ok := s.pending[g.Table]; !ok || !earlier.Guarded() {
+		s.pending[g.Table] = g
 	}
-	return true
+
+	if s.logged[g.Table] != g.Cause {
+		s.logged[g.Table] = g.Cause
+		s.log.Warn("skipping a row that cannot be published; the whole table is resent instead", "table", g.Table, "why", g.Cause)
+	}
 }
 
 // recordGaps stores the gaps of the rows skipped so far. published is the newest position that may
@@ -59,23 +109,25 @@ func (s *skippedRows) recordGaps(ctx context.Context, published source.Position)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.causes) == 0 {
+	if len(s.pending) == 0 {
 		return nil
 	}
 
 	captured := slicesx.Set(source.TablesOf(s.lease.CapturedTables()))
-	tables := slicesx.Filter(slices.Sorted(maps.Keys(s.causes)), func(table string) bool { return captured[table] })
+	tables := slicesx.Filter(slices.Sorted(maps.Keys(s.pending)), func(table string) bool { return captured[table] })
 	if len(tables) == 0 {
 		return nil
 	}
 
 	gaps := slicesx.Map(tables, func(table string) source.Gap {
-		return source.Gap{Table: table, To: published, Cause: s.causes[table]}
+		g := s.pending[table]
+		g.To = published
+		return g
 	})
 	if err := s.lease.recordGaps(ctx, gaps); err != nil {
 		return err
 	}
 
-	maps.DeleteFunc(s.causes, func(table, _ string) bool { return captured[table] })
+	maps.DeleteFunc(s.pending, func(table string, _ source.Gap) bool { return captured[table] })
 	return nil
 }

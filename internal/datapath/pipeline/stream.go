@@ -2,7 +2,6 @@ package pipeline
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -24,10 +23,14 @@ func (p *Pipeline) streamChanges(
 	publishCtx, endPublish := wait.WithGracePeriod(ctx, inFlightGracePeriod)
 	defer endPublish()
 
+	p.topics.Store(topics)
+	defer p.topics.Store(nil)
+	defer topics.watchSink(out)()
+
 	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
-	skipped := newSkippedRows(p.cfg.SkipsOddRows, lease, p.log)
+	skipped := p.newSkippedRows(lease)
 
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
@@ -54,6 +57,7 @@ func (p *Pipeline) streamChanges(
 		status:        p.status,
 		touch:         touched,
 		skipped:       skipped,
+		topics:        topics,
 		dependents:    p.cfg.Dependents,
 
 		// Opening the stream has already confirmed the start position to the database.
@@ -94,13 +98,15 @@ func (p *Pipeline) streamChanges(
 	defer p.closeOrWarn("Kafka producer for backfills", backfills)
 	defer p.closeOrWarn("Kafka producer for changes to joined tables", lookups)
 
+	drops := &DropRun{lease: lease, topics: topics, status: p.status, out: p.newBackfillPublisher(lease, publish, topicIDs, end)}
+	start(func() error { return p.cfg.Drops.Run(ctx, drops) })
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
 	}
 	all.Wait()
 
-	if err := p.commitFinalCheckpoint(ctx, commit, topics, backfills, lookups); err != nil {
+	if err := p.commitFinalCheckpoint(ctx, commit); err != nil {
 		// This is expected if the lease was lost. The next run republishes from the last
 		// checkpoint.
 		p.log.Info("the final checkpoint could not be saved; the next run resends the changes since the previous checkpoint", "err", err)
@@ -110,10 +116,10 @@ func (p *Pipeline) streamChanges(
 
 // commitFinalCheckpoint commits the last acknowledged position to Raft, and confirms it to the
 // database. It also stores the topic offsets that Kafka has acknowledged.
-func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, publishers ...*BackfillPublisher) error {
+func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return errors.Join(c.checkpoint(ctx), topics.saveAckedOffsets(ctx, publishers))
+	return c.checkpoint(ctx)
 }
 
 // ackedPosition holds the newest position up to which all changes are acknowledged.
@@ -258,7 +264,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 			return err
 		}
 		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {
-			return fmt.Errorf("publishing: %w", err)
+			return p.skipped.skipIfRefused(fmt.Errorf("publishing: %w", err))
 		}
 		p.seq.acked.Add(1)
 	}
@@ -286,12 +292,18 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 	for i := range b.Changes {
 		c := &b.Changes[i]
 
+		before := len(p.msgs)
 		p.msgs, err = p.router.Append(p.msgs, &p.buf, c)
 		if err != nil && !p.skipped.skip(c, err) {
 			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
 		}
+		if c.Op == kafkasync.Truncated && len(p.msgs) > before && p.skipped.withholdsTruncate(c.Table.Name) {
+			p.msgs = p.msgs[:before]
+		}
 		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)
 	}
+
+	p.msgs = p.skipped.withoutRefused(p.msgs)
 	return nil
 }
 
@@ -307,6 +319,7 @@ type committer struct {
 	status        *Status
 	touch         *touchQueue
 	skipped       *skippedRows
+	topics        *topicMonitor
 
 	dependents Dependents
 	held       heldPosition
@@ -391,12 +404,17 @@ func (c *committer) checkpoint(ctx context.Context) error {
 		c.status.recordStoredTouches(published)
 	}
 
+	if err := c.topics.saveAckedOffsets(ctx); err != nil {
+		return err
+	}
+
 	if newest != "" && newest != c.committed {
 		if err := c.lease.Commit(ctx, newest); err != nil {
 			return fmt.Errorf("saving the WAL or binlog position: %w", err)
 		}
 		c.committed = newest
 		c.status.recordCheckpoint(newest)
+		c.skipped.refusals.Expire()
 	}
 
 	if c.confirmed != c.committed {

@@ -42,6 +42,8 @@ type TopicStateStore interface {
 	Topics() []string
 	// SaveTopicOffsets replaces all entries, and returns once a quorum has stored them.
 	SaveTopicOffsets(ctx context.Context, entries []string) error
+	// UpdateTopicOffsets replaces or adds the entries of some topics.
+	UpdateTopicOffsets(ctx context.Context, entries []string) error
 }
 
 // topicMonitor detects two problems: Kafka has lost acknowledged messages, or a table has moved to
@@ -56,9 +58,18 @@ type topicMonitor struct {
 	status        *Status
 	log           *slog.Logger
 
-	known  map[string]sink.Topic // expected ID and end offsets, by topic
-	routes map[string]string     // each table's topic in the previous run, or ""
-	stored []string              // known and routes as stored in Raft
+	isBrokerEmbedded bool
+	routes           map[string]string // each table's topic in the previous run, or ""
+
+	// mu is held while Raft stores offsets, but not while Kafka is asked, or checkpoints would wait.
+	mu            wait.Mutex
+	producers     []*sink.Sink          // the run's open sinks
+	known         map[string]sink.Topic // expected ID and end offsets, by topic
+	unsaved       map[string]bool       // the topics whose offsets are newer than those in Raft
+	savedMessages uint64                // Status.messageCount as of the offsets in Raft
+	// hasFoundLoss keeps the sinks' offsets from being saved. They include the messages that Kafka
+	// has lost, so the restarted pipeline would report the same loss again.
+	hasFoundLoss bool
 
 	// fetchedIDs holds the IDs that Kafka last reported to this run, by topic; nil if Kafka has not
 	// responded. Each check replaces the map.
@@ -77,13 +88,15 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 		status:        p.status,
 		known:         map[string]sink.Topic{},
 		routes:        map[string]string{},
-		stored:        lease.Topics(),
+		unsaved:       map[string]bool{},
+
+		isBrokerEmbedded: p.cfg.IsBrokerEmbedded,
 	}
 	if ignoreStoredState {
 		return m
 	}
 
-	for _, text := range m.stored {
+	for _, text := range lease.Topics() {
 		if route, is := strings.CutPrefix(text, routePrefix); is {
 			topic, table, _ := strings.Cut(route, " ")
 			m.routes[table] = topic
@@ -105,8 +118,18 @@ func (m *topicMonitor) checkTopicsAtStart(ctx context.Context) error {
 	if err := m.detectLostMessages(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
 		return err
 	}
+
+	m.hasFoundLoss = false // no sink has offsets yet
 	m.sink.SetKnownEndOffsets(slices.Collect(maps.Values(m.known)))
 	return nil
+}
+
+// checkWithoutSource looks for lost messages while the database is unavailable, as it may be after
+// a power failure. Delay messages would otherwise fill the partitions up to their former ends.
+func (m *topicMonitor) checkWithoutSource(ctx context.Context) {
+	if err := m.checkTopicsAtStart(ctx); err != nil {
+		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
+	}
 }
 
 // detectReroutedTables records missed changes (a gap) for each table whose topic has changed,
@@ -169,27 +192,17 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 	// Retry the first check soon. Until it succeeds, a new topic has no stored ID, so a crash would
 	// hide the loss of the whole topic.
 	for pause := wait.FirstPause; m.fetchedIDs == nil && pause < every && wait.For(ctx, pause); pause *= 2 {
-		if err := m.checkWhileStreaming(ctx); err != nil {
+		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
 			return err
 		}
 	}
 
 	for range wait.Ticks(ctx, every) {
-		if err := m.checkWhileStreaming(ctx); err != nil {
+		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
-}
-
-func (m *topicMonitor) checkWhileStreaming(ctx context.Context) error {
-	err := m.detectLostMessages(ctx, pollTimeout)
-	if errors.Is(err, errTopicsLost) {
-		// Keep saveAckedOffsets from saving this sink's offsets. They include the messages that
-		// Kafka has just lost, so the restarted pipeline would report the same loss again.
-		m.sink = nil
-	}
-	return err
 }
 
 // detectLostMessages compares each topic's current ID and end offsets with the last known ones. If
@@ -200,15 +213,21 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.
-	m.recordAckedEndOffsets(m.sink)
+	m.mu.Lock()
+	m.collectAckedOffsets()
+	expected := maps.Clone(m.known)
+	m.mu.Unlock()
 
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found, err := m.fetchTopicStates(pollCtx, slices.Sorted(maps.Keys(tables)))
+	found, err := m.fetchTopicStates(pollCtx, expected, slices.Sorted(maps.Keys(tables)))
 	if err != nil {
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
 	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
 
 	var gaps []source.Gap
 	var lost error
@@ -217,8 +236,11 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	for _, is := range found {
 		m.fetchedIDs[is.Name] = is.ID
 
-		was := m.known[is.Name]
-		if to, cause := describeMessageLoss(was, is); cause != "" {
+		was := expected[is.Name]
+		next := mergeTopicState(was, is)
+		if to, cause := describeMessageLoss(was, is); cause == "" {
+			next.Ends = advanceEndOffsets(next.Ends, m.known[is.Name].Ends) // acknowledged during the query
+		} else {
 			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",
 				"cause", cause, "tables", tables[is.Name])
 			for _, table := range tables[is.Name] {
@@ -226,16 +248,22 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 			}
 			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
 		}
-		known[is.Name] = mergeTopicState(was, is)
+		known[is.Name] = next
 	}
 
 	for name := range tables {
-		if was, expected := m.known[name]; expected && known[name].Name == "" {
+		if was, existed := expected[name]; existed && known[name].Name == "" {
 			// The topic was deleted. Keep its old ID, so that the monitor notices when the topic is
 			// recreated with a new ID. At that point, the topic's tables are marked as having
 			// missed changes.
 			known[name] = was
 			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
+		}
+	}
+
+	for name, t := range m.known {
+		if known[name].Name == "" && !slices.Equal(t.Ends, expected[name].Ends) {
+			known[name] = t // it got its first messages during the query
 		}
 	}
 
@@ -246,6 +274,8 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	}
 
 	m.known = known
+	m.hasFoundLoss = lost != nil
+	maps.DeleteFunc(m.unsaved, func(name string, _ bool) bool { return known[name].Name == "" })
 	m.status.recordFetchedTopics(known, m.topicsByTable())
 	return cmp.Or(m.saveTopicIDsAndOffsets(ctx), lost)
 }
@@ -253,10 +283,10 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 // fetchTopicStates fetches the topics' state from Kafka. While a topic appears truncated, it
 // retries for about a second, because a newly elected partition leader may briefly report a lower
 // end offset.
-func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]sink.Topic, error) {
+func (m *topicMonitor) fetchTopicStates(ctx context.Context, expected map[string]sink.Topic, names []string) ([]sink.Topic, error) {
 	truncated := func(is sink.Topic) bool {
-		_, cause := describeMessageLoss(m.known[is.Name], is)
-		return cause != "" && !wasRecreated(m.known[is.Name], is)
+		_, cause := describeMessageLoss(expected[is.Name], is)
+		return cause != "" && !wasRecreated(expected[is.Name], is)
 	}
 
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
@@ -267,44 +297,6 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]
 	}
 }
 
-// saveAckedOffsets stores the offsets that Kafka has acknowledged to the run's sinks, for the next
-// run.
-func (m *topicMonitor) saveAckedOffsets(ctx context.Context, publishers []*BackfillPublisher) error {
-	if m.sink == nil {
-		return nil
-	}
-
-	m.recordAckedEndOffsets(m.sink)
-	for _, one := range publishers {
-		if one.sink != nil {
-			m.recordAckedEndOffsets(one.sink)
-		}
-	}
-	return m.saveTopicIDsAndOffsets(ctx)
-}
-
-// recordAckedEndOffsets advances the last known end offset of each partition to include the records
-// that Kafka has acknowledged to the producer. If Kafka later reports a lower end offset, it has
-// lost messages.
-func (m *topicMonitor) recordAckedEndOffsets(producer sink.Sink) {
-	for _, t := range producer.AckedEndOffsets() {
-		was := m.known[t.Name]
-		ends := slices.Clone(was.Ends)
-		for p, end := range t.Ends {
-			switch {
-			case p >= len(ends):
-				ends = append(ends, end)
-			case end < 0 || ends[p] < 0: // the partition was truncated: see sink.Topic.Ends
-				ends[p] = min(end, ends[p])
-			default:
-				ends[p] = max(end, ends[p])
-			}
-		}
-
-		m.known[t.Name] = sink.Topic{Name: t.Name, ID: was.ID, Ends: ends}
-	}
-}
-
 // saveTopicIDsAndOffsets stores the expected state of the topics, and the topic of each table.
 func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	entries := slicesx.Map(slices.Sorted(maps.Keys(m.known)), func(name string) string { return formatTopic(m.known[name]) })
@@ -312,16 +304,13 @@ func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, KeepQueryOnlyTableEntries(m.stored)...)
+	stored := m.lease.Topics()
+	entries = append(entries, KeepQueryOnlyTableEntries(stored)...)
 
-	if slices.Equal(entries, m.stored) {
+	if slices.Equal(entries, stored) {
 		return nil
 	}
-	if err := m.lease.SaveTopicOffsets(ctx, entries); err != nil {
-		return err
-	}
-	m.stored = entries
-	return nil
+	return m.lease.SaveTopicOffsets(ctx, entries)
 }
 
 // describeMessageLoss compares a topic's last known ID and end offsets (was) with the current ones

@@ -106,6 +106,7 @@ type runLease struct {
 
 	router          touchRules
 	dependents      Dependents
+	drops           Drops
 	queuePartitions func(context.Context, string, source.Partitions) error // may be nil
 	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
 	// it again, and could otherwise overwrite a newer list.
@@ -116,6 +117,8 @@ type runLease struct {
 func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
+	covered = l.drops.Review(l.CapturedTables(), covered)
 	if len(gaps) > 0 {
 		var err error
 		if gaps, err = l.dependents.HandleMissedChanges(ctx, l.CapturedTables(), gaps); err != nil {

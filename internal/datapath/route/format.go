@@ -38,8 +38,8 @@ type PayloadLayout struct {
 	Format                 Format
 	Encoding               Encoding
 	Pipeline, Table, Topic string
-	Event                  string // the part of the rule's KeyFormat before the #
-	Names                  []string
+	Event                  string        // the part of the rule's KeyFormat before the #
+	Names                  []string      // empty for the truncate of a dropped table
 	Types                  []source.Type // by index in Names
 }
 

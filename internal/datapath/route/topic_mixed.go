@@ -3,6 +3,7 @@ package route
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -59,4 +60,22 @@ func isSharedSafely(uses []Topic) bool {
 	// On a named topic, consumers expect several tables, and tell them apart by the header "table".
 	distinct := slicesx.SortedSet(tables)
 	return shared || named && len(distinct) == len(tables)
+}
+
+// UsesByOthers returns the topic as each of the other pipelines that publish to it sees it.
+func (t *Topic) UsesByOthers(others []PipelineTopics) (uses []Topic) {
+	for _, p := range others {
+		at, found := slices.BinarySearchFunc(p.Topics, t.Name, func(other Topic, name string) int { return strings.Compare(other.Name, name) })
+		if found {
+			uses = append(uses, p.Topics[at])
+		}
+	}
+	return uses
+}
+
+// IsMixed reports whether the topic's consumers could confuse its messages with those of other
+// pipelines, so that a truncate could remove their rows.
+func (t *Topic) IsMixed(others []PipelineTopics) bool {
+	uses := t.UsesByOthers(others)
+	return len(uses) > 0 && !isSharedSafely(append(uses, *t))
 }

@@ -57,8 +57,12 @@ func New(cfg Config, log *slog.Logger) (*Registry, error) {
 //
 // If the registry rejects the schema, as it may after a column's type has changed, rows are encoded
 // with the subject's latest version. The pipeline thus keeps running while the rows still fit that
-// version. The first row that does not fit causes a Fault that makes the pipeline wait.
+// version. A row that does not fit causes a route.RowError.
 func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.Encoder, error) {
+	if len(p.Names) == 0 {
+		return r.encoderOfDroppedTable(ctx, p)
+	}
+
 	wanted, err := FromPayloadLayout(p)
 	if err != nil {
 		return nil, err
@@ -84,15 +88,30 @@ func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.E
 	return e, e.reloadSchemaVersion()
 }
 
+// encoderOfDroppedTable returns an encoder of the subject's latest version, which has the table's
+// last fields. It writes them as null.
+func (r *Registry) encoderOfDroppedTable(ctx context.Context, p *route.PayloadLayout) (route.Encoder, error) {
+	latest, err := r.client.fetchLatestVersion(ctx, Subject(p), p.Format.Name)
+	switch {
+	case err != nil:
+		return nil, err
+	case latest == nil:
+		return nil, route.ErrNeverPublished
+	case latest.schema == nil:
+		return nil, fmt.Errorf("encoding the truncate of %s: another program has written the latest schema of subject %s", p.Table, Subject(p))
+	}
+	return latest.schema.Writer(p, latest.id), nil
+}
+
 // RejectedSchemas returns a Fault for each table whose new schema the registry has rejected, sorted
-// by message. Such a table is still encoded with its previous schema, so the first row that does
-// not fit that schema will block the pipeline.
+// by message. Such a table is still encoded with its previous schema, so a row that does
+// not fit that schema cannot be published.
 func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	r.rejections.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
 			all = append(all, kafkasync.Fault{
 				What: f.Summary(),
-				Risk: "the first value that does not fit the previous schema will block the pipeline",
+				Risk: "a row with a value that does not fit the previous schema cannot be published",
 				Fix:  f.Fix,
 			})
 		}
@@ -266,12 +285,20 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	}
 
 	misfit, ok := errors.AsType[*valueSchemaMismatchError](err)
-	if !ok || e.chosen.rejection == nil {
+	if !ok {
 		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
+	}
+	if e.chosen.rejection == nil {
+		return dst, route.RowError{Fault: &kafkasync.Fault{
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("a value of the field %s of %s does not fit the schema", misfit.field, e.payload.Table),
+			Risk:  "the row's change cannot be published",
+			Fix:   "correct the value, or remove the column from the payload setting of the table rule for " + quote.Name(e.payload.Table),
+		}}
 	}
 
 	e.forget() // so that the next run notices an operator's fix immediately
 	fault := *e.chosen.rejection
 	fault.What = fmt.Sprintf("%s, and a value of the field %s does not fit the previous schema", fault.What, misfit.field)
-	return dst, &fault
+	return dst, route.RowError{Fault: &fault}
 }

@@ -63,6 +63,8 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		case "table":
 			is = hasTable
 			m.Table = d.internIfChanged(&d.table, h.Value)
+		case "dropped":
+			m.Dropped = true
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":

@@ -123,6 +123,7 @@ func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *grou
 		switch m := &batch[i]; {
 		case m.Table != h.cfg.Definition.Table || m.Pipeline != h.cfg.Definition.Pipeline:
 			// Skip another table's message: several tables may share the topic.
+		case m.Dropped: // a store keeps its documents while its query fails
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
 		case m.Value != nil: // skips tombstones, which follow their delete messages
