@@ -57,7 +57,7 @@ func (w OtherWriters) Findings() (findings []kafkasync.Finding) {
 			fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),
 			"a consumer could confuse the rows of the two pipelines' databases. "+
-				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
+				"A TRUNCATE in one database could make the consumer remove the rows of both databases",
 			`set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, `+
 				`and switch that pipeline's consumers to the new topics; `+
 				`or, if every consumer keeps the pipelines apart, set shared: true in the rules. `+

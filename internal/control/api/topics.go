@@ -15,8 +15,8 @@ func MixedTopicsWarning(pipelines, topics []string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		What: fmt.Sprintf("pipelines %s share %s: %s",
 			human.ListUpTo(pipelines, maxListed), human.Pluralize(len(topics), "topic"), human.AbridgedList(topics, maxListed)),
-		Risk: "unless a consumer keeps the pipelines apart, a TRUNCATE or a sweep in one database deletes the rows of the others, " +
-			"and rows with the same key overwrite each other",
+		Risk: "unless a consumer keeps the pipelines apart, rows with the same key overwrite each other, " +
+			"and a sweep deletes the rows that the consumer cannot load; a TRUNCATE is sent as such a sweep",
 		Fix: `in the table rules, set topic: "{pipeline}.{table}", and switch the consumers to the new topics` + "\n" +
 			"or make every consumer use the header pipeline, as consumer.Pipelines does, and then set shared: true in each pipeline's rule",
 	}

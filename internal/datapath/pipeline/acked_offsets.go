@@ -22,15 +22,27 @@ func (p *Pipeline) SaveAckedOffsets(ctx context.Context) error {
 // saveAckedOffsets stores the offsets of the topics that have got messages since the last call.
 // Concurrent calls share one write.
 func (m *topicMonitor) saveAckedOffsets(ctx context.Context) error {
-	if m.isBrokerEmbedded {
-		return nil
-	}
 	wanted := m.status.messageCount()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.hasFoundLoss || m.savedMessages >= wanted {
+	if m.savedMessages >= wanted {
+		return nil
+	}
+	return m.saveChangedOffsets(ctx)
+}
+
+// saveLastOffsets is saveAckedOffsets for the end of a run. A publish that has failed is not
+// counted, but may have marked a partition as truncated.
+func (m *topicMonitor) saveLastOffsets(ctx context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.saveChangedOffsets(ctx)
+}
+
+func (m *topicMonitor) saveChangedOffsets(ctx context.Context) error {
+	if m.isBrokerEmbedded || m.hasFoundLoss {
 		return nil
 	}
 

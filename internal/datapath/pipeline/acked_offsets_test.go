@@ -3,6 +3,7 @@ package pipeline_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -79,6 +80,20 @@ func TestCheckpoint_StoresOffsetsOnlyAfterMessages(t *testing.T) {
 
 		if writes != 1 {
 			t.Errorf("got %d writes of offsets, want one for the checkpoint with messages", writes)
+		}
+	})
+}
+
+func TestTopicMonitor_NoticesLossThatFailedPublishHasFilledUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := supervise(t, pipeline.Config{Carried: carried, CheckTopicsEvery: time.Hour})
+		r.commit(t, insert(1), insert(2))
+
+		r.kafka.TruncateLog(sourcetest.Items, 1)
+		r.commit(t, slices.Concat(insert(3), insert(4), insert(5)))
+
+		if gaps := r.gaps(); len(gaps) != 1 {
+			t.Errorf("got the gaps %+v, want one for the lost message", gaps)
 		}
 	})
 }

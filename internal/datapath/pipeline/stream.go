@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -119,7 +120,7 @@ func (p *Pipeline) streamChanges(
 func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return c.checkpoint(ctx)
+	return errors.Join(c.checkpoint(ctx), c.topics.saveLastOffsets(ctx))
 }
 
 // ackedPosition holds the newest position up to which all changes are acknowledged.
