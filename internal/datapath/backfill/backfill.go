@@ -223,7 +223,9 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 		if b == nil {
-			if time.Since(lastTurn) > idleTimeout {
+			// A sweep that waits for the gapWatch takes a turn at each poll. If the user may open no
+			// further connection, the two would wait for each other.
+			if time.Since(lastTurn) > idleTimeout || w.gapWatch.failing.Load() {
 				c.disconnect()
 			}
 			s.awaitWork(ctx)

@@ -62,6 +62,7 @@ type gapWatch struct {
 	logger   *slog.Logger
 	requests chan struct{}
 	passed   atomic.Pointer[time.Time] // when the last successful wait began
+	failing  atomic.Bool               // the last wait has failed
 }
 
 func newGapWatch(out Publisher, logger *slog.Logger) *gapWatch {
@@ -89,6 +90,7 @@ func (g *gapWatch) run(ctx context.Context) {
 
 		began := time.Now()
 		err := g.out.AwaitGaps(ctx)
+		g.failing.Store(err != nil)
 		if failed.IsNewError(err) && ctx.Err() == nil {
 			g.logger.WarnContext(ctx, "a sweep is postponed, because the query for the database's position failed", "err", err)
 		}
