@@ -3,6 +3,7 @@
 package deadletter
 
 import (
+	"hash/maphash"
 	"slices"
 	"strings"
 
@@ -61,7 +62,19 @@ type subject struct {
 	pipeline, table string
 
 	kind       subjectKind
-	key, value string
+	key, value []byte
+}
+
+// hash allocates nothing, because a consumer with open rows calls it for every message.
+func (s *subject) hash(seed maphash.Seed) uint64 {
+	const spread = 0x9e3779b97f4a7c15 // so that equal values in different fields do not cancel out
+
+	h := uint64(s.kind)
+	for _, name := range [...]string{s.consumer, s.topic, s.pipeline, s.table} {
+		h = h*spread ^ maphash.String(seed, name)
+	}
+	h = h*spread ^ maphash.Bytes(seed, s.key)
+	return h*spread ^ maphash.Bytes(seed, s.value)
 }
 
 type subjectKind byte
@@ -83,7 +96,7 @@ func subjectOf(consumer string, m *kafkasync.Message) (s subject, seq int64) {
 	case m.Op == kafkasync.Truncated:
 		s.kind = truncate
 	default:
-		s.key = string(m.Key)
+		s.key = m.Key
 	}
 	return s, m.Seq
 }
@@ -116,7 +129,7 @@ func decode(d *group.Decoder, r *group.Record) decoded {
 func (d *decoded) subject() (s subject, seq int64) {
 	m := &d.message
 	if d.isUnreadable {
-		return subject{consumer: d.consumer, topic: m.Topic, kind: unreadable, key: string(m.Key), value: string(m.Value)}, 0
+		return subject{consumer: d.consumer, topic: m.Topic, kind: unreadable, key: m.Key, value: m.Value}, 0
 	}
 	return subjectOf(d.consumer, m)
 }

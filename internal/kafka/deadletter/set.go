@@ -81,7 +81,7 @@ func (s *Set) reset() {
 }
 
 func (s *Set) idOf(of subject, seq int64) (id uint64, _ int64) {
-	return maphash.Comparable(s.seed, of), seq
+	return of.hash(s.seed), seq
 }
 
 // apply adds a record of the topic.
