@@ -12,7 +12,8 @@ func newConsumerForgetCmd() *cobra.Command {
 		Short: "Stop reporting that a consumer has lost offsets or unread messages",
 		Long: `Kafka expires the offsets of a consumer group that stays idle, and deletes old messages even
 if they are unread. The consumer may then skip changes. 'kafkasync status' reports such a
-group until 'kafkasync consumer rebuild' has resent its rows, or until you run this command.
+group until its rows have been resent, which starts automatically once the consumer runs.
+This command ends the report, and declines or cancels that rebuild.
 
 Run it after you have stopped a consumer for good, if it has dropped a topic on purpose,
 or if it needs no resend.

@@ -243,13 +243,14 @@ func delayTableRows(delays []api.Delay, now time.Time) [][]string {
 }
 
 func consumerTableRows(s *api.Status) [][]string {
-	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
+	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "LAG (TIME)", "STATE"}}
 	worst, more := s.MostLaggingConsumers()
 	for i := range worst {
-		rows = append(rows, []string{worst[i].Group, human.WithCommas(worst[i].Lag), health.ConsumerState(&worst[i])})
+		c := &worst[i]
+		rows = append(rows, []string{c.Group, human.WithCommas(c.Lag), health.ConsumerLagTime(c), health.ConsumerState(c)})
 	}
 	if more > 0 {
-		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists every consumer"})
+		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "", "kafkasync status --json lists every consumer"})
 	}
 	return rows
 }

@@ -190,9 +190,39 @@ groups:
         annotations:
           summary: Kafka no longer has the offsets or the unread messages of {{ $value }} consumer groups
           description: >-
-            Their consumers may skip changes. `kafkasync status` names them. Run
-            `kafkasync consumer rebuild`, or `kafkasync consumer forget` for one that is no longer needed.
+            Their consumers may skip changes, and are not being rebuilt. `kafkasync status` names them. Start them or run
+            `kafkasync consumer rebuild`. For one that is no longer needed, run `kafkasync consumer forget`.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncoffsetsexpired
+
+      - alert: KafkasyncConsumerStale
+        # 300: the age that you tolerate, in seconds
+        expr: max by (job, consumer) (kafkasync_consumer_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} is {{ $value | humanizeDuration }} behind
+          description: >-
+            Its destination lacks a change of that age. `kafkasync status` says whether it is stopped, blocked or slow.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerstale
+
+      - alert: KafkasyncDeadLettersOpen
+        expr: max by (job, consumer) (kafkasync_consumer_open_dead_letters) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} has open dead letters for {{ $value }} rows
+          description: >-
+            These rows are stale in its destination. `kafkasync status` prints the commands that list and resend them.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncdeadlettersopen
+
+      - alert: KafkasyncDeadLettersUnreadable
+        expr: max by (job, consumer) (kafkasync_consumer_dead_letters_unreadable) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The dead letters of consumer {{ $labels.consumer }} cannot be read
+          description: >-
+            Its rows can be stale without an alert. `kafkasync status` gives the cause, such as a missing ACL.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncdeadlettersunreadable
 
   # These never fire without stores in the config file.
   - name: kafkasync-stores
@@ -345,7 +375,7 @@ groups:
         annotations:
           summary: Consumer {{ $labels.consumer }} is blocked in partition {{ $labels.partition }} of {{ $labels.topic }}
           description: >-
-            Its handler keeps failing or does not return, so the partition's later messages wait. See the consumer's log.
+            Its handler keeps failing or does not return, so the partition's offset stands still. See the consumer's log.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerblocked
 
       - alert: KafkasyncConsumerBehind

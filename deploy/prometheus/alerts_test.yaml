@@ -220,6 +220,24 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="KafkasyncOffsetsExpired", alertstate="firing", job="k", severity="warning"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
 
+  - name: consumer groups that fall behind or have dead letters, beside one that lags only briefly
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x40}
+      - {series: 'kafkasync_consumer_lag_seconds{job="k", instance="a", consumer="stopped"}', values: 0+60x20 0x19}
+      - {series: 'kafkasync_consumer_lag_seconds{job="k", instance="a", consumer="brief"}', values: 0x10 400x2 0x26}
+      - {series: 'kafkasync_consumer_open_dead_letters{job="k", instance="a", consumer="indexer"}', values: 0x10 2x9 0x19}
+      - {series: 'kafkasync_consumer_dead_letters_unreadable{job="k", instance="a", consumer="denied"}', values: 0x5 1x14 0x19}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerStale", alertstate="firing", consumer="stopped", job="k", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncDeadLettersOpen", alertstate="firing", consumer="indexer", job="k", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncDeadLettersUnreadable", alertstate="firing", consumer="denied", job="k", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+
   - name: stores that wait, are behind or refuse documents, beside one that is being filled and one whose troubles pass
     interval: 1m
     input_series:

@@ -9,6 +9,7 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -53,10 +54,11 @@ type Group struct {
 // GroupTopic is a group's progress in one topic. Its maps are by partition, and must not be
 // modified.
 type GroupTopic struct {
-	Topic    string
-	Done     int64  // sum of the committed offsets
-	Behind   int64  // lag in messages
-	Metadata string // committed with the offset of one of the partitions
+	Topic  string
+	Done   int64 // sum of the committed offsets
+	Behind int64 // lag in messages
+
+	Reports map[int32]group.Report // of the partitions in which package consumer has committed last
 
 	Committed map[int32]int64 // lacks the partitions without a commit
 	Next      map[int32]int64 // the first offset that the group has yet to read, and that exists
@@ -64,6 +66,16 @@ type GroupTopic struct {
 	// or a broker does not know the topic.
 	Starts, Ends map[int32]int64
 	Outdated     bool
+}
+
+// AnyReport reports whether the report of some partition matches.
+func (t *GroupTopic) AnyReport(matches func(group.Report) bool) bool {
+	for _, report := range t.Reports {
+		if matches(report) {
+			return true
+		}
+	}
+	return false
 }
 
 // Find returns the consumer groups that read at least one of the topics.
@@ -190,7 +202,7 @@ func (g *Groups) fetchRanges(ctx context.Context, topics []string) (map[string]t
 func (r topicRange) progressOf(topic string, committed []rdkafka.Position) GroupTopic {
 	t := GroupTopic{
 		Topic:     topic,
-		Metadata:  committed[0].Metadata,
+		Reports:   map[int32]group.Report{},
 		Committed: map[int32]int64{},
 		Next:      map[int32]int64{},
 		Starts:    r.starts,
@@ -201,6 +213,9 @@ func (r topicRange) progressOf(topic string, committed []rdkafka.Position) Group
 	for _, at := range committed {
 		t.Committed[at.Partition] = at.Offset
 		t.Done += at.Offset
+		if report, ok := group.ParseReport(at.Metadata); ok {
+			t.Reports[at.Partition] = report
+		}
 	}
 
 	for p, end := range r.ends {

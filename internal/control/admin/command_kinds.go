@@ -109,10 +109,6 @@ func kindOfCommand(cmd api.Command) (commandKind, error) {
 	return kinds[at], nil
 }
 
-func (op *Operator) forgetConsumer(ctx context.Context, cmd api.ForgetConsumer) (api.Result, error) {
-	return op.Roster.Forget(ctx, cmd.Group)
-}
-
 func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, error) {
 	if op.Reload == nil {
 		return api.Result{}, api.Refuse(api.Conflict, "this node has no config file to reload", "", "")

@@ -17,7 +17,8 @@ type Backfill struct {
 
 	// Why says what started the backfill: "order" (an operator), "gap" (missed changes), "refresh"
 	// (the periodic schedule of the table's rule), "touch" (a row changed in another table, and the
-	// rows of this table that depend on it must be republished) or "partition" (one came or left).
+	// rows of this table that depend on it must be republished), "partition" (one came or left) or
+	// "rebuild" (a consumer lacks messages).
 	Why       string `json:"why"`
 	State     string `json:"state"` // running, paused, canceled, done or failed
 	LastError        // why the backfill is waiting or has failed
@@ -35,6 +36,9 @@ type Backfill struct {
 	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
 	Count int `json:"count,omitempty"`
 }
+
+// WhyRebuild is the Why of a backfill that the leader has started for one consumer.
+const WhyRebuild = "rebuild"
 
 // RecentStage sends the rows that were written since a gap began, before the whole table.
 type RecentStage struct {
@@ -130,7 +134,7 @@ type Repair struct {
 	Rows     int64     `json:"rows"` // number of rows resent
 	Began    time.Time `json:"began"`
 	Ended    time.Time `json:"ended"`
-	State    string    `json:"state"` // see SentAgain and Healed
+	State    string    `json:"state"` // see SentAgain
 	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
 	Count int `json:"count,omitempty"`
 }
@@ -139,4 +143,6 @@ type Repair struct {
 const (
 	SentAgain = "sent again" // all rows, and the request to remove stale ones, are in Kafka
 	Healed    = "healed"     // all known consumers have also read them
+	// SweepIgnored takes the place of Healed if a consumer does not remove stale rows.
+	SweepIgnored = "sweep ignored"
 )

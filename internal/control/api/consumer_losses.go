@@ -3,7 +3,7 @@ package api
 import "time"
 
 // ExpiredConsumer is a consumer group that can no longer read some of its unread messages, and
-// about which no operator has acted yet.
+// whose rows have not been resent yet.
 type ExpiredConsumer struct {
 	Group    string    `json:"group"`
 	Since    time.Time `json:"since"`    // when the leader noticed it
@@ -12,6 +12,11 @@ type ExpiredConsumer struct {
 	// Topics is absent if the group's stored entry names none.
 	Cause  LossCause `json:"cause,omitempty"`
 	Topics []string  `json:"topics,omitempty"`
+
+	// Rebuilding means that all rows are being resent automatically, so nobody needs to act.
+	Rebuilding bool `json:"rebuilding,omitempty"`
+	// RebuildFailed means that such a rebuild has ended early, or the group has lost messages again.
+	RebuildFailed bool `json:"rebuild_failed,omitempty"`
 }
 
 // LossCause says why a consumer group can no longer read a message. Its values are stored.
@@ -22,6 +27,7 @@ const (
 	OffsetsGone        LossCause = "offsets"   // the group's offsets have expired or were deleted
 	MessagesDeleted    LossCause = "deleted"   // a partition's start has passed the group
 	PartitionTruncated LossCause = "truncated" // a partition's end has fallen below the group
+	BeginningDeleted   LossCause = "new"       // a new group has found the oldest messages deleted
 )
 
 // UncheckedConsumers says which consumer groups could have a problem that the status does not show.

@@ -255,6 +255,14 @@ type Consumer struct {
 	IdleSeconds float64 `json:"idle_seconds"`
 	// CatchUpSeconds estimates the time until the lag reaches 0; null if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
+
+	// LagSeconds is how long ago the oldest unhandled change was published; null if unknown. Delay
+	// messages, other groups' rebuilds and changes since the previous poll do not count.
+	LagSeconds *float64 `json:"behind_seconds"`
+	LagDenied  bool     `json:"behind_denied,omitempty"` // the nodes may not read a topic in which it lags
+
+	Stalled     *StalledMessage `json:"stalled,omitempty"`      // absent while IdleSeconds is 0
+	DeadLetters []DeadLetters   `json:"dead_letters,omitempty"` // absent unless it reports such a topic
 }
 
 // MostLaggingConsumers returns the consumers to display, and the number omitted. If there are too
@@ -273,6 +281,8 @@ func (s *Status) MostLaggingConsumers() (worst []Consumer, more int) {
 type ConsumerTopic struct {
 	Topic string `json:"topic"`
 	Lag   int64  `json:"behind"`
+	// IgnoresSweeps is set if the Go library reports that the consumer has a Sync without Stale.
+	IgnoresSweeps bool `json:"ignores_sweeps,omitempty"`
 }
 
 // plainStatus is Status without its JSON methods, which would otherwise call themselves.

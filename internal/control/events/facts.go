@@ -74,13 +74,13 @@ func loadsOf(stores []api.Store) (all []fact) {
 	return all
 }
 
-// backfillsOf returns the backfills that an operator has started, once they are done. Their start
-// is a command, and their failure is a problem. The other backfills are routine, repair gaps, or
-// are part of a store's load.
+// backfillsOf returns the backfills that an operator has started, and the automatic rebuilds of
+// consumers, once they are done. Their failure is a problem. The other backfills are routine, repair
+// gaps, or are part of a store's load.
 func backfillsOf(backfills []api.Backfill) (all []fact) {
 	for i := range backfills {
 		b := &backfills[i]
-		if b.Why != "order" || b.State != "done" || b.Ended == nil || record.IsGroupOfAnyStore(b.For) {
+		if b.Why != "order" && b.Why != api.WhyRebuild || b.State != "done" || b.Ended == nil || record.IsGroupOfAnyStore(b.For) {
 			continue
 		}
 

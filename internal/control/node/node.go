@@ -99,6 +99,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Delays:         n.delays,
 		Stores:         n.stores.Reporter,
 		Groups:         parts.Groups,
+		Topics:         parts.Topics,
 		ReachKafka:     parts.ReachKafka,
 		Logger:         log,
 		PendingConfig:  parts.PendingConfig,
@@ -129,6 +130,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	metrics.DroppedLogLines = parts.DroppedLogLines
 	metrics.ExpiredConsumers = n.report.ExpiredConsumers
+	metrics.Consumers = n.report.ConsumersForMetrics
 	metrics.Members = n.report.Members
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(n.report.StoresForMetrics), collectors.NewGoCollector(),

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -37,6 +38,7 @@ type Dependencies struct {
 	// address in the http.listen setting.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
 	Groups      status.Groups
+	Topics      scan.Reader
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing
@@ -75,6 +77,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 			return kafka.FindOtherWriters(ctx, cfg.Kafka, topics)
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
+		Topics:      &scan.Kafka{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Group: cfg.Name},
 		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),
 		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),

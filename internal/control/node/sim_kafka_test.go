@@ -181,7 +181,7 @@ func (k *simKafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListi
 func (k *simKafka) progress(name, topic string) kafka.GroupTopic {
 	t := kafka.GroupTopic{
 		Topic:     topic,
-		Metadata:  group.FormatMetadata("", simPartitions, 0), // from the earliest offset
+		Reports:   map[int32]group.Report{},
 		Committed: map[int32]int64{},
 		Next:      map[int32]int64{},
 		Starts:    map[int32]int64{},
@@ -196,6 +196,8 @@ func (k *simKafka) progress(name, topic string) kafka.GroupTopic {
 		t.Ends[p.Partition] = p.End
 		if p.Done >= 0 {
 			t.Committed[p.Partition] = p.Done
+			// Reset commits no metadata, which stands for a start at the earliest offset.
+			t.Reports[p.Partition], _ = group.ParseReport(k.topics.Group(name).CommittedMetadata(topic, p.Partition))
 		}
 	}
 	return t

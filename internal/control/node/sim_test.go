@@ -26,6 +26,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/dev/simnet"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -146,6 +147,7 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	}
 	parts.ReachKafka = s.kafka.reach
 	parts.Groups, parts.StoreGroups = s.kafka, s.kafka
+	parts.Topics = &grouptest.Scanner{Kafka: s.kafka.topics}
 	parts.KafkaClusterID = nil
 	parts.FindWriters = func(context.Context, []kafka.Topic) kafka.OtherWriters { return nil }
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) {

@@ -20,6 +20,19 @@ const maxConcurrentStarts = 64
 // StartBackfills stores a requested backfill for each of the tables. It continues if ctx is
 // canceled, so that a client that disconnects does not leave only some of them started.
 func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+	return repo.startEach(ctx, tables, backfill.Backfill{Where: o.Where, IDs: slicesx.Distinct(o.IDs), For: o.For, Rate: o.Rate})
+}
+
+// StartRebuild is StartBackfills for the automatic rebuild of a consumer group.
+func (repo *Repository) StartRebuild(ctx context.Context, group string, tables []string) error {
+	_, err := repo.startEach(ctx, tables, backfill.Backfill{For: group, Automatic: true})
+	return err
+}
+
+func (repo *Repository) startEach(ctx context.Context, tables []string, template backfill.Backfill) ([]backfill.Backfill, error) {
+	template.Why = backfill.Requested
+	template.State = backfill.Running
+
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
@@ -31,15 +44,8 @@ func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o a
 		free <- struct{}{}
 		storing.Go(func() {
 			defer func() { <-free }()
-			bf := backfill.Backfill{
-				Table: table,
-				Where: o.Where,
-				IDs:   slicesx.Distinct(o.IDs),
-				For:   o.For,
-				Rate:  o.Rate,
-				Why:   backfill.Requested,
-				State: backfill.Running,
-			}
+			bf := template
+			bf.Table = table
 			started[i], errs[i] = repo.Save(ctx, bf, nil)
 		})
 	}

@@ -100,10 +100,7 @@ func (c *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill
 		return nil
 	}
 
-	state := api.SentAgain
-	if one.Ended.Before(c.consumers.consumedUpTo(one.Topic)) {
-		state = api.Healed
-	}
+	state := c.consumers.stateOfRepair(one.Topic, one.Ended)
 
 	for _, g := range one.Gaps {
 		if g.Kind != source.GapInitial {
@@ -223,6 +220,9 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 
 	if one.SendsPartitions() {
 		b.Why = "partition"
+	}
+	if one.Automatic {
+		b.Why = api.WhyRebuild
 	}
 	if one.IsCompletionSummary() { // it keeps no estimate
 		b.Total = -1

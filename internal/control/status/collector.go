@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -39,6 +40,7 @@ type Config struct {
 	Delays     Delays
 	Stores     Stores
 	Groups     Groups
+	Topics     scan.Reader                 // for the consumers' lag and dead letters
 	ReachKafka func(context.Context) error // returns nil if Kafka answers
 	Logger     *slog.Logger
 

@@ -3,16 +3,22 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -39,6 +45,10 @@ type consumerMonitor struct {
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
 	seen  map[string]groupSnapshot         // by group; only run uses it
 	read  atomic.Pointer[consumerProgress] // nil while nothing is known
+
+	lags      lagMeter // only run uses these three
+	letters   letterMonitor
+	lagErrors wait.ErrorDeduper
 
 	last      []kafka.Group                          // as last seen; only run uses it
 	unchecked atomic.Pointer[api.UncheckedConsumers] // nil if the last poll has missed nothing
@@ -74,6 +84,8 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			c.unchecked.Store(nil)
 			c.seen = nil
 			c.last = nil
+			c.lags = lagMeter{reader: c.lags.reader}
+			c.letters.topics = nil
 			next = began
 		case !began.Before(next):
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
@@ -117,9 +129,11 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 		before := cmp.Or(c.read.Load(), &consumerProgress{})
 		c.read.Store(new(before.update(listing.Groups, asked)))
 	}
-	c.update(listing.Groups, time.Now())
 
+	polled := time.Now()
 	left, err := c.remember(ctx, groupPoll{GroupListing: listing, topics: topics})
+	c.readTopics(ctx)
+	c.update(listing.Groups, polled)
 	c.noteUnchecked(&listing, left, asked)
 	return cmp.Or(err, listing.Err)
 }
@@ -146,30 +160,51 @@ func (c *consumerMonitor) noteUnchecked(listing *kafka.GroupListing, left unwatc
 	c.unchecked.Store(unchecked)
 }
 
+// readTopics reads what the offsets do not tell: the age of the lag, and the open dead letters.
+func (c *consumerMonitor) readTopics(ctx context.Context) {
+	// A store measures its own staleness.
+	groups := slicesx.WithoutFunc(c.last, func(g kafka.Group) bool { return record.IsGroupOfAnyStore(g.Name) })
+
+	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
+	defer cancel()
+
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	reading.Go(func() { c.letters.update(ctx, groups) })
+
+	if err := c.lags.measure(ctx, groups); c.lagErrors.IsNewError(err) && !errors.Is(err, context.Canceled) {
+		c.log.InfoContext(ctx, "the messages that consumers have not handled cannot be read, so their age may be unknown", "err", err)
+	}
+}
+
 // update recomputes each group's lag, idle time and catch-up estimate by comparing this poll with
 // the previous poll.
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	all := make([]api.Consumer, 0, len(groups))
 	seen := make(map[string]groupSnapshot, len(groups))
-	for _, g := range groups {
-		one := api.Consumer{Group: g.Name, Running: g.Running}
-		state := groupSnapshot{at: now, waiting: map[partitionOffset]time.Time{}}
+	for i := range groups {
+		g := &groups[i]
+		one := c.describe(g)
+		state := groupSnapshot{at: now, lag: one.Lag, waiting: map[partitionOffset]time.Time{}}
 		before, known := c.seen[g.Name]
 
+		// Track each partition separately: a poison message blocks one partition while the others
+		// advance.
 		for _, t := range g.Topics {
-			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Lag: t.Behind})
-			one.Lag += t.Behind
-			// Track each partition separately: a poison message blocks one partition while the
-			// others advance.
-			for p, next := range t.Next {
-				if at := (partitionOffset{t.Topic, p, next}); next < t.Ends[p] {
-					state.waiting[at] = cmp.Or(before.waiting[at], now)
-					one.IdleSeconds = max(one.IdleSeconds, now.Sub(state.waiting[at]).Seconds())
+			for _, p := range slices.Sorted(maps.Keys(t.Next)) {
+				at := partitionOffset{t.Topic, p, t.Next[p]}
+				if at.offset >= t.Ends[p] {
+					continue
+				}
+
+				state.waiting[at] = cmp.Or(before.waiting[at], now)
+				if idle := now.Sub(state.waiting[at]).Seconds(); idle > one.IdleSeconds {
+					one.IdleSeconds = idle
+					one.Stalled = c.describeStall(g.Name, at, t.Reports[p])
 				}
 			}
 		}
 
-		state.lag = one.Lag
 		if known && one.Lag > 0 {
 			one.CatchUpSeconds = secondsToClearBacklog(before.lag, one.Lag, now.Sub(before.at).Seconds())
 		}
@@ -181,13 +216,53 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// consumedUpTo returns a time t such that every consumer of the topic has read all messages
-// published before t. It returns the zero time if that is unknown.
-func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
-	if known := c.read.Load(); known != nil {
-		return (*known)[topic].read
+// describe returns the part of a group's status that needs no earlier poll of its offsets.
+func (c *consumerMonitor) describe(g *kafka.Group) api.Consumer {
+	one := api.Consumer{
+		Group:       g.Name,
+		Running:     g.Running,
+		LagSeconds:  c.lags.seconds(g.Name),
+		LagDenied:   c.lags.isDenied(g.Name),
+		DeadLetters: c.letters.status(g),
 	}
-	return time.Time{}
+
+	for i := range g.Topics {
+		t := &g.Topics[i]
+		ignoresSweeps := t.AnyReport(func(r group.Report) bool { return r.IgnoresSweeps })
+		one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Lag: t.Behind, IgnoresSweeps: ignoresSweeps})
+		one.Lag += t.Behind
+	}
+
+	if one.Lag == 0 {
+		one.LagSeconds = new(0.0)
+	}
+	return one
+}
+
+func (c *consumerMonitor) describeStall(name string, at partitionOffset, report group.Report) *api.StalledMessage {
+	first := c.lags.firstMessageOf(name, rdkafka.KeyOf(at.topic, at.partition))
+	return &api.StalledMessage{
+		Topic:     at.topic,
+		Partition: at.partition,
+		Offset:    at.offset,
+		Failing:   report.Blocked,
+		Table:     first.table,
+		Key:       first.key,
+	}
+}
+
+// stateOfRepair returns what has become of a repair whose sweep was published at the given time.
+func (c *consumerMonitor) stateOfRepair(topic string, ended time.Time) string {
+	if known := c.read.Load(); known == nil || !ended.Before((*known)[topic].read) {
+		return api.SentAgain
+	}
+
+	for _, one := range c.status() {
+		if slices.ContainsFunc(one.Topics, func(t api.ConsumerTopic) bool { return t.IgnoresSweeps && t.Topic == topic }) {
+			return api.SweepIgnored
+		}
+	}
+	return api.Healed
 }
 
 // status returns the consumers; nil while they are not known, and an empty list if there are none.
@@ -207,6 +282,8 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 		onGroups: r.OnGroups,
 		log:      r.Logger,
 		remember: r.updateRoster,
+		lags:     lagMeter{reader: r.Topics},
+		letters:  letterMonitor{reader: r.Topics},
 		topics: func() map[string]bool {
 			covered := cluster.CapturedTables(r.Peers.Status().Pipelines)
 			topics := map[string]bool{}
@@ -227,6 +304,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 // of a later one, because the consumers read on in between.
 func (c *Collector) releaseGroups() {
 	c.Groups.Close()
+	c.Topics.Close()
 	if c.Roster != nil {
 		c.Roster.seen = nil
 	}
@@ -252,7 +330,13 @@ func (c *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched
 	for _, p := range c.Peers.Status().Pipelines {
 		poll.backfills = append(poll.backfills, c.backfillsOf(p))
 	}
+	poll.rebuilder = &pipelineRebuilder{collector: c}
 	return c.Roster.update(ctx, &poll)
+}
+
+// ConsumersForMetrics returns the consumer groups as of the last poll, except those of stores.
+func (c *Collector) ConsumersForMetrics() []api.Consumer {
+	return slicesx.WithoutFunc(c.consumers.status(), func(one api.Consumer) bool { return record.IsGroupOfAnyStore(one.Group) })
 }
 
 // ExpiredConsumers returns the groups that have lost offsets or unread messages, sorted by name.
@@ -261,34 +345,4 @@ func (c *Collector) ExpiredConsumers() []api.ExpiredConsumer {
 		return nil
 	}
 	return c.Roster.expired()
-}
-
-// consumerProgress tracks, by topic, how far all consumers have read. It records the topic's end
-// offsets, waits until every consumer has passed them, and then records new ones.
-type consumerProgress map[string]topicProgress
-
-type topicProgress struct {
-	ends  map[int32]int64 // by partition
-	asked time.Time       // every message published before this time is below ends
-	// every consumer has read all messages published before this time; zero if unknown
-	read time.Time
-}
-
-// update returns the consumers' progress after a poll of their offsets. pollStart is when that poll
-// began. The receiver is not modified.
-func (p consumerProgress) update(groups []kafka.Group, pollStart time.Time) consumerProgress {
-	next := consumerProgress{}
-	for _, g := range groups {
-		for _, t := range g.Topics {
-			if _, seen := next[t.Topic]; !seen {
-				next[t.Topic] = topicProgress{ends: t.Ends, asked: pollStart, read: p[t.Topic].asked}
-			}
-			for partition, end := range p[t.Topic].ends {
-				if t.Next[partition] < end {
-					next[t.Topic] = p[t.Topic]
-				}
-			}
-		}
-	}
-	return next
 }

@@ -29,7 +29,8 @@ type RosterStore interface {
 
 // Roster remembers the consumer groups and their topics, and reports a group that can no longer read
 // one of its unread messages. Kafka keeps no trace of that: the lag vanishes with the offsets or
-// the messages, and most clients then skip ahead in silence.
+// the messages, and most clients then skip ahead in silence. Once such a group runs, the Roster has
+// all rows resent to it.
 type Roster struct {
 	store RosterStore
 	log   *slog.Logger
@@ -113,6 +114,6 @@ func (r *Roster) Forget(ctx context.Context, name string) (api.Result, error) {
 	return api.Result{
 		Done: true,
 		Text: "Consumer " + name + " is no longer reported, unless it runs and then loses offsets or messages again. " +
-			"No rows are resent.",
+			"No further rows are resent.",
 	}, nil
 }

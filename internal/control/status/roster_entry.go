@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -31,15 +33,54 @@ type rosterTopic struct {
 	// Deleted is the last result of countDeleted. A client may leave such an offset in place until
 	// the partition gets its next message, so only an increase is a new loss.
 	Deleted int64 `json:"deleted,omitempty"`
+	// NewAt and LostTo are the last sums of those fields of the partitions' reports.
+	NewAt  int64 `json:"new_at,omitempty"`
+	LostTo int64 `json:"lost_to,omitempty"`
+
+	Rebuild      rebuildState `json:"rebuild,omitempty"`
+	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it reached that state
+}
+
+func (t *rosterTopic) clearLoss() {
+	t.Loss = ""
+	t.Lost = time.Time{}
+	t.Returned = time.Time{}
 }
 
 // lose records a loss, unless it continues the one that the group has not returned from.
 func (t *rosterTopic) lose(cause api.LossCause, now time.Time) {
-	if t.Loss != cause || !t.Returned.IsZero() {
-		t.Loss = cause
-		t.Lost = now
-		t.Returned = time.Time{}
+	if t.Loss == cause && t.Returned.IsZero() {
+		return
 	}
+
+	t.Loss = cause
+	t.Lost = now
+	t.Returned = time.Time{}
+	if t.Rebuild != "" {
+		t.setRebuild(rebuildFailed, now)
+	}
+}
+
+// observeReports records the loss that the group itself has reported since the last poll, if any.
+// The polls miss one that happens before they know the group, or while the leader changes.
+func (t *rosterTopic) observeReports(polled *kafka.GroupTopic, now time.Time) {
+	var newAt, lostTo int64
+	for _, r := range polled.Reports {
+		newAt += r.NewAt
+		lostTo += r.LostTo
+	}
+
+	// Each process reports its own partitions, so the reports of one loss can take several polls.
+	switch isKnown := t.Loss != "" || t.Deleted > 0; {
+	case isKnown:
+	case lostTo > t.LostTo:
+		t.lose(api.MessagesDeleted, now)
+	case newAt > t.NewAt && t.Rebuild == "":
+		t.lose(api.BeginningDeleted, now)
+	}
+
+	t.NewAt = newAt
+	t.LostTo = lostTo
 }
 
 // observe compares the topic with a poll in which the group has offsets for it.
@@ -50,17 +91,26 @@ func (t *rosterTopic) observe(s *sighting, polled *kafka.GroupTopic, now time.Ti
 	} else if deleted > t.Deleted {
 		t.lose(api.MessagesDeleted, now)
 	}
+	t.observeReports(polled, now)
+
+	// Such a consumer has resumed at the offsets in its database. It would not run if those were lost.
+	if t.Loss == api.OffsetsGone && polled.AnyReport(func(r group.Report) bool { return r.OwnOffsets }) {
+		t.clearLoss()
+	}
 
 	// A resend helps only once the consumer is sure to read it.
 	hasRecovered := deleted < t.Deleted
-	isInRange := deleted == 0 && (s.active || t.Loss == api.OffsetsGone)
+	isInRange := deleted == 0 && (s.active || t.Loss == api.OffsetsGone || t.Loss == api.BeginningDeleted)
 	if t.Loss != "" && (hasRecovered || isInRange) {
 		t.Returned = cmp.Or(t.Returned, now)
 	}
 	t.Deleted = deleted
 
 	if !s.resending && t.isRepairedBy(s.resent[polled.Topic]) {
-		*t = rosterTopic{Deleted: deleted}
+		t.clearLoss()
+		if t.Rebuild != "" {
+			t.setRebuild(rebuildUnread, now)
+		}
 	}
 }
 
@@ -69,7 +119,7 @@ func (t *rosterTopic) isRepairedBy(r resend) bool {
 	isRead := !t.Returned.IsZero() && r.began.After(t.Returned.Add(-pollSlack))
 
 	// A recreated topic takes the offsets with it. Its gap may be repaired before a poll shows that.
-	return isRead && (r.began.After(t.Lost) || r.repairsGap && t.Loss == api.OffsetsGone)
+	return isRead && (!r.began.Before(t.Lost) || r.repairsGap && t.Loss == api.OffsetsGone)
 }
 
 // addTopics remembers the group's new topics, as long as there is room. It returns the room left,
@@ -118,11 +168,22 @@ func (e *rosterEntry) observe(s *sighting, published map[string]bool, now time.T
 	e.sumUp(now)
 }
 
+// advanceRebuilds follows observe, for a group that has offsets.
+func (e *rosterEntry) advanceRebuilds(s *sighting, with rebuilder, now time.Time) {
+	for name, t := range e.Topics {
+		if polled := s.topic(name); polled != nil && !polled.Outdated {
+			t.advanceRebuild(s, name, with, now)
+			e.Topics[name] = t
+		}
+	}
+	e.sumUp(now)
+}
+
 // retire ends the report, and prevents new ones until the group is in use again.
 func (e *rosterEntry) retire(at time.Time) {
 	*e = rosterEntry{Retired: at, Topics: e.Topics}
 	for name, t := range e.Topics {
-		e.Topics[name] = rosterTopic{Deleted: t.Deleted}
+		e.Topics[name] = rosterTopic{Deleted: t.Deleted, NewAt: t.NewAt, LostTo: t.LostTo}
 	}
 }
 
@@ -151,8 +212,13 @@ func (e *rosterEntry) lostTopics() []string {
 
 // report describes an entry whose Expired is set. Of several causes, it names one that still keeps
 // the consumer from reading.
-func (e *rosterEntry) report(group string) api.ExpiredConsumer {
-	report := api.ExpiredConsumer{Group: group, Since: e.Expired, Returned: !e.Returned.IsZero(), Cause: api.OffsetsGone, Topics: e.lostTopics()}
+func (e *rosterEntry) report(groupName string) api.ExpiredConsumer {
+	report := api.ExpiredConsumer{Group: groupName, Since: e.Expired, Returned: !e.Returned.IsZero(), Cause: api.OffsetsGone, Topics: e.lostTopics()}
+
+	isRebuilding := func(name string) bool { return new(e.Topics[name]).isRebuilding() }
+	report.Rebuilding = len(report.Topics) > 0 && slicesx.All(report.Topics, isRebuilding)
+	report.RebuildFailed = slices.ContainsFunc(report.Topics, func(name string) bool { return e.Topics[name].Rebuild == rebuildFailed })
+
 	for _, name := range report.Topics {
 		if t := e.Topics[name]; report.Returned || t.Returned.IsZero() {
 			report.Cause = t.Loss

@@ -28,9 +28,11 @@ func indexerGroup(running bool, partitions ...offsets) kafka.Group {
 	t := &g.Topics[1]
 	t.Starts = map[int32]int64{}
 	t.Committed = map[int32]int64{}
+	t.Next = map[int32]int64{}
 	t.Ends = map[int32]int64{}
 	for i, p := range partitions {
 		t.Starts[int32(i)] = p.start
+		t.Next[int32(i)] = max(p.start, p.committed)
 		t.Ends[int32(i)] = p.end
 		if p.committed != noCommit {
 			t.Committed[int32(i)] = p.committed

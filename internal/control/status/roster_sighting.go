@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -20,13 +19,17 @@ type sighting struct {
 	// active means that the group has members, or has committed since the poll before.
 	active      bool
 	firstActive time.Time
+	wasRunning  bool // at the poll before
 
+	progress  consumerProgress
 	positions map[string]positions     // by topic
 	losses    map[string]api.LossCause // by topic, since the poll before
 
 	// resent holds the topics that backfills have resent. Their records are soon pruned.
 	resent    map[string]resend
 	resending bool // a backfill for the group is unfinished, and its table may share a topic
+	// repairing holds the topics that are being resent to all groups, to repair a gap.
+	repairing map[string]bool
 }
 
 // resend is a finished backfill of all rows.
@@ -45,6 +48,9 @@ func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now tim
 		at:          now,
 		active:      g.Running || !slices.EqualFunc(before.group.Topics, g.Topics, sameOffsets),
 		firstActive: before.firstActive,
+		wasRunning:  s != nil && s.group.Running,
+		progress:    before.progress.update([]kafka.Group{*g}, now),
+		repairing:   map[string]bool{},
 		positions:   make(map[string]positions, len(g.Topics)),
 		losses:      map[string]api.LossCause{},
 		resent:      before.resent,
@@ -91,17 +97,9 @@ const (
 	maxGroupName = 255
 )
 
-// generatedName matches the names that no consumer will use again, and kafkasync's own groups,
-// which notice expired offsets themselves.
-var generatedName = regexp.MustCompile(
-	`^(console|perf)-consumer-\d+$` + // Kafka's tools
-		`|(?i:[0-9a-f]{10})` + // a UUID, a hash or a Unix time
-		`|-[b-df-hj-np-tv-z2-9]{8,10}-[b-df-hj-np-tv-z2-9]{5}$` + // a pod of a Kubernetes Deployment
-		`|-store-.+-\d{8}-\d{6}$|-delayer-\d+$`)
-
 // isLasting reports whether the group is worth remembering.
 func (s *sighting) isLasting() bool {
-	if name := s.group.Name; len(name) > maxGroupName || !utf8.ValidString(name) || generatedName.MatchString(name) {
+	if name := s.group.Name; len(name) > maxGroupName || !utf8.ValidString(name) || group.IsGeneratedName(name) {
 		return false
 	}
 
@@ -109,10 +107,10 @@ func (s *sighting) isLasting() bool {
 	return usedForLong || slices.ContainsFunc(s.group.Topics, wantsEveryMessage)
 }
 
-// wantsEveryMessage reports whether package consumer reads the topic, and started at Earliest.
+// wantsEveryMessage reports whether package consumer reads the topic, and has either started at
+// Earliest or reported a loss.
 func wantsEveryMessage(t kafka.GroupTopic) bool {
-	report, ok := group.ParseReport(t.Metadata)
-	return ok && report.StartTime == 0
+	return t.AnyReport(func(r group.Report) bool { return r.StartTime == 0 || r.LostTo > 0 })
 }
 
 // noteBackfills records the backfills that send all rows of a table to the group.
@@ -126,6 +124,9 @@ func (s *sighting) noteBackfills(backfills [][]backfill.Backfill) {
 				s.resent[b.Topic] = resend{began: b.Began, repairsGap: b.RepairsLostChanges()}
 			case b.State == backfill.Running || b.State == backfill.Paused:
 				s.resending = s.resending || isOwn
+				if b.RepairsLostChanges() && s.topic(b.Topic) != nil {
+					s.repairing[b.Topic] = true
+				}
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -31,6 +32,10 @@ type rosterFixture struct {
 	listed    []kafka.Group
 	others    kafka.GroupListing // an unlisted group that is not in there has no offsets
 	backfills []backfill.Backfill
+
+	rebuildsAll bool     // the pipeline has backfill: all
+	rebuilt     []string // the topics of the automatic rebuilds
+	rebuildErr  error
 
 	unwatched unwatched // according to the last poll
 }
@@ -60,8 +65,16 @@ func groupOf(name, metadata string, running bool) kafka.Group {
 	return kafka.Group{
 		Name:    name,
 		Running: running,
-		Topics:  []kafka.GroupTopic{{Topic: "a", Metadata: metadata}, {Topic: "b", Metadata: metadata}},
+		Topics:  []kafka.GroupTopic{topicOf("a", metadata), topicOf("b", metadata)},
 	}
+}
+
+func topicOf(name, metadata string) kafka.GroupTopic {
+	t := kafka.GroupTopic{Topic: name}
+	if report, ok := group.ParseReport(metadata); ok {
+		t.Reports = map[int32]group.Report{0: report}
+	}
+	return t
 }
 
 // poll lets Kafka list the groups for a time.
@@ -70,7 +83,7 @@ func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
 	f.listed = groups
 
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(consumersEvery) {
-		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}}
+		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}, rebuilder: f}
 
 		var err error
 		f.unwatched, err = f.roster.update(f.t.Context(), poll)
@@ -311,7 +324,7 @@ func TestRoster_BoundsItsTopics(t *testing.T) {
 		for i := range maxRosterTopics + 1 {
 			name := fmt.Sprintf("t%06d", i)
 			f.published[name] = true
-			wide.Topics = append(wide.Topics, kafka.GroupTopic{Topic: name, Metadata: fromEarliest})
+			wide.Topics = append(wide.Topics, topicOf(name, fromEarliest))
 		}
 		f.poll(consumersEvery, wide)
 

@@ -19,6 +19,7 @@ type groupPoll struct {
 
 	topics    map[string]bool       // those that tables are published to
 	backfills [][]backfill.Backfill // of each pipeline
+	rebuilder rebuilder
 }
 
 // unwatched holds the groups whose losses the roster would miss.
@@ -29,7 +30,7 @@ type unwatched struct {
 
 const (
 	// pollSlack is the longest time between two polls while Kafka answers.
-	pollSlack = consumersMaxPause + 2*consumersTimeout
+	pollSlack = consumersMaxPause + 3*consumersTimeout
 	// windDown is how long a stopped consumer may still look active: its sessions must time out.
 	windDown = 5 * time.Minute
 )
@@ -63,12 +64,12 @@ func (r *Roster) update(ctx context.Context, poll *groupPoll) (left unwatched, _
 
 	r.seen = seen
 	r.logNewReports(ctx, reported)
-	return left, nil
+	return left, r.startDueRebuilds(ctx, poll.rebuilder)
 }
 
 func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer) {
 	for _, c := range r.expired() {
-		if slices.ContainsFunc(before, func(other api.ExpiredConsumer) bool { return other.Group == c.Group }) {
+		if c.Rebuilding || slices.ContainsFunc(before, func(other api.ExpiredConsumer) bool { return other.Group == c.Group && !other.Rebuilding }) {
 			continue
 		}
 		r.log.WarnContext(ctx, "a consumer group may miss changes, because Kafka no longer has its offsets or its unread messages",
@@ -137,6 +138,7 @@ func (entries rosterEntries) notePresent(poll *groupPoll, seen map[string]*sight
 			unremembered++
 		}
 		e.observe(s, poll.topics, now)
+		e.advanceRebuilds(s, poll.rebuilder, now)
 		if s.active && now.Sub(e.Retired) > windDown {
 			e.Retired = time.Time{}
 		}

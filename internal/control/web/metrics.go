@@ -5,12 +5,14 @@ import (
 	"slices"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The
@@ -18,7 +20,8 @@ import (
 type Metrics struct {
 	// DroppedLogLines counts the lines that the node's log has lost. It may be nil.
 	DroppedLogLines func() uint64
-	// ExpiredConsumers and Members are called only on the leader. They may be nil.
+	// The next three are called only on the leader. They may be nil.
+	Consumers        func() []api.Consumer
 	ExpiredConsumers func() []api.ExpiredConsumer
 	Members          func() []api.Node
 
@@ -101,8 +104,33 @@ func (m *Metrics) collectAsLeader(out samples) {
 	}
 
 	if m.ExpiredConsumers != nil {
-		out.gauge("expired_consumers", float64(len(m.ExpiredConsumers())),
-			"Consumer groups that have lost offsets or unread messages, until they are rebuilt or forgotten. Only the leader reports it.")
+		waiting := slicesx.WithoutFunc(m.ExpiredConsumers(), func(c api.ExpiredConsumer) bool { return c.Rebuilding })
+		out.gauge("expired_consumers", float64(len(waiting)),
+			"Consumer groups that have lost offsets or unread messages, and are not being rebuilt automatically. Only the leader reports it.")
+	}
+
+	if m.Consumers != nil {
+		for _, c := range m.Consumers() {
+			if utf8.ValidString(c.Group) { // any other label would fail the scrape
+				collectConsumer(out.with("consumer", c.Group), &c)
+			}
+		}
+	}
+}
+
+func collectConsumer(out samples, c *api.Consumer) {
+	if c.LagSeconds != nil {
+		out.gauge("consumer_lag_seconds", *c.LagSeconds,
+			"Age of the oldest change that a consumer group has not handled; absent while unknown. Only the leader reports it.")
+	}
+
+	if len(c.DeadLetters) > 0 {
+		out.gauge("consumer_open_dead_letters", float64(c.OpenDeadLetters()),
+			"Rows that a consumer group has dead-lettered, and that have neither succeeded since nor been discarded. Only the leader reports it.")
+
+		isUnread := slices.ContainsFunc(c.DeadLetters, func(d api.DeadLetters) bool { return d.Error != "" })
+		out.gauge("consumer_dead_letters_unreadable", boolToFloat(isUnread),
+			"1 if the leader cannot read a consumer group's dead-letter topic, otherwise 0.")
 	}
 }
 

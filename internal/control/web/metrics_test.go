@@ -72,7 +72,16 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			}}
 		}, func() []api.DelayMetrics { return delays })
 	m.DroppedLogLines = func() uint64 { return 12 }
-	m.ExpiredConsumers = func() []api.ExpiredConsumer { return []api.ExpiredConsumer{{Group: "indexer"}} }
+	m.ExpiredConsumers = func() []api.ExpiredConsumer {
+		return []api.ExpiredConsumer{{Group: "indexer"}, {Group: "cache", Rebuilding: true}}
+	}
+	m.Consumers = func() []api.Consumer {
+		return []api.Consumer{
+			{Group: "indexer", LagSeconds: new(90.0), DeadLetters: []api.DeadLetters{{Open: 2}}},
+			{Group: "cache"},
+			{Group: "\xff", LagSeconds: new(0.0)},
+		}
+	}
 	m.Members = func() []api.Node { return []api.Node{{ID: "a", Reachable: true}, {ID: "b"}} }
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)

@@ -41,8 +41,9 @@ type pipelineView struct {
 
 type consumerView struct {
 	api.Consumer
-	Note  string
-	Worst string // the topic with the largest lag; "" if there is only one topic
+	LagTime string
+	Note    string
+	Worst   string // the topic with the largest lag; "" if there is only one topic
 
 	Buttons []health.StatusPageButton
 }
@@ -108,7 +109,7 @@ func (o *overview) addConsumers(s *api.Status) {
 	var worst []api.Consumer
 	worst, o.Idle = s.MostLaggingConsumers()
 	for _, c := range worst {
-		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.ConsumerRebuildButtons(s, &c)}
+		shown := consumerView{Consumer: c, LagTime: health.ConsumerLagTime(&c), Note: health.ConsumerState(&c), Buttons: health.ConsumerRebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Lag > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Lag, b.Lag) })
 			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Lag), worst.Topic)

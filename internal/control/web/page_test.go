@@ -65,7 +65,7 @@ func TestPage_ShowsTopProblemFirst(t *testing.T) {
 		{"problems", "Node c: the node does not answer: connection refused"},
 		{"pipelines", "streaming on node a"},
 		{"pipelines", "is publishing the rows of public.products: 1,500 of about 20,000 rows"},
-		{"consumers", "indexer 1,250 is not running largest lag: 1,200 in topic products"},
+		{"consumers", "indexer 1,250 10.5 min is not running largest lag: 1,200 in topic products"},
 		{"repairs", "public.orders of pipeline shop, 1,200 rows: the slot was lost. All consumers have read them."},
 		{"delays", "5m 12"},
 		{"nodes", "b follower 10.0.0.2:7480 3"},

@@ -30,6 +30,7 @@ const publicTexts = `
 	Cluster.ID Cluster.Leader Node.ID Node.Role Problem.ID
 	Event.Kind Event.Pipeline Event.Store Event.OtherStores
 	Consumer.Group ConsumerTopic.Topic ExpiredConsumer.Group ExpiredConsumer.Cause ExpiredConsumer.Topics
+	StalledMessage.Topic DeadLetters.Topic
 	UncheckedConsumers.Denied
 	Pipeline.Name Pipeline.State Pipeline.Holder Pipeline.Position Pipeline.Slot Pipeline.Tables
 	Pipeline.TableCounts Pipeline.Topics Pipeline.TouchesOnly Pipeline.ChangesPerSecond
@@ -97,6 +98,7 @@ func startFilledServer(t *testing.T, cfg web.Config) string {
 
 	metrics := web.NewMetrics(func() bool { return true },
 		filled[[]pipeline.Snapshot], filled[map[string]api.PipelineMetrics], filled[[]api.DelayMetrics])
+	metrics.Consumers = filled[[]api.Consumer]
 	metrics.ExpiredConsumers = filled[[]api.ExpiredConsumer]
 	metrics.Members = filled[[]api.Node]
 

@@ -47,6 +47,9 @@ type Backfill struct {
 	Why   Why    `json:"why"`
 	// IDs names the rows to publish, whether or not they exist; see publishIDs.
 	IDs []string `json:"ids,omitempty"`
+	// Automatic is set if the leader has requested the backfill, for a consumer that lacks messages.
+	// No operator has vouched for the table, so its sweep is guarded.
+	Automatic bool `json:"automatic,omitempty"`
 	// Through is set for the middle table of a chained touch, such as image -> variant ->
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).

@@ -244,7 +244,7 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.lastFullBackfill[b.Table]
 	mayResolve := time.Since(b.Sent) < maxSweepDelay
 	switch {
-	case b.Why == Requested, w.Timing.Unguarded, w.SweepIsGuarded != nil && w.SweepIsGuarded(b.Table):
+	case b.Why == Requested && !b.Automatic, w.Timing.Unguarded, w.SweepIsGuarded != nil && w.SweepIsGuarded(b.Table):
 	case mayResolve && b.repairsGapOfKind(source.GapRecreated) && w.mayHaveRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:

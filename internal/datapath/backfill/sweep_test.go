@@ -116,6 +116,25 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 	}
 }
 
+func TestSweep_OfConsumersRebuildIsGuardedUnlessOperatorAskedForIt(t *testing.T) {
+	for automatic, want := range map[bool]int{true: 0, false: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newSimulation(10)
+			w.lastID = 2
+			w.view.Backfills = []backfill.Backfill{
+				{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 100},
+				{ID: 2, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, For: "indexer", Automatic: automatic},
+			}
+
+			defer w.run(t, nil)()
+			advance(10 * time.Minute)
+			if got := w.sweeps(); got != want || w.publishedCount() < 10 {
+				t.Errorf("automatic %t: got %d sweeps after %d messages, want %d after all rows", automatic, got, w.publishedCount(), want)
+			}
+		})
+	}
+}
+
 func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)

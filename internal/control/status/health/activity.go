@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -128,6 +129,17 @@ func backfillProgressLine(b *api.Backfill, now time.Time) ProgressLine {
 
 // ConsumerState describes a consumer's progress in a few words.
 func ConsumerState(c *api.Consumer) string {
+	state := consumerProgress(c)
+	if open := c.OpenDeadLetters(); open > 0 {
+		state += "; " + human.Pluralize(open, "open dead letter")
+	}
+	if slices.ContainsFunc(c.Topics, func(t api.ConsumerTopic) bool { return t.IgnoresSweeps }) {
+		state += "; ignores sweeps"
+	}
+	return state
+}
+
+func consumerProgress(c *api.Consumer) string {
 	switch {
 	case !c.Running:
 		return "is not running"

@@ -45,7 +45,7 @@ func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 	return slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s),
-		expiredConsumerProblems(s), idleConsumerProblems(s), uncheckedConsumerProblems(s, now),
+		expiredConsumerProblems(s), idleConsumerProblems(s), deadLetterProblems(s), uncheckedConsumerProblems(s, now),
 	)
 }
 
@@ -91,6 +91,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = published + pendingBackfillsText(s)
 	case len(overdue) > 0:
 		v.Text = published + "consumers may hold stale rows of " + human.ListUpTo(overdue, 3) + " until a routine repair"
+	case rebuildingConsumersText(s) != "":
+		v.Text = published + rebuildingConsumersText(s)
 	case len(unmeasured) > 0:
 		v.Text = published + "the staleness of " + human.ListUpTo(unmeasured, 3) + " is not known yet"
 	case len(unchecked) > 0:

@@ -1,0 +1,228 @@
+package status
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func (f *rosterFixture) canRebuild(string) bool { return f.rebuildsAll }
+
+func (f *rosterFixture) rebuild(_ context.Context, name string, topics []string) error {
+	if f.rebuildErr != nil {
+		return f.rebuildErr
+	}
+
+	for _, topic := range topics {
+		f.rebuilt = append(f.rebuilt, topic)
+		f.backfills = append(f.backfills, backfill.Backfill{Topic: topic, For: name, State: backfill.Running, Began: time.Now()})
+	}
+	return nil
+}
+
+func withRebuilds(t *testing.T, test func(f *rosterFixture)) {
+	t.Helper()
+	withRoster(t, func(f *rosterFixture) {
+		f.rebuildsAll = true
+		test(f)
+	})
+}
+
+func (f *rosterFixture) endBackfills(state backfill.State) {
+	for i := range f.backfills {
+		f.backfills[i].State = state
+	}
+}
+
+// expectRebuilds checks how often the topic b was rebuilt, and what is reported now.
+func (f *rosterFixture) expectRebuilds(times int, want string) {
+	f.t.Helper()
+
+	got := "nothing"
+	for _, c := range f.roster.expired() {
+		switch {
+		case c.Rebuilding:
+			got = "rebuilding"
+		case c.RebuildFailed:
+			got = "failed"
+		default:
+			got = "a problem"
+		}
+	}
+
+	if got != want || !slices.Equal(f.rebuilt, slices.Repeat([]string{"b"}, times)) {
+		f.t.Fatalf("got rebuilds of %q and %s, want %d of b and %s", f.rebuilt, got, times, want)
+	}
+}
+
+// reporting returns the group with reports for the partitions of the topic b.
+func reporting(g kafka.Group, reports ...group.Report) kafka.Group {
+	g.Topics[1].Reports = map[int32]group.Report{}
+	for i, report := range reports {
+		g.Topics[1].Reports[int32(i)] = report
+	}
+	return g
+}
+
+func TestRoster_RebuildsNewGroupOnce(t *testing.T) {
+	withRebuilds(t, func(f *rosterFixture) {
+		started := offsets{50, 50, 50}
+		f.poll(consumersEvery, reporting(indexerGroup(true, started, offsets{50, noCommit, 50}), group.Report{NewAt: 50}))
+		f.expectRebuilds(1, "rebuilding")
+
+		// A second process reports its partition late.
+		both := reporting(indexerGroup(true, started, started), group.Report{NewAt: 50}, group.Report{NewAt: 50})
+		f.changeLeader()
+		f.poll(10*time.Minute, both)
+		f.expectRebuilds(1, "rebuilding")
+
+		f.endBackfills(backfill.Done)
+		f.poll(time.Minute, both)
+		f.changeLeader()
+		f.poll(10*time.Minute, both)
+		f.expectRebuilds(1, "nothing")
+	})
+}
+
+func TestRoster_LeavesNewGroupAloneWithoutInitialSnapshots(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.poll(time.Minute, reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50}))
+		f.expectRebuilds(0, "nothing")
+
+		f.poll(time.Minute, indexerGroup(true, offsets{60, 60, 60}))
+		f.expectRebuilds(0, "a problem")
+	})
+}
+
+func TestRoster_RebuildsAnyClientOnceItRuns(t *testing.T) {
+	for name, returned := range map[string]offsets{"it has moved on": {6, 9, 9}, "it commits nothing": {6, 5, 9}} {
+		t.Run(name, func(t *testing.T) {
+			withRebuilds(t, func(f *rosterFixture) {
+				f.poll(10*time.Minute, indexerGroup(false, offsets{6, 5, 9}))
+				f.expectRebuilds(0, "a problem")
+
+				f.poll(2*consumersEvery, indexerGroup(true, returned))
+				f.expectRebuilds(1, "rebuilding")
+
+				f.endBackfills(backfill.Done)
+				f.poll(time.Minute, indexerGroup(true, offsets{6, 20, 20}))
+				f.expectRebuilds(1, "nothing")
+			})
+		})
+	}
+}
+
+func TestRoster_RebuildsAfterLossThatOnlyTheGroupHasSeen(t *testing.T) {
+	withRebuilds(t, func(f *rosterFixture) {
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
+		f.changeLeader()
+		f.poll(time.Minute, reporting(indexerGroup(true, offsets{6, 9, 9}), group.Report{LostTo: 6}))
+		f.expectRebuilds(1, "rebuilding")
+	})
+}
+
+func TestRoster_RebuildsAgainOnlyIfLastRebuildWasRead(t *testing.T) {
+	for name, tt := range map[string]struct {
+		state    backfill.State
+		position offsets
+		rebuilds int
+		want     string
+	}{
+		"a loss while it is sent":  {backfill.Running, offsets{6, 9, 100}, 1, "failed"},
+		"a loss before it is read": {backfill.Done, offsets{6, 9, 100}, 1, "failed"},
+		"a loss after it was read": {backfill.Done, offsets{6, 100, 100}, 2, "rebuilding"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRebuilds(t, func(f *rosterFixture) {
+				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
+				f.poll(time.Minute, indexerGroup(true, offsets{6, 9, 9}))
+
+				f.endBackfills(tt.state)
+				f.poll(10*time.Minute, indexerGroup(true, tt.position))
+				f.poll(10*time.Minute, indexerGroup(true, offsets{150, 200, 200}))
+				f.expectRebuilds(tt.rebuilds, tt.want)
+
+				f.endBackfills(backfill.Done)
+				f.resend("indexer", "b")
+				f.expectRebuilds(tt.rebuilds, "nothing")
+			})
+		})
+	}
+}
+
+func TestRoster_ReportsCanceledRebuild(t *testing.T) {
+	withRebuilds(t, func(f *rosterFixture) {
+		started := reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50})
+		f.poll(time.Minute, started)
+
+		f.endBackfills(backfill.Canceled)
+		f.poll(10*time.Minute, started)
+		f.expectRebuilds(1, "failed")
+	})
+}
+
+func TestRoster_NextLeaderStartsRebuildThatIsDue(t *testing.T) {
+	withRebuilds(t, func(f *rosterFixture) {
+		f.listed = []kafka.Group{reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50})}
+		f.rebuildErr = errors.New("not the leader")
+
+		_, err := f.roster.update(f.t.Context(), &groupPoll{GroupListing: f.list(), topics: f.published, rebuilder: f})
+		if !errors.Is(err, f.rebuildErr) {
+			f.t.Fatalf("got %v, want %v", err, f.rebuildErr)
+		}
+
+		f.rebuildErr = nil
+		f.changeLeader()
+		f.poll(time.Minute, f.listed...)
+		f.expectRebuilds(1, "rebuilding")
+	})
+}
+
+func TestRoster_ForgetDeclinesRebuild(t *testing.T) {
+	withRebuilds(t, func(f *rosterFixture) {
+		f.poll(time.Minute, indexerGroup(false, offsets{6, 5, 9}))
+		f.forgetIndexer()
+		f.poll(10*time.Minute, f.listed...)
+
+		f.poll(consumersEvery, indexerGroup(true, offsets{6, 5, 9}))
+		f.poll(10*time.Minute, reporting(indexerGroup(true, offsets{6, 9, 9}), group.Report{LostTo: 6}))
+		f.expectRebuilds(0, "nothing")
+	})
+}
+
+func TestRoster_ExpiredOffsetsNeedNoRebuild(t *testing.T) {
+	repair := backfill.Backfill{Topic: "b", Why: backfill.GapRepair, State: backfill.Running, Gaps: []source.Gap{{Kind: source.GapMigration}}}
+
+	for name, tt := range map[string]struct {
+		report    group.Report
+		backfills []backfill.Backfill
+	}{
+		"with offsets in a database":        {report: group.Report{OwnOffsets: true}},
+		"if all groups get the rows anyway": {backfills: []backfill.Backfill{repair}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRebuilds(t, func(f *rosterFixture) {
+				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
+				f.poll(consumersEvery, indexerGroup(true))
+				f.expectRebuilds(0, "a problem")
+
+				f.backfills = tt.backfills
+				for i := range f.backfills {
+					f.backfills[i].Began = time.Now()
+				}
+				f.poll(10*time.Minute, reporting(indexerGroup(true, offsets{0, 9, 9}), tt.report))
+
+				f.endBackfills(backfill.Done)
+				f.poll(time.Minute, f.listed...)
+				f.expectRebuilds(0, "nothing")
+			})
+		})
+	}
+}
