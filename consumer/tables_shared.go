@@ -4,19 +4,26 @@ import (
 	"context"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // SkipOthers returns a Handler that skips the messages of other tables instead of failing them. It
-// is for a topic that also has tables which the consumer does not need. The messages of a table
-// that has been renamed are then skipped too, without a report.
+// is for a topic that also has tables which the consumer does not need. A misspelt or renamed table
+// is then skipped too, which shows only in one warning for each skipped table.
 func (t Tables) SkipOthers() Handler { return ownTables{t} }
 
 type ownTables struct{ Tables }
 
 // Handle implements Handler.
 func (t ownTables) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	return t.Tables.Handle(ctx, slicesx.Filter(batch, func(m kafkasync.Message) bool { return t.Tables[m.Table] != nil }))
+	own := make([]kafkasync.Message, 0, len(batch))
+	for i := range batch {
+		if m := &batch[i]; t.Tables[m.Table] != nil {
+			own = append(own, *m)
+		} else {
+			warnOnce(ctx, m.Table, "skipping the messages of a table that has no handler")
+		}
+	}
+	return t.Tables.Handle(ctx, own)
 }
 
 // Unwrap returns the tables' handlers.

@@ -1,7 +1,9 @@
 package consumer_test
 
 import (
+	"log/slog"
 	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +17,9 @@ func TestSkipOthers_IgnoresOtherTableOnSharedTopic(t *testing.T) {
 	v.primary[2] = "new"
 	handler := consumer.Tables{"public.products": v.sync()}.SkipOthers()
 
-	consumertest.Run(t, consumer.Config{Topics: []string{"shop"}}, handler, func(k *consumertest.Kafka) {
+	log := &syncBuffer{}
+	cfg := consumer.Config{Topics: []string{"shop"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
+	consumertest.Run(t, cfg, handler, func(k *consumertest.Kafka) {
 		k.Publish(consumertest.Truncate("shop", "public.offers")...)
 		k.Publish(k.Sweep("shop", "public.offers", "spring"))
 		k.Publish(consumertest.Delete("shop", "public.offers", 1), consumertest.Change("shop", "public.products", 2))
@@ -26,6 +30,9 @@ func TestSkipOthers_IgnoresOtherTableOnSharedTopic(t *testing.T) {
 		}
 	})
 
+	if n := strings.Count(log.String(), "table=public.offers"); n != 1 {
+		t.Errorf("got %d warnings about the other table, want 1:\n%s", n, log)
+	}
 	if want := map[int64]string{1: "old", 2: "new"}; !maps.Equal(v.rows, want) {
 		t.Errorf("got %v, want %v", v.rows, want)
 	}

@@ -167,6 +167,7 @@ func (f *fixture) startExample(t *testing.T, name string, ports int, store strin
 		env := []string{
 			"env", "DATABASE_URL=" + f.url, "KAFKA_BROKERS=" + f.brokers, "TOPIC=" + f.topic,
 			"CATEGORIES_TOPIC=" + f.topic + "-categories", "GROUP=" + f.group(name), "STORE=" + store,
+			"TABLE=public.products",
 		}
 		for _, port := range ports {
 			env = append(env, fmt.Sprintf("LISTEN=127.0.0.1:%d", port))

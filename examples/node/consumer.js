@@ -7,8 +7,8 @@ import { Kafka } from "kafkajs";
 import sqlite from "node-sqlite3-wasm";
 import pg from "pg";
 
-const { DATABASE_URL, GROUP, KAFKA_BROKERS, STORE, TOPIC } = process.env;
-const TABLE = "public.products";
+// TABLE is needed only if the topic is not named after its one table.
+const { DATABASE_URL, GROUP, KAFKA_BROKERS, STORE, TABLE, TOPIC } = process.env;
 
 const primary = new pg.Pool({ connectionString: DATABASE_URL });
 const store = new sqlite.Database(STORE);
@@ -28,9 +28,18 @@ function readId(value) {
   return JSON.parse(value.toString().replace(/([{,]"id":)(-?\d+)/, '$1"$2"')).id;
 }
 
+// Other tables are skipped only if TABLE is set. Otherwise a wrong name would skip every message in
+// silence.
+function isOurTable(table) {
+  if (!TABLE && table !== `public.${TOPIC}`) {
+    throw new Error(`the topic has a message of ${table}: set TABLE to the table that this program copies`);
+  }
+  return !TABLE || table === TABLE;
+}
+
 // Skips tombstones, which only repeat a delete, and messages for another table or consumer.
 function concernsUs({ headers, value }) {
-  return value !== null && headers.table.toString() === TABLE && (headers.for ?? GROUP).toString() === GROUP;
+  return value !== null && isOurTable(headers.table.toString()) && (headers.for ?? GROUP).toString() === GROUP;
 }
 
 // Loads the current rows from the primary. A message only says that a row has changed.

@@ -13,7 +13,14 @@ import psycopg
 from confluent_kafka import Consumer, KafkaException
 
 GROUP = os.environ["GROUP"]
-TABLE = "public.products"
+TABLE = os.environ.get("TABLE")  # needed only if the topic is not named after its one table
+
+
+def is_our_table(table):
+    """Other tables are skipped only if TABLE is set. Otherwise a wrong name would skip every message in silence."""
+    if not TABLE and table != "public." + os.environ["TOPIC"]:
+        raise ValueError(f"the topic has a message of {table}: set TABLE to the table that this program copies")
+    return not TABLE or table == TABLE
 
 
 def read(record):
@@ -21,7 +28,7 @@ def read(record):
     if record.error():
         raise KafkaException(record.error())
     headers = {name: value.decode() for name, value in record.headers()}
-    if record.value() is None or headers["table"] != TABLE or headers.get("for", GROUP) != GROUP:
+    if record.value() is None or not is_our_table(headers["table"]) or headers.get("for", GROUP) != GROUP:
         return None  # a tombstone, which follows its delete; or for another table or consumer
     id = None if headers["op"] == "t" else int(json.loads(record.value())["id"])  # a string with `bigint: string`
     return headers, id, 2 * int(headers["seq"]) + ("delayed" in headers)

@@ -6,7 +6,7 @@ require "rdkafka"
 require_relative "product_store"
 
 ActiveRecord::Base.establish_connection(ENV.fetch("DATABASE_URL"))
-store = ProductStore.new(ENV.fetch("STORE"), ENV.fetch("GROUP"))
+store = ProductStore.new(ENV.fetch("STORE"), ENV.fetch("GROUP"), table: ENV["TABLE"])
 consumer = Rdkafka::Config.new(
   "bootstrap.servers" => ENV.fetch("KAFKA_BROKERS"),
   "group.id" => ENV.fetch("GROUP"),

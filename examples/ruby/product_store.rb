@@ -8,12 +8,13 @@ class Product < ActiveRecord::Base
 end
 
 class ProductStore
-  TABLE = "public.products"
   Message = Struct.new(:op, :id, :version, :sweep)
 
-  # consumer is the name of the consumer group.
-  def initialize(path, consumer)
+  # consumer is the name of the consumer group. table, such as "shop.products", is needed if the
+  # topic has several tables, or if the model's table is not in the schema public.
+  def initialize(path, consumer, table: nil)
     @consumer = consumer
+    @table = table
     @db = SQLite3::Database.new(path)
     @db.busy_timeout = 5000 # milliseconds, while another process reads or writes
     @db.execute("CREATE TABLE IF NOT EXISTS products (id INTEGER PRIMARY KEY, row TEXT, version INTEGER NOT NULL)")
@@ -41,12 +42,21 @@ class ProductStore
 
   # Returns nil for a tombstone, which follows its delete, and for another table or consumer.
   def read(headers, value)
-    return if value.nil? || headers["table"] != TABLE || headers.fetch("for", @consumer) != @consumer
+    return if value.nil? || !our_table?(headers["table"]) || headers.fetch("for", @consumer) != @consumer
 
     # A delay message repairs a load that came too early, so its version is higher.
     version = 2 * headers["seq"].to_i + (headers.key?("delayed") ? 1 : 0)
     id = JSON.parse(value)["id"]&.to_i # a string with `bigint: string`, and nil in a truncate
     Message.new(headers["op"], id, version, headers["sweep"])
+  end
+
+  # Other tables are skipped only if ours was named. Otherwise a wrong name would skip every message
+  # in silence.
+  def our_table?(table)
+    return table == @table if @table
+    return true if table == "public.#{Product.table_name}"
+
+    raise "the topic has a message of #{table}: name the table that this program copies"
   end
 
   # Loads the current rows from the primary. A message only says that a row has changed.
