@@ -83,6 +83,13 @@ func TestExamples_PassEveryScenario(t *testing.T) {
 // miss runs statements whose messages no example gets. Their delay messages are skipped too.
 func (s *stage) miss(t *testing.T, sql ...string) {
 	t.Helper()
+
+	// An example that is still starting would not shut down cleanly, and could leave its file locked.
+	s.exec(t, "UPDATE products SET price = price + 1 WHERE id = 2")
+	for _, e := range s.examples {
+		s.awaitConsumed(t, e.name)
+	}
+
 	s.stopAll(t)
 	statements(sql...)(t, s)
 	s.awaitDelayMessages(t)
