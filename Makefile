@@ -254,20 +254,19 @@ RANDOM_TEST = DEVTEST_DEFAULT_SETTINGS=1 TEST_TIERS=integration,migrations,store
 	go test -count=1 -timeout 45m
 RANDOM_MIGRATIONS := ^TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage$$
 RANDOM_CASCADES   := ^TestCascades_Random(WorkloadEndsEqualWithoutGap|GraphsEndEqual)$$
-# Only on Postgres. Without column names in the binlog, a table that is altered twice in quick
-# succession is skipped for a moment, and this test's store wait fails then.
+RANDOM_DDL        := ^TestMigration_RandomDDLGivesRightMessages$$
 RANDOM_STORE_DDL  := ^TestStores_MatchQueryUnderRandomDDL$$
 
 versions-random-postgres-%:
 	DEVTEST_POSTGRES=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^postgres$$|$(RANDOM_STORE_DDL)/^postgres$$'
 
 versions-random-mysql-%:
-	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MySQL$$'
-	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mysql$$'
+	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MySQL$$|$(RANDOM_DDL)/^MySQL$$'
+	DEVTEST_MYSQL=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mysql$$|$(RANDOM_STORE_DDL)/^mysql$$'
 
 versions-random-mariadb-%:
-	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MariaDB$$'
-	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mariadb$$'
+	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./source/mysql -run '$(RANDOM_CASCADES)/^MariaDB$$|$(RANDOM_DDL)/^MariaDB$$'
+	DEVTEST_MARIADB=$* $(RANDOM_TEST) ./e2e -run '$(RANDOM_MIGRATIONS)/^mariadb$$|$(RANDOM_STORE_DDL)/^mariadb$$'
 
 embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also needs Python
 	TEST_TIERS=model go test -count=1 -timeout 30m ./e2e
