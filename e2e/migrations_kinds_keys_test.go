@@ -20,17 +20,15 @@ func hasID(ids ...*idType) tableTest {
 func keyKinds() []migrationKind {
 	return []migrationKind{
 		{name: "replace the key by itself", statements: oneStatement(replaceKey)},
-		{name: "lengthen a key", fits: when(hasID(textID)), needsNames: true, statements: retypeID(longID)},
+		{name: "lengthen a key", fits: when(hasID(textID)), statements: retypeID(longID)},
 		{
 			name:       "int key to bigint",
 			fits:       when(onMySQL, hasID(intID)),
-			needsNames: true,
 			statements: retypeID(bigintID),
 		},
 		{
 			name:       "move a key that no message has",
 			fits:       when(keyedByCode),
-			needsNames: true,
 			statements: oneStatement(moveKey),
 		},
 

@@ -27,9 +27,6 @@ type migrationKind struct {
 	resend expectation
 	// leavesStale is set if the rule declines the repair, so an operator must start a backfill.
 	leavesStale bool
-	// needsNames allows a resend if the binlog has no column names. Unread rows may then be decoded
-	// with a key that they did not have.
-	needsNames bool
 
 	noWrites      bool // a write of the application would make the next statement fail
 	noTransaction bool // Postgres cannot run the statements in one transaction
@@ -194,7 +191,6 @@ func newColumnKinds() []migrationKind {
 		{
 			name:       "add a column in front",
 			fits:       when(onMySQL),
-			needsNames: true,
 			statements: add("int DEFAULT 3 FIRST", "int AFTER id"),
 		},
 		{

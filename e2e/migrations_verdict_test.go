@@ -72,18 +72,13 @@ func (m *migratedTable) expected() (all migrationKind) {
 	for _, kind := range m.kinds {
 		all.resend = max(all.resend, kind.resend)
 		all.leavesStale = all.leavesStale || kind.leavesStale
-		all.needsNames = all.needsNames || kind.needsNames
 	}
 	return all
 }
 
 func (f *migrationFixture) resendProblem(table *migratedTable, status *migrationStatus) (problem string) {
 	got := table.copy.resends() - table.resendsBefore
-
 	want := table.expected().resend
-	if f.db.namelessBinlog && table.written && table.expected().needsNames {
-		want = max(want, allowed)
-	}
 
 	switch {
 	case want == needed && got == 0:

@@ -1,7 +1,12 @@
 package mysql_test
 
 import (
+	"bytes"
+	"compress/gzip"
+	"encoding/base64"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -368,6 +373,45 @@ func TestMigration_ResendsNothingForMissingDefinitions(t *testing.T) {
 		p.wantGaps(t)
 
 		db.run(t, "ALTER TABLE t MODIFY color varchar(5)")
+		db.catchUp(t, p)
+		p.wantGaps(t, "t")
+	})
+}
+
+// storedByEarlierRelease is what v0.11.0 has stored on MariaDB 10.11, whose spelling of types MySQL
+// does not share. $ stands for the prefix of the table.
+const storedByEarlierRelease = `{"position":"mariadb:0-1-2","columns":[[{"name":"id","id":1,"type":"int(11) not null"},
+{"name":"code","id":2,"type":"int(11) not null"},{"name":"name","id":3,"type":"varchar(20) charset utf8mb4 collate utf8mb4_bin"},
+{"name":"founded","id":4,"type":"year(4)"},{"name":"flags","id":5,"type":"bit(1)"},
+{"name":"state","id":6,"type":"enum(new,done) charset utf8mb4 collate utf8mb4_bin"},
+{"name":"twice","id":7,"type":"int(11)","expression":"\u0060code\u0060 * 2"}]],
+"tables":{"$t":{"key":[1],"binlog":{"primary_key":[1],"unique_keys":[[2]]},"columns":0}},
+"history":[{"id":"$t","until":"mariadb:0-1-2"},
+{"id":"$t","until":"mariadb:0-1-2","table":{"key":[1],"binlog":{"primary_key":[1],"unique_keys":[[2]]},"columns":0}}]}`
+
+func TestMigration_ReadsDefinitionsOfEarlierRelease(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "CREATE TABLE done (id int PRIMARY KEY)",
+			`CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL UNIQUE, name varchar(20), founded year, flags bit,
+				state enum('new', 'done'), twice int AS (code * 2)) CHARSET utf8mb4 COLLATE utf8mb4_bin`)
+		p := db.startStreamOf(t, db.newSource(t, db.allTablesRouter(t)))
+
+		var zipped bytes.Buffer
+		w := gzip.NewWriter(&zipped)
+		_, err := io.WriteString(w, strings.ReplaceAll(storedByEarlierRelease, "$", db.prefix()))
+		err = errors.Join(err, w.Close())
+		if err := errors.Join(err, p.memory.SaveDefinitions(t.Context(), base64.StdEncoding.EncodeToString(zipped.Bytes()))); err != nil {
+			t.Fatal(err)
+		}
+
+		db.run(t, "INSERT INTO t (id, code) VALUES (1, 2)", "ALTER TABLE t MODIFY code bigint NOT NULL FIRST, RENAME COLUMN name TO title")
+		p = db.openStream(t, db.newSource(t, db.allTablesRouter(t)), p.pos, p.memory)
+		db.catchUp(t, p)
+		p.wantGaps(t)
+
+		// Only the stored definition has that name.
+		db.run(t, "ALTER TABLE t ADD name int")
 		db.catchUp(t, p)
 		p.wantGaps(t, "t")
 	})

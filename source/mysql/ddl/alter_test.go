@@ -95,7 +95,7 @@ func TestParseColumnType_KeepsWhatLimitsValues(t *testing.T) {
 	for sql, want := range map[string]string{
 		"INTEGER(11) UNSIGNED AUTO_INCREMENT NOT NULL COMMENT 'zerofill'": "int(11) unsigned not null auto_increment",
 		"numeric(10, 2) DEFAULT -1.5 NULL":                                "decimal(10,2)",
-		"character varying(5) CHARSET `UTF8` COLLATE utf8_bin":            "varchar(5) charset utf8mb3 collate utf8_bin",
+		"character varying(5) CHARSET `UTF8` COLLATE utf8_bin":            "varchar(5) charset utf8mb3 collate utf8mb3_bin",
 		"enum('a', 'it''s', '') DEFAULT 'a' CHECK (x IS NOT NULL)":        "enum(a,'it''s','')",
 		"int GENERATED ALWAYS AS (`a` + 1) STORED":                        "int as ('a + 1')",
 		"timestamp(6) GENERATED ALWAYS AS ROW END":                        "timestamp(6) as ('ROW END')",

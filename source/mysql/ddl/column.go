@@ -171,7 +171,7 @@ func (p clauseParser) parseColumnAttribute(c *column) {
 	case p.accept("BYTE"):
 		c.Charset = "binary"
 	case p.accept("COLLATE"):
-		c.Collation = strings.ToLower(p.parseValue())
+		c.Collation = strings.Replace(strings.ToLower(p.parseValue()), "utf8_", "utf8mb3_", 1)
 	case p.accept("NOT", "NULL"):
 		c.NotNull = true
 	case p.accept("AUTO_INCREMENT"):
