@@ -34,15 +34,31 @@ func TestMigration_RandomDDLGivesRightMessages(t *testing.T) {
 	}
 
 	onPrivateServers(t, nil, func(t *testing.T, server *devstack.MySQL) {
-		for i := range uint64(seeds) {
-			t.Run(fmt.Sprint(first+i), func(t *testing.T) {
-				f := newDDLFixture(t, server, first+i)
-				for round := 0; round < 3 && !t.Failed(); round++ {
-					f.runRound()
+		byDefault := map[string]string{mysql.MySQL: "MINIMAL", mysql.MariaDB: "NO_LOG"}[server.Flavour()]
+
+		for _, metadata := range []string{byDefault, "FULL"} {
+			t.Run(metadata, func(t *testing.T) {
+				newDatabase(t, server, "SET GLOBAL binlog_row_metadata = "+metadata)
+
+				for seed := first; seed < first+uint64(seeds); seed++ {
+					if hasColumnGrants(seed) == (metadata == "FULL") {
+						t.Run(fmt.Sprint(seed), func(t *testing.T) { runRandomDDL(t, server, seed) })
+					}
 				}
 			})
 		}
 	})
+}
+
+func hasColumnGrants(seed uint64) bool { return seed%4 == 0 }
+
+func runRandomDDL(t *testing.T, server *devstack.MySQL, seed uint64) {
+	t.Parallel()
+
+	f := newDDLFixture(t, server, seed)
+	for round := 0; round < 3 && !t.Failed(); round++ {
+		f.runRound()
+	}
 }
 
 // judgedTable is a table, and what has happened to it in the current round.
@@ -56,6 +72,9 @@ type judgedTable struct {
 	want                  []string            // a line for each write
 	keyBefore             string
 	written               []string // the keys of the rows that were updated or deleted
+
+	mayKeepKey     bool
+	underFormerKey map[string]string // the line of want that each such line stands for
 }
 
 type ddlFixture struct {
@@ -63,7 +82,7 @@ type ddlFixture struct {
 	db     *database
 	random *rand.Rand
 
-	hasNames bool // the binlog has them, and the user has column-level privileges
+	hasNames bool // in the binlog
 	user     string
 	tables   []*judgedTable
 
@@ -73,19 +92,15 @@ type ddlFixture struct {
 }
 
 func newDDLFixture(t *testing.T, server *devstack.MySQL, seed uint64) *ddlFixture {
-	f := &ddlFixture{t: t, random: rand.New(rand.NewPCG(seed, 3)), hasNames: seed%4 == 0, user: fmt.Sprint("reader", seed)}
+	f := &ddlFixture{t: t, random: rand.New(rand.NewPCG(seed, 3)), hasNames: hasColumnGrants(seed), user: fmt.Sprint("reader", seed)}
 
-	metadata := map[string]string{mysql.MySQL: "MINIMAL", mysql.MariaDB: "NO_LOG"}[server.Flavour()]
-	if f.hasNames {
-		metadata = "FULL"
-	}
-	f.db = newDatabase(t, server, "SET NAMES utf8mb4", "SET GLOBAL binlog_row_metadata = "+metadata,
+	f.db = newDatabase(t, server, "SET NAMES utf8mb4",
 		"CREATE TABLE done (id int PRIMARY KEY)",
 		fmt.Sprintf("CREATE USER %s IDENTIFIED BY 'p'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO %[1]s", f.user),
 		"GRANT SELECT ON done TO "+f.user)
 
 	for i := range 8 {
-		f.addTable(i%2 == 0, i%4 < 2, f.hasNames && i%2 == 0)
+		f.addTable(i%2 == 0, i%4 < 2, hasColumnGrants(seed) && i%2 == 0)
 	}
 
 	f.reader = f.db.startStreamOf(t, f.newSource())
@@ -193,7 +208,19 @@ func (f *ddlFixture) insert(table *judgedTable) {
 
 	isID := func(assignment string) bool { return strings.HasPrefix(assignment, "id ") }
 	row := f.rows(table, " WHERE "+*slicesx.Find(assignments, isID))[0]
-	table.want = append(table.want, "c "+carried(table.name, f.key(table), row))
+	table.expect("c ", f.key(table), row)
+}
+
+// expect notes the message of a write. Without names in the binlog, a table whose index was dropped
+// keeps the key that its consumers know, until the catalog has shown the next one.
+func (table *judgedTable) expect(op, key string, row map[string]string) {
+	line := op + carried(table.name, key, row)
+	table.want = append(table.want, line)
+
+	if table.mayKeepKey {
+		former := map[string]string{"id": "code", "code": "id"}[key]
+		table.underFormerKey[op+carried(table.name, former, row)] = line
+	}
 }
 
 func (f *ddlFixture) write(table *judgedTable) {
@@ -209,12 +236,12 @@ func (f *ddlFixture) write(table *judgedTable) {
 
 	if f.random.IntN(3) == 0 {
 		f.mustRun(table, "DELETE FROM "+table.name+where)
-		table.want = append(table.want, "d "+carried(table.name, key, row))
+		table.expect("d ", key, row)
 		return
 	}
 
 	f.mustRun(table, fmt.Sprintf("UPDATE %s SET name = 'ü%d'%s", table.name, table.next(), where))
-	table.want = append(table.want, "u "+carried(table.name, key, f.rows(table, where)[0]))
+	table.expect("u ", key, f.rows(table, where)[0])
 }
 
 // alter draws statements until the server accepts one that leaves the table a key.
@@ -228,6 +255,11 @@ func (f *ddlFixture) alter(table *judgedTable, kinds []func() []ddlClause, logge
 
 		if _, err := f.db.conn.Execute(statement); err == nil {
 			table.statements = append(table.statements, fmt.Sprintf("%s; -- logged: %t", statement, logged))
+
+			dropsIndex := strings.Contains(statement, "DROP PRIMARY") || strings.Contains(statement, "DROP INDEX")
+			if dropsIndex && !f.hasNames && !table.mayKeepKey {
+				table.mayKeepKey, table.underFormerKey = true, map[string]string{}
+			}
 			break
 		}
 		table.columns = before
@@ -327,13 +359,14 @@ func (f *ddlFixture) describe(c *source.Change) string {
 	return name + " " + c.Op.String() + " " + carried(name, c.Table.PrimaryKey[0], row)
 }
 
-// settle reads until the stream has compared all tables with the catalog.
+// settle reads until the stream has compared all tables with the catalog. It reads the catalog in
+// one call of read, and reaches the position of that reading in the next.
 func (f *ddlFixture) settle() []string {
 	lines := append(f.read(), f.read()...)
 
 	for next := mysql.NextCheck(f.reader.stream); !next.IsZero(); next = mysql.NextCheck(f.reader.stream) {
 		<-time.After(time.Until(next))
-		lines = append(lines, f.read()...)
+		lines = slices.Concat(lines, f.read(), f.read())
 	}
 	return lines
 }
@@ -358,7 +391,7 @@ func (f *ddlFixture) judge(table *judgedTable, changes []string, gaps []source.G
 	}
 	admitsMisreading := slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Kind == source.GapMissed })
 
-	got := linesOf(table, changes)
+	got := slicesx.Map(linesOf(table, changes), func(line string) string { return cmp.Or(table.underFormerKey[line], line) })
 	wrong, missing := slicesx.Without(got, table.want...), slicesx.Without(table.want, got...)
 
 	switch {
@@ -366,17 +399,11 @@ func (f *ddlFixture) judge(table *judgedTable, changes []string, gaps []source.G
 		f.fail(table, "got the gaps %+v, want none for harmless DDL", gaps)
 	case !table.hasUnloggedDDL && hasGap("sql_log_bin"):
 		f.fail(table, "got the gaps %+v, want logged DDL to be predicted", gaps)
-	case len(wrong)+len(missing) > 0 && !admitsMisreading && !(hasGap("new ids") && sameButForKeys(wrong, missing)):
+	case len(wrong)+len(missing) > 0 && !admitsMisreading:
 		f.fail(table, "got the messages %q, want %q; the gaps are %+v", wrong, missing, gaps)
 	case len(gaps) == 0:
 		f.wantUnwrittenRowsUnchanged(table)
 	}
-}
-
-// sameButForKeys allows for the messages that keep their key for a moment after its index is gone.
-func sameButForKeys(a, b []string) bool {
-	withoutKey := func(line string) string { return fmt.Sprint(slices.Delete(strings.Fields(line), 1, 2)) }
-	return slices.Equal(slicesx.SortedSet(slicesx.Map(a, withoutKey)), slicesx.SortedSet(slicesx.Map(b, withoutKey)))
 }
 
 // wantUnwrittenRowsUnchanged checks a table that is not resent, for a consumer that has loaded all

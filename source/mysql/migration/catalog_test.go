@@ -37,6 +37,7 @@ func TestJudge_ChecksPredictionAgainstCatalog(t *testing.T) {
 		want                            source.GapKind
 	}{
 		{"after a new name", numbers, "ADD c int AFTER z, CHANGE a z int", "id int, z int, c int, b int", none},
+		{"added and restated", numbers, "ADD c int FIRST, MODIFY c int", numbers + ", c int", none},
 		{"a synonym", numbers, "ADD c text(9); ADD d real; MODIFY d real", numbers + ", c tinytext, d double", none},
 		{"another version", "id int(11), y year(4)", "", "id int, y year", none},
 

@@ -81,9 +81,12 @@ func (j *Judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Tabl
 // addColumn follows a clause whose column the table did not have before the statement. It returns
 // the column's id, or 0 if the clause does nothing.
 func (j *Judge) addColumn(after *definition.Table, c ddl.ColumnChange) (id int) {
-	if added := findColumn(after, c.Old); added != nil { // MariaDB can restate what a clause has added
-		added.Name = c.New
-		return added.ID
+	// MariaDB can restate what an earlier clause has added, and then adds that column anew.
+	if added := findColumn(after, c.Old); added != nil {
+		again := *added
+		again.Name = c.New
+		after.Columns = append(withoutColumn(after.Columns, again.ID), again)
+		return again.ID
 	}
 
 	exists := findColumn(j.Table, c.New) != nil || findColumn(after, c.New) != nil
