@@ -18,7 +18,7 @@ func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
 		t.ColumnGrantsOnly = true
 		return nil
 	}
-	if err != nil {
+	if err != nil || !strings.Contains(shown.SQL, "REFERENCES") { // which spares most tables the lexer
 		return err
 	}
 
