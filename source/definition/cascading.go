@@ -9,7 +9,7 @@ import (
 // ever since its tables were last sent.
 func (s *Set) WatchesCascades() bool { return s.cascading != nil }
 
-// SetWatchesCascades sets what WatchesCascades returns. With false, it forgets the cascading tables.
+// SetWatchesCascades sets what WatchesCascades returns. False also forgets the cascading tables.
 func (s *Set) SetWatchesCascades(watches bool) {
 	if watches == s.WatchesCascades() {
 		return

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// cascades shows the binlog to a cascade.Follower. It is nil with "cascades: off",
-// and its methods then do nothing.
+// cascades shows the binlog to a cascade.Follower. It is nil with "cascades: off", and its methods
+// then do nothing.
 type cascades struct {
 	follower *cascade.Follower
 	tx       *transaction // the cursor's

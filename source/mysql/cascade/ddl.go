@@ -50,14 +50,14 @@ func (f *Follower) ObserveDDL(ctx context.Context, s *ddl.Statement, normalize f
 			continue
 		}
 
-		// The catalog may no longer show the foreign key, and the statement that drops it must know.
+		// The catalog may already lack the key, and the statement that drops it must know of it.
 		if (i.addsKey || i.renamed && wasCascading) && f.Selector.Captures(name) {
 			f.Record.SetCascading(name, true)
 		}
 
 		f.schema.outdate(name, i)
 		r.tables = append(r.tables, name)
-		if i.created || i.dropped || i.changesRows || i.changesNames() {
+		if i.created || i.dropped || i.addsKey || i.changesRows || i.changesNames() {
 			r.spoiled = append(r.spoiled, name)
 		}
 

@@ -18,7 +18,7 @@ type entry struct {
 	state state
 	why   error // if it is unparsed or unread
 	keys  []foreignKey
-	// table has the present columns, for the lookups. It is loaded only for the tables of the graph.
+	// table has the present columns, for the lookups. Only the tables of the graph need it.
 	table *catalog.Table
 
 	outdated bool // the foreign keys must be read again

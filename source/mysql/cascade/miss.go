@@ -15,13 +15,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// lack is a reason for a miss that holds for every such cascade, until somebody changes a setting,
-// a privilege or a table.
-type lack string
+// lackError is a reason for a miss that holds for every such cascade, until somebody changes a
+// setting, a privilege or a table.
+type lackError string
 
-func (l lack) Error() string { return string(l) }
+func (l lackError) Error() string { return string(l) }
 
-func isLack(err error) bool { return errors.As(err, new(lack)) }
+func isLack(err error) bool { return errors.As(err, new(lackError)) }
 
 // misses holds the cascades that could not be followed, until they are reported.
 type misses struct {
@@ -117,7 +117,7 @@ func (f *Follower) detectThroughOpaqueTables(ctx context.Context) {
 	}
 
 	for t := range f.schema.graph.opaque {
-		why := lack("the foreign keys of " + t.name + " are unknown, so any change may have cascaded")
+		why := lackError("the foreign keys of " + t.name + " are unknown, so any change may have cascaded")
 		if t.mayHaveParents() {
 			f.recordDetected(ctx, t.name, why)
 		}

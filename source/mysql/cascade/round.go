@@ -83,7 +83,7 @@ func (f *Follower) queue(ctx context.Context, c parentChange) {
 
 	switch {
 	case c.problem != "":
-		f.miss(ctx, c.effect, lack(c.problem), 1)
+		f.miss(ctx, c.effect, lackError(c.problem), 1)
 		return
 	case f.sinceOf(p) == noViews:
 		f.miss(ctx, c.effect, f.whyNoView(p), 1)
@@ -110,7 +110,7 @@ func (f *Follower) queue(ctx context.Context, c parentChange) {
 func (f *Follower) whyNoView(p *part) error {
 	switch hindrance := f.pool.hindrance(); {
 	case hindrance != nil:
-		return lack(hindrance.why)
+		return lackError(hindrance.why)
 	case time.Since(p.blindedAt) < viewLifetime:
 		return p.blindedBy
 	}
@@ -164,7 +164,7 @@ func (f *Follower) collect(ctx context.Context, p *part) {
 		}
 	}
 	for _, e := range r.untraced {
-		f.miss(ctx, e, lack(e.problem), 1)
+		f.miss(ctx, e, lackError(e.problem), 1)
 	}
 }
 
@@ -232,7 +232,7 @@ func (l lookups) children(ctx context.Context, of *link, values []row, b *budget
 	// Any privilege on a table shows its definition, but the lookups need SELECT.
 	if server.HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 		l.status.setDenied(of.child.name, true)
-		return nil, fmt.Errorf("%w: %w", lack("a privilege is missing"), err)
+		return nil, fmt.Errorf("%w: %w", lackError("a privilege is missing"), err)
 	}
 	if err == nil {
 		l.status.setDenied(of.child.name, false)

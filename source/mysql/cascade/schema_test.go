@@ -96,6 +96,15 @@ func TestFollower_DDLReplacesOnlyItsPartAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
+func TestNewParts_SurviveKeyWhoseColumnWasJustRenamed(t *testing.T) {
+	f, _ := newTenantFollower(t)
+	parts := newParts(f.schema.entries, []string{"a.posts"}, sourcetest.Columns{"a.posts": {"renamed"}})
+
+	if len(parts) != 1 || parts[0].tables[0].published != nil {
+		t.Errorf("got %+v, want one part, whose posts have no messages", parts)
+	}
+}
+
 func TestFollower_DetectsCascadesIntoTableThatCannotBeRead(t *testing.T) {
 	f, stream := newTenantFollower(t)
 

@@ -70,8 +70,10 @@ func (t *table) chooseColumns(selector source.Selector) {
 	described := t.entry.table
 	primary := described.Key()
 
+	// The stream skips a table whose rule does not fit. If DDL has run between the queries for the
+	// columns and the key, the stream has yet to read it, and will then ask again.
 	wanted, err := selector.WantedColumns(t.name, described.ColumnNames(), primary)
-	if !t.captured || err != nil { // the stream skips a table whose rule does not fit
+	if !t.captured || err != nil || !slicesx.ContainsAll(described.ColumnNames(), wanted) {
 		t.key = t.require(primary)
 		return
 	}
@@ -175,7 +177,7 @@ func (e effect) action() action {
 // problemOr returns why the effect is never followed, or else another error.
 func (e effect) problemOr(err error) error {
 	if e.problem != "" {
-		return lack(e.problem)
+		return lackError(e.problem)
 	}
 	return err
 }
