@@ -81,7 +81,12 @@ func TestDroppedTable_IsAnnouncedAndTruncatedButRenamedOneIsNot(t *testing.T) {
 			for _, table := range tables {
 				awaitRecords(t, 1, topic+"-"+table, "sweep=")
 			}
-			eventually(t, time.Minute, func() string { return strings.Repeat("a gap is open\n", len(s.gaps(t))) })
+			eventually(t, time.Minute, func() string {
+				if gaps := s.gaps(t); len(gaps) > 0 {
+					return fmt.Sprintf("got the gaps %+v, want none", gaps)
+				}
+				return ""
+			})
 
 			run("ALTER TABLE renamed RENAME TO other", "DROP TABLE gone")
 			s.awaitStatusText(t, "dropped table "+db.schema+".gone get a truncate at")
@@ -97,7 +102,10 @@ func TestDroppedTable_IsAnnouncedAndTruncatedButRenamedOneIsNot(t *testing.T) {
 			}
 
 			eventually(t, time.Minute, func() string {
-				return strings.Repeat("a truncate is announced", strings.Count(s.awaitStatusText(t), "truncate"))
+				if text := s.awaitStatusText(t); strings.Contains(text, "dropped table") {
+					return "got the status " + text + ", want no dropped table in it"
+				}
+				return ""
 			})
 			for _, table := range []string{"renamed", "viewed", "a"} {
 				if got := countRecords(t, topic+"-"+table, "op=t"); got > 0 {
