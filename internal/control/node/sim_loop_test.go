@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -71,6 +72,7 @@ func runFaultLoops(t *testing.T, seeds ...uint64) {
 				l.begin()
 				for _, round := range l.rounds {
 					l.runRound(round)
+					l.correctRefusedRows()
 					l.awaitConvergence()
 				}
 			})
@@ -142,6 +144,7 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 	s.db.lookups.set(usualLatency)
 	for _, store := range l.stores {
 		store.target.latency = usualRoundTrip
+		store.target.rejects.Store(new(func(d target.Document) bool { return strings.Contains(string(d.Body), refusedText) }))
 	}
 
 	s.insert(storeRows - 1)
@@ -240,6 +243,27 @@ func (l *faultLoop) endFaults() {
 			l.endFault(f)
 		}
 	}
+}
+
+// refusedText is in the values that the targets refuse.
+const refusedText = "refused"
+
+// correctRefusedRows waits until the targets lack exactly the documents that they refuse, and then
+// gives those rows other values.
+func (l *faultLoop) correctRefusedRows() {
+	for _, store := range l.stores {
+		want := l.documents(store.query)
+		maps.DeleteFunc(want, func(_, body string) bool { return strings.Contains(body, refusedText) })
+
+		l.waitUntil(2*time.Minute, "no old copy of a refused document", func() bool {
+			return maps.Equal(store.target.visible(true), want)
+		})
+	}
+
+	for id := range l.writer.refused {
+		l.db.Commit(steps(sourcetest.Update, id.key, id.key, "corrected"))
+	}
+	clear(l.writer.refused)
 }
 
 // awaitConvergence waits until every target equals its query and the status is healthy. It runs
@@ -347,6 +371,7 @@ type randomWriter struct {
 	changes int
 	recent  []rowID
 	exists  map[rowID]bool
+	refused map[rowID]bool // the items whose name has refusedText
 }
 
 type rowID struct {
@@ -355,7 +380,7 @@ type rowID struct {
 }
 
 func newRandomWriter(db *simDatabase, seed uint64) *randomWriter {
-	w := &randomWriter{db: db, random: rand.New(rand.NewPCG(seed, 2))}
+	w := &randomWriter{db: db, random: rand.New(rand.NewPCG(seed, 2)), refused: map[rowID]bool{}}
 
 	w.exists = map[rowID]bool{{sourcetest.Lines, 1}: true}
 	for id := range int64(storeRows) {
@@ -413,6 +438,12 @@ func (w *randomWriter) stepFor(id rowID) sourcetest.Step {
 
 	if id.table == sourcetest.Lines {
 		return sourcetest.Step{Kind: kind, Row: sourcetest.OrderLineRow(id.key, 1, text)}
+	}
+
+	delete(w.refused, id)
+	if kind != sourcetest.Delete && w.random.IntN(8) == 0 {
+		w.refused[id] = true
+		text += " " + refusedText
 	}
 	return sourcetest.Step{Kind: kind, Row: sourcetest.ItemRow(id.key, text)}
 }

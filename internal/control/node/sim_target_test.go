@@ -221,7 +221,7 @@ func (t *simTarget) screen(docs []target.Document) (kept []target.Document, refu
 	for _, d := range docs {
 		switch {
 		case d.Body != nil && rejects != nil && (*rejects)(d):
-			refused[d.ID] = errors.New("the document does not fit the mapping")
+			refused[d.ID] = target.ContentError{Err: errors.New("the document does not fit the mapping")}
 		case d.Body == nil || drops == nil || !(*drops)(d):
 			kept = append(kept, d)
 		}

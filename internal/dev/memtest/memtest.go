@@ -4,6 +4,7 @@ package memtest
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -26,7 +27,8 @@ type World struct {
 	sourcetest.PlainDocuments
 
 	Mu sync.Mutex
-	// The row "hidden" has no document, and the document of "random" differs on every load.
+	// The row "hidden" has no document, and the document of "random" differs on every load. The
+	// target refuses the content of "ugly".
 	Rows   map[string]string
 	Docs   map[string]target.Document // a delete leaves its version
 	Record record.Record
@@ -257,13 +259,16 @@ func (w *World) Write(_ context.Context, _ string, docs []target.Document) (map[
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
 
+	rejected := map[string]error{}
 	for _, d := range docs {
 		w.Writes++
-		if d.Version >= w.Docs[d.ID].Version {
+		if string(d.Body) == string(Body("ugly")) {
+			rejected[d.ID] = target.ContentError{Err: errors.New("ugly")}
+		} else if d.Version >= w.Docs[d.ID].Version {
 			w.Docs[d.ID] = d
 		}
 	}
-	return map[string]error{}, nil
+	return rejected, nil
 }
 
 // DeleteBelowVersion implements target.Writer.

@@ -42,7 +42,7 @@ func (p *pass) writeWithinDeleteLimit(
 		case isDelete(d) && p.tenants.isWithheld(d):
 		case isDelete(d):
 			deletes++
-		case !stored[d.ID].exists:
+		case !stored[d.ID].exists && rejected[d.ID] == nil:
 			inserts++
 		}
 	}
@@ -66,6 +66,12 @@ func (p *pass) writeWithinDeleteLimit(
 	written, err := p.writeRepairs(ctx, docs, rejected)
 	if err != nil {
 		return err
+	}
+
+	for _, d := range p.cfg.Writer.UnremovedCopies(docs, rejected) {
+		if stored[d.ID].exists {
+			p.oldCopies[d.ID] = d
+		}
 	}
 
 	p.progress.Written += written

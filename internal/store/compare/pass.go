@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -32,6 +33,8 @@ type pass struct {
 	tenants  tenantGuard
 
 	suspects map[string]comparison // the documents that seemed to differ
+	// oldCopies holds the deletes for those suspects whose new content was refused.
+	oldCopies map[string]target.Document
 	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
 	// that progress.Held counts each only once. It has at most maxSuspects entries.
 	blockedDeletes      map[string]bool
@@ -189,6 +192,7 @@ func newPass(cfg *Config, passes *record.Passes, count int64) *pass {
 		guard:          deleteGuard{DeleteGuard: passes.Guard, documents: count},
 		audit:          newAudit(cfg.Leader.CachedState().Record.Verification, current),
 		suspects:       map[string]comparison{},
+		oldCopies:      map[string]target.Document{},
 		blockedDeletes: map[string]bool{},
 		repairedAt:     now,
 		savedAt:        now,

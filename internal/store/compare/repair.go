@@ -29,6 +29,9 @@ func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := p.removeOldCopies(ctx); err != nil {
+		return err
+	}
 	if err := p.recordDrift(ctx, found); err != nil {
 		return err
 	}
@@ -52,7 +55,7 @@ func (p *pass) repairMismatches(ctx context.Context) error {
 
 	p.guard.isCounted = false
 	p.guard.isProbed = false
-	if err := p.guardTenants(ctx); err != nil {
+	if err := p.guardTenants(ctx, p.unwantedSuspects()); err != nil {
 		return err
 	}
 
@@ -67,13 +70,47 @@ func (p *pass) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
+// unwantedSuspects returns the suspects that the query does not return.
+func (p *pass) unwantedSuspects() []string {
+	return slicesx.Filter(slices.Collect(maps.Keys(p.suspects)), func(id string) bool { return !p.suspects[id].want.exists })
+}
+
+// removeOldCopies deletes the documents whose new content was refused, within the delete guards.
+// They need no second load, because each delete has the version of the refused write.
+func (p *pass) removeOldCopies(ctx context.Context) error {
+	if len(p.oldCopies) == 0 {
+		return nil
+	}
+
+	ids := slices.Sorted(maps.Keys(p.oldCopies))
+	if err := p.guardTenantsOfOldCopies(ctx, ids); err != nil {
+		return err
+	}
+
+	err := retryAfterCounts(ctx, func() error {
+		deletes := slicesx.Map(ids, func(id string) target.Document { return p.oldCopies[id] })
+		return p.writeWithinDeleteLimit(ctx, deletes, map[string]error{}, nil)
+	})
+	if err == nil {
+		clear(p.oldCopies)
+	}
+	return err
+}
+
 // repairChunk repairs some of the suspects. If the delete guard needs a count, it loads them again
 // afterwards, because a count can take longer than a loaded document may wait.
 func (p *pass) repairChunk(ctx context.Context, ids []string, version int64) error {
-	for {
-		err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
+	return retryAfterCounts(ctx, func() error {
+		return p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
 			return len(ids), p.repair(ctx, target.NewDocuments(ids, version))
 		})
+	})
+}
+
+// retryAfterCounts calls repair until the delete guard has all the counts that it needs.
+func retryAfterCounts(ctx context.Context, repair func() error) error {
+	for {
+		err := repair()
 
 		needed, ok := errors.AsType[countNeededError](err)
 		if !ok {
@@ -154,7 +191,7 @@ func (p *pass) repairChangingDocuments(ctx context.Context, changed []target.Doc
 
 // writeRepairs writes loaded documents, and returns how many of them the target has now.
 func (p *pass) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) (written int64, _ error) {
-	err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected)
+	err := p.cfg.Writer.WriteRepairs(ctx, docs, rejected)
 	if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
 		return 0, write.ErrSlowTarget
 	}

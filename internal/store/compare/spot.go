@@ -283,7 +283,7 @@ func (c *SpotChecker) rewrite(ctx context.Context, ids []string) (restored, drop
 
 	var accepted []string
 	err = c.cfg.Loader.Load(ctx, target.NewDocuments(ids, version), func(loaded []target.Document, rejected map[string]error) error {
-		if err := c.cfg.Writer.WriteLoaded(ctx, loaded, rejected); err != nil {
+		if err := c.cfg.Writer.WriteRepairs(ctx, loaded, rejected); err != nil {
 			return err
 		}
 

@@ -19,6 +19,7 @@ const harmlessDeletes = record.MinDocsForDeleteGuard / 2
 // target.
 type tenantGuard struct {
 	deletes  map[string]int64 // that the pass has wanted so far, by tenant
+	removals map[string]int64 // those of them that are for the old copies of rejected documents
 	total    int64
 	had      map[string]int64 // the documents in the target; nil until they are counted
 	withheld map[string]bool  // by the tenants whose rows were counted
@@ -52,16 +53,16 @@ func (p *pass) isEmptied(name string) bool {
 	return p.scope.Empties(name) || next != nil && next.Empties(name)
 }
 
-// learnOfDrops waits for a census and for the pipeline, if the suspects have so many deletes that a
+// learnOfDrops waits for a census and for the pipeline, if there are so many deletes that a
 // guard may withhold them. The pass can notice a drop or a truncate before either has.
-func (p *pass) learnOfDrops(ctx context.Context) {
+func (p *pass) learnOfDrops(ctx context.Context, unwanted []string) {
 	if known := &p.cfg.Leader.CachedState().Record; known.Next != nil || known.Live.Phase() != record.Following {
 		return // a catch-up would wait for this very pass, or for the reindex
 	}
 
 	var deletes int64
-	for id, one := range p.suspects {
-		if !one.want.exists && !p.isDrop(id) && !p.tenants.withheld[tenant.Of(id)] {
+	for _, id := range unwanted {
+		if !p.isDrop(id) && !p.tenants.withheld[tenant.Of(id)] {
 			deletes++
 		}
 	}
@@ -71,20 +72,21 @@ func (p *pass) learnOfDrops(ctx context.Context) {
 	}
 }
 
-// guardTenants decides for each tenant with deletes among the suspects whether they are withheld.
-func (p *pass) guardTenants(ctx context.Context) error {
+// guardTenants decides for each tenant with unwanted documents whether their deletes are withheld.
+func (p *pass) guardTenants(ctx context.Context, unwanted []string) error {
 	g := &p.tenants
 	if p.cfg.Loader.Tenants() == nil || p.cfg.Leader.CachedState().Ephemeral {
 		return nil
 	}
 	if g.deletes == nil {
 		g.deletes = map[string]int64{}
+		g.removals = map[string]int64{}
 		g.withheld = map[string]bool{}
 	}
 
-	p.learnOfDrops(ctx)
-	for id, one := range p.suspects {
-		if !one.want.exists && !p.isDrop(id) {
+	p.learnOfDrops(ctx, unwanted)
+	for _, id := range unwanted {
+		if !p.isDrop(id) {
 			g.deletes[tenant.Of(id)]++
 			g.total++
 		}
@@ -113,6 +115,26 @@ func (p *pass) guardTenants(ctx context.Context) error {
 
 		g.withheld[name] = left < record.FewestLeftToTenant(g.had[name])
 		if g.withheld[name] {
+			p.progress.HeldTenants = slicesx.SortedSet(p.progress.HeldTenants, []string{name})
+		}
+	}
+	return nil
+}
+
+// guardTenantsOfOldCopies is guardTenants for rejected documents. The query still returns them, so
+// a count of its rows would allow any number of deletes.
+func (p *pass) guardTenantsOfOldCopies(ctx context.Context, ids []string) error {
+	g := &p.tenants
+	if err := p.guardTenants(ctx, ids); err != nil || g.removals == nil {
+		return err
+	}
+
+	for _, id := range ids {
+		g.removals[tenant.Of(id)]++
+	}
+	for name, removals := range g.removals {
+		if had, isCounted := g.had[name]; isCounted && max(0, had-removals) < record.FewestLeftToTenant(had) {
+			g.withheld[name] = true
 			p.progress.HeldTenants = slicesx.SortedSet(p.progress.HeldTenants, []string{name})
 		}
 	}

@@ -295,7 +295,7 @@ func (v *verification) repair(ctx context.Context, ids []string) error {
 	if err != nil {
 		return err
 	}
-	if err := v.cfg.Writer.Write(ctx, target.NewDocuments(ids, version)); err != nil {
+	if err := v.rewrite(ctx, target.NewDocuments(ids, version)); err != nil {
 		return err
 	}
 
@@ -306,6 +306,22 @@ func (v *verification) repair(ctx context.Context, ids []string) error {
 		}
 	}
 	return err
+}
+
+// rewrite loads and writes documents. If an operator's repair approves withheld deletes, it also
+// removes all old copies of rejected documents, which the next pass would only withhold again.
+func (v *verification) rewrite(ctx context.Context, docs []target.Document) error {
+	writer := v.cfg.Writer
+	if v.request.Automatic || v.cfg.state().Passes.DeletesAwaitingApproval() == 0 {
+		return writer.Write(ctx, docs)
+	}
+
+	return v.cfg.Loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
+		if err := writer.WriteRepairs(ctx, loaded, rejected); err != nil {
+			return err
+		}
+		return writer.Remove(ctx, writer.UnremovedCopies(loaded, rejected))
+	})
 }
 
 // awaitAllChangesApplied waits until the generation reflects all changes committed so far. The

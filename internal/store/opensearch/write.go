@@ -58,7 +58,7 @@ func (ix *Index) writeBulk(ctx context.Context, generation string, docs []target
 	}
 
 	if len(docs) == 1 {
-		rejections[docs[0].ID] = tooLargeError(&docs[0], len(body))
+		rejections[docs[0].ID] = target.ContentError{Err: tooLargeError(&docs[0], len(body))}
 		return nil
 	}
 
@@ -158,7 +158,7 @@ func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, r
 		case item.IsRejectedByModel():
 			rejections[item.ID] = modelError{errors.New(item.Error.Text())}
 		case item.IsRejected():
-			rejections[item.ID] = errors.New(item.Error.Text())
+			rejections[item.ID] = target.ContentError{Err: errors.New(item.Error.Text())}
 		case item.Error.IsShardUnavailable():
 			unavailable.Add(item.ID, ix.itemError(generation, &item))
 			ix.outage.note()

@@ -97,8 +97,12 @@ func (t *tableTarget) Write(ctx context.Context, generation string, docs []targe
 			return t.callWriteFunction(ctx, l, generation, docs)
 		}
 		err = t.runIsolatingBadRows(ctx, l, docs, write, func(d target.Document, why error) {
-			if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
+			switch {
+			case d.Body == nil && isBadValueError(why): // deleting an invalid key is a no-op
+			case mayHaveOtherCause(why):
 				rejected[d.ID] = blame.reason(ctx, &d, why)
+			default:
+				rejected[d.ID] = target.ContentError{Err: blame.reason(ctx, &d, why)}
 			}
 		})
 	}
@@ -214,6 +218,12 @@ func isBadRowError(err error) bool {
 	return isBadValueError(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
 		return strings.HasPrefix(sqlState(err), class)
 	})
+}
+
+// mayHaveOtherCause reports whether a bad row's error may be due to another row, as with a unique
+// or a foreign key, or to a fault of the server.
+func mayHaveOtherCause(err error) bool {
+	return slices.Contains([]string{"21000", "23503", "23505", "23P01", "XX000"}, sqlState(err))
 }
 
 // DeleteBelowVersion implements target.Writer. Before it scans the table, it raises the floor, the

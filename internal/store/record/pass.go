@@ -143,6 +143,7 @@ const (
 const (
 	WhyWait       = "'kafkasync store wait' needs all changes"
 	WhyRejections = "more documents were rejected than can be retried one by one"
+	WhyOldCopies  = "more documents were rejected than can be removed without the delete guard"
 	WhyHeld       = "the delete guard is withholding deletes"
 )
 

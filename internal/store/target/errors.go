@@ -24,6 +24,18 @@ func (e DamageError) Error() string { return e.Why }
 // Is makes the store start a reindex.
 func (DamageError) Is(other error) bool { return other == ErrDataLost }
 
+// ContentError is the reason for a rejection that the document's content has caused, so that the
+// same write would fail again. The store then removes the document's old copy. Any other rejection,
+// as by an overloaded model, leaves that copy alone.
+type ContentError struct{ Err error }
+
+func (e ContentError) Error() string { return e.Err.Error() }
+
+func (e ContentError) Unwrap() error { return e.Err }
+
+// IsContentError reports whether the reason for a rejection is a ContentError.
+func IsContentError(why error) bool { return errors.As(why, new(ContentError)) }
+
 // OutageError means that the target would refuse any document, as a blocked index does. The store
 // retries, without looking for a document that has caused the error.
 type OutageError struct{ Err error }

@@ -48,7 +48,7 @@ type Writer interface {
 	// Write stores and deletes documents. It skips a document if the target holds a higher version
 	// of that document, or has recently applied a delete with a higher version. A document with an
 	// equal version is written again. The map holds, by ID, the reason for each document that the
-	// target rejects; all other documents were applied.
+	// target rejects; all other documents were applied. See also ContentError.
 	Write(ctx context.Context, generation string, docs []Document) (rejected map[string]error, err error)
 	// DeleteBelowVersion deletes all documents whose version is lower than the given version.
 	DeleteBelowVersion(ctx context.Context, generation string, version int64) error

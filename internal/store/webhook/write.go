@@ -81,11 +81,12 @@ func (r *receiver) write(ctx context.Context, generation string, entries []entry
 	switch half := len(entries) / 2; {
 	case !errors.Is(err, errTooLarge):
 		for id, reason := range reasons {
-			rejected[id] = r.rejectionError(reason)
+			rejected[id] = target.ContentError{Err: r.rejectionError(reason)}
 		}
 		return err
 	case half == 0:
-		rejected[entries[0].ID] = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
+		err = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
+		rejected[entries[0].ID] = target.ContentError{Err: err}
 		return nil
 	default:
 		if err := r.write(ctx, generation, entries[:half], rejected); err != nil {

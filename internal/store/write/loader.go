@@ -207,10 +207,7 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 	var scratch []byte
 	set := func(d *target.Document, fields []source.Field, why error) error {
 		if why == nil {
-			fields, why = route.DocumentFields(fields, l.cfg.Definition.Document)
-		}
-		if why == nil {
-			scratch, why = route.AppendDocument(scratch[:0], fields, l.cfg.Encoding, l.cfg.Definition.Booleans)
+			scratch, why = l.encode(scratch[:0], fields)
 		}
 		if why != nil {
 			rejected[d.ID] = why
@@ -240,4 +237,16 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 	// A panic would crash this process, and then every process that receives the same messages.
 	err = bisect.Run(docs, load, bisect.IsPanic, reject)
 	return rejected, size, err
+}
+
+// encode appends the document of a row. Its error is a target.ContentError.
+func (l *Loader) encode(dst []byte, fields []source.Field) ([]byte, error) {
+	fields, err := route.DocumentFields(fields, l.cfg.Definition.Document)
+	if err == nil {
+		dst, err = route.AppendDocument(dst, fields, l.cfg.Encoding, l.cfg.Definition.Booleans)
+	}
+	if err != nil {
+		return dst, target.ContentError{Err: err}
+	}
+	return dst, nil
 }

@@ -28,7 +28,7 @@ func NewWriter(cfg *Config, loader *Loader) *Writer {
 }
 
 // Write loads and writes documents, and deletes those that the query does not return. A rejected
-// document is recorded in Raft, and does not block the others.
+// document is recorded in Raft, and does not block the others. See also removeOldCopies.
 func (w *Writer) Write(ctx context.Context, docs []target.Document) error {
 	return w.loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		return w.WriteLoaded(ctx, loaded, rejected)
@@ -38,16 +38,24 @@ func (w *Writer) Write(ctx context.Context, docs []target.Document) error {
 // WriteLoaded writes the documents that loaded successfully, and adds those that the
 // target rejects to rejected.
 func (w *Writer) WriteLoaded(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
-	return w.write(ctx, loaded, rejected, false)
+	return w.write(ctx, loaded, rejected, options{})
+}
+
+// WriteRepairs is like WriteLoaded, but requests no pass. The caller deals with UnremovedCopies.
+func (w *Writer) WriteRepairs(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
+	return w.write(ctx, loaded, rejected, options{repairs: true})
 }
 
 // WriteSuspects is like WriteLoaded, for documents that have failed before. Another failure leaves
 // the size of requests alone, or the search for one bad document would slow down the whole store.
 func (w *Writer) WriteSuspects(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
-	return w.write(ctx, loaded, rejected, true)
+	return w.write(ctx, loaded, rejected, options{suspects: true})
 }
 
-func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected map[string]error, suspects bool) error {
+// options tell WriteSuspects and WriteRepairs from WriteLoaded.
+type options struct{ suspects, repairs bool }
+
+func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected map[string]error, o options) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
 		toWrite = slicesx.Filter(loaded, func(d target.Document) bool { return rejected[d.ID] == nil })
@@ -62,7 +70,7 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 	for len(toWrite) > 0 {
 		n, err := 0, ErrSlowTarget
 		if time.Since(began) <= target.MaxLoadToWriteDelay/2 {
-			n, err = w.writeRequest(ctx, toWrite, rejected, suspects)
+			n, err = w.writeRequest(ctx, toWrite, rejected, o.suspects)
 		}
 
 		if err != nil {
@@ -70,21 +78,25 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 			if n > 0 && mayBeCausedByDocument(ctx, err) {
 				unwritten.Suspects = indexOf(toWrite[n-1]) + 1 - unwritten.Done
 			}
-			return cmp.Or(w.finish(ctx, loaded[:unwritten.Done], rejected), error(unwritten))
+			return cmp.Or(w.finish(ctx, loaded[:unwritten.Done], rejected, o), error(unwritten))
 		}
 
 		toWrite = toWrite[n:]
 	}
 
-	return w.finish(ctx, loaded, rejected)
+	return w.finish(ctx, loaded, rejected, o)
 }
 
 // finish records the outcome for documents that are written or rejected.
-func (w *Writer) finish(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+func (w *Writer) finish(ctx context.Context, docs []target.Document, rejected map[string]error, o options) error {
 	if w.cfg.OnWritten != nil {
 		w.cfg.OnWritten(docs, rejected)
 	}
-	return w.reportRejections(ctx, docs, rejected)
+
+	if err := w.reportRejections(ctx, docs, rejected); err != nil {
+		return err
+	}
+	return w.removeOldCopies(ctx, docs, rejected, !o.repairs)
 }
 
 // writeRequest writes the first n documents, and adds those that the target rejects to rejected.

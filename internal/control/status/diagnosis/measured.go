@@ -77,6 +77,9 @@ func heldDeletes(s *api.Store) condition.Set {
 	}
 
 	cause := "the query no longer returns " + count
+	if s.MoreRejected {
+		cause = "the store rejects, or the query no longer returns, " + count
+	}
 	held := condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, cause, s.Reconciliation.HeldTenants...))
 	if change := s.Reconciliation.HeldAfter; change != "" {
 		held[0].Detail = "the pass that found this ran because " + change
