@@ -57,11 +57,11 @@ func (l *Leader) TablesWrittenByStores(pipeline string) []string {
 // request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
 func (l *Leader) RequestPass(
-	ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope,
+	ctx context.Context, gen *dependency.Generation, why string, cause source.PassCause, txn source.Commit, scope source.TenantScope,
 ) error {
 	return l.stores.Update(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
-			same.RequestPassForLog(why, txn, scope, time.Now().UTC())
+			same.RequestPassForLog(why, cause, txn, scope, time.Now().UTC())
 		}
 	})
 }

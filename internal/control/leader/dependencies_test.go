@@ -35,7 +35,7 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 		t.Fatalf("got the generations %+v, want that of the store, for its pipeline alone", generations)
 	}
 	generation := &w.GenerationsOfPipeline("shop")[0]
-	err := w.RequestPass(t.Context(), generation, "why", source.Commit{Xid: 7}, source.TenantScope{})
+	err := w.RequestPass(t.Context(), generation, "why", source.CauseUnknown, source.Commit{Xid: 7}, source.TenantScope{})
 	if err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}

@@ -56,9 +56,9 @@ func (p storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 func (p storeStateOfPipeline) Changed() <-chan struct{} { return p.node.stores.Registry().Changed() }
 
 func (p storeStateOfPipeline) RequestPass(
-	ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope,
+	ctx context.Context, gen *dependency.Generation, why string, cause source.PassCause, after source.Commit, scope source.TenantScope,
 ) error {
-	return p.node.stores.RequestPass(ctx, gen, why, after, scope)
+	return p.node.stores.RequestPass(ctx, gen, why, cause, after, scope)
 }
 
 func (p storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {

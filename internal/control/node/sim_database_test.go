@@ -29,6 +29,8 @@ const (
 	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10"
 	viewedItems  = "SELECT id, v.name FROM items JOIN materialized v USING (id)"
 	itemsAndLine = "SELECT id, name || (SELECT note FROM order_lines ORDER BY line DESC LIMIT 1) AS name FROM items"
+	// Most documents need an order line.
+	orderedItems = "SELECT id, name FROM items WHERE id < 10 OR EXISTS (SELECT FROM order_lines LIMIT 1)"
 	// It differs from one load to the next.
 	randomItems = "SELECT id, name || random() AS name FROM items"
 	// Two items share each order line.
@@ -225,6 +227,8 @@ func (d *simDatabase) evaluate(query string) (map[string]string, error) {
 			name, returned = d.view[id]
 		case itemsAndLine:
 			name += d.note
+		case orderedItems:
+			returned = id < 10 || d.note != ""
 		case joinedItems:
 			name += d.notes[id/2]
 		case randomItems:
@@ -260,7 +264,7 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 		})
 	case randomItems:
 		trace.Volatile = []string{"the query calls random()"}
-	case itemsAndLine:
+	case itemsAndLine, orderedItems:
 		trace.Tables = append(trace.Tables, source.Dependency{
 			Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT",
 		})

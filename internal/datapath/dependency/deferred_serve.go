@@ -190,7 +190,8 @@ func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *tracke
 	w.deferred.mu.Unlock()
 
 	if gen := tracked.byGroup[s.id.Group]; gen != nil {
-		if err := w.records.RequestPass(ctx, &gen.Generation, why, source.Commit{}, gen.scopeOf(s.id.Table)); err != nil {
+		err := w.records.RequestPass(ctx, &gen.Generation, why, source.CauseLoggedRows, source.Commit{}, gen.scopeOf(s.id.Table))
+		if err != nil {
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}

@@ -174,7 +174,7 @@ func (f *trackerFixture) Generations() (generations []dependency.Generation) {
 }
 
 func (f *trackerFixture) RequestPass(
-	_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope,
+	_ context.Context, _ *dependency.Generation, why string, _ source.PassCause, after source.Commit, _ source.TenantScope,
 ) error {
 	f.locked(func() { f.passes = append(f.passes, why+" @"+after.Pos) })
 	return nil

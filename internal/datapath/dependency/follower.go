@@ -29,19 +29,20 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 			if dropped := gen.droppedTenant(&a); dropped != "" {
 				t.addDrop(to, a.Commit, dropped)
 			} else if gen.usesRedefined(&a) {
-				t.addPass(to, a.Commit, cmp.Or(a.View, a.Function), "was redefined")
+				t.addPass(to, a.Commit, source.CauseUnknown, cmp.Or(a.View, a.Function), "was redefined")
 			} else if gen.readsTable(a.Table) && !gen.ignores(&a) {
-				t.addPass(to, a.Commit, a.Table, describeAlteration(&a))
+				cause, what := describeAlteration(&a)
+				t.addPass(to, a.Commit, cause, a.Table, what)
 			}
 		}
 	}
 }
 
-func describeAlteration(a *source.Alteration) string {
+func describeAlteration(a *source.Alteration) (_ source.PassCause, whatHappened string) {
 	if a.Cascaded {
-		return "may have been changed by a cascade that was not followed"
+		return source.CauseRoutineGap, "may have been changed by a cascade that was not followed"
 	}
-	return "was altered or replaced"
+	return source.CauseUnknown, "was altered or replaced"
 }
 
 // usesRedefined reports whether the query uses the view or function of some DDL. The trace's
@@ -78,7 +79,7 @@ func (t *Tracker) ReconcileStores(ctx context.Context, why string) error {
 		if !gen.Started {
 			continue
 		}
-		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
+		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.CauseUnknown, source.Commit{}, source.TenantScope{}); err != nil {
 			return err
 		}
 	}
@@ -128,9 +129,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 			t.addSkippedRow(e, e.now, e.layout.checksum(c))
 		case !changed:
 		case c.Op == kafkasync.Truncated:
-			t.addPass(e.gen, commitOf(c), e.table, "was truncated")
+			t.addPass(e.gen, commitOf(c), source.CauseUnknown, e.table, "was truncated")
 		case e.lookup == nil || e.streamBuilder == nil:
-			t.addPass(e.gen, commitOf(c), e.table, "has changed")
+			t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table, "has changed")
 		default:
 			before := len(dst)
 			dst = t.updateDocumentsForRow(dst, buf, e, c, remembered)
@@ -163,7 +164,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(
 
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, isMissing):
-		t.addPass(e.gen, commitOf(c), e.table,
+		t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table,
 			"has changed, and the WAL or binlog lacks a value that is needed to find the affected documents")
 	case !e.lookup.Direct:
 		var d doubt
@@ -177,7 +178,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(
 	default:
 		var err error
 		if dst, err = e.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.addPass(e.gen, commitOf(c), e.table,
+			t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table,
 				"has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}

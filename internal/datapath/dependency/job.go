@@ -41,6 +41,7 @@ type job struct {
 	commits []source.Commit     // a pass request keeps only the last one
 	why     string              // the reason for a pass request
 	scope   source.TenantScope  // likewise
+	cause   source.PassCause    // likewise
 	column  string              // a changed column, for the status
 
 	// queue.mu guards these fields.

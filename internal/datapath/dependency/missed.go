@@ -139,7 +139,9 @@ func (t *Tracker) reconcileAfterGaps(ctx context.Context, gen *Generation, gaps 
 	for _, g := range gaps[1:] {
 		scope = scope.Union(gen.scopeOf(g.Table))
 	}
-	return t.cfg.Records.RequestPass(ctx, gen, "changes to "+gaps[0].Table+" may have been missed", source.Commit{}, scope)
+
+	why := "changes to " + gaps[0].Table + " may have been missed"
+	return t.cfg.Records.RequestPass(ctx, gen, why, source.CauseUnknown, source.Commit{}, scope)
 }
 
 // reconcileAfterSkip requests a reconciliation of each generation that depends on joined tables,
@@ -151,7 +153,7 @@ func (t *Tracker) reconcileAfterSkip(ctx context.Context, generations []Generati
 		if len(tableDependenciesOf(t.cfg.Router, &gen)) == 0 {
 			continue
 		}
-		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
+		if err := t.cfg.Records.RequestPass(ctx, &gen, why, source.CauseUnknown, source.Commit{}, source.TenantScope{}); err != nil {
 			return err
 		}
 	}

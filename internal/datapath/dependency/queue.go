@@ -63,11 +63,11 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 
 	l := &e.lookupJobs
 	if q.bytes >= maxBytes {
-		q.addPassLocked(e.gen, commit, e.table, "has changed faster than the affected documents can be looked up")
+		q.addPassLocked(e.gen, commit, source.CauseLoggedRows, e.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.addPassLocked(e.gen, commit, e.table, "has changed, and the query that finds the affected documents failed recently")
+		q.addPassLocked(e.gen, commit, source.CauseLoggedRows, e.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 
@@ -97,14 +97,14 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 // addPass queues a request to compare a whole generation with its query and fix the differences.
 // The reason shown to operators is table followed by whatHappened, as in "public.tags was
 // truncated".
-func (q *queue) addPass(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
+func (q *queue) addPass(gen *trackedGeneration, commit source.Commit, cause source.PassCause, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.addPassLocked(gen, commit, table, whatHappened)
+	q.addPassLocked(gen, commit, cause, table, whatHappened)
 }
 
-func (q *queue) addPassLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
-	if j := q.extendRequest(gen, commit, gen.scopeOf(table)); j.why == "" {
+func (q *queue) addPassLocked(gen *trackedGeneration, commit source.Commit, cause source.PassCause, table, whatHappened string) {
+	if j := q.extendRequest(gen, commit, cause, gen.scopeOf(table)); j.why == "" {
 		j.why = table + " " + whatHappened
 	}
 }
@@ -114,19 +114,22 @@ func (q *queue) addDrop(gen *trackedGeneration, commit source.Commit, tenant str
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	j := q.extendRequest(gen, commit, source.ScopeOf(tenant, true))
+	j := q.extendRequest(gen, commit, source.CauseUnknown, source.ScopeOf(tenant, true))
 	j.why = cmp.Or(j.why, "the tenant "+tenant+" was dropped")
 }
 
 // extendRequest returns the generation's open request for a pass, which it creates if necessary.
-func (q *queue) extendRequest(gen *trackedGeneration, commit source.Commit, scope source.TenantScope) *job {
+func (q *queue) extendRequest(gen *trackedGeneration, commit source.Commit, cause source.PassCause, scope source.TenantScope) *job {
 	if gen.passJobs.open == nil {
-		q.startNewJob(&gen.passJobs, commit).scope = scope
+		first := q.startNewJob(&gen.passJobs, commit)
+		first.scope = scope
+		first.cause = cause
 	}
 
 	j := gen.passJobs.open
 	j.commits = append(j.commits[:0], commit)
 	j.scope = j.scope.Union(scope)
+	j.cause = j.cause.Merge(cause)
 	return j
 }
 

@@ -42,7 +42,9 @@ type Records interface {
 	// RequestPass requests a full comparison of a generation with its query. The comparison starts
 	// only once the given commit is visible in the database. RequestPass returns when the request
 	// is stored in Raft. It is not an error if the generation is no longer in use.
-	RequestPass(ctx context.Context, gen *Generation, why string, after source.Commit, scope source.TenantScope) error
+	RequestPass(
+		ctx context.Context, gen *Generation, why string, cause source.PassCause, after source.Commit, scope source.TenantScope,
+	) error
 	// StoreLoad returns how much work a generation can take now. It is called for every lookup.
 	StoreLoad(gen *Generation) StoreLoad
 }

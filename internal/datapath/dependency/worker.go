@@ -87,12 +87,13 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 // then removes j and the earlier jobs of j's group, which the request makes unnecessary.
 func (w *worker) replaceJobsWithPass(ctx context.Context, j *job, why string) error {
 	gen := &j.group.gen.Generation
-	scope := j.scope
+	scope, cause := j.scope, j.cause
 	if e := j.group.edge; e != nil {
 		scope = gen.scopeOf(e.table)
+		cause = source.CauseLoggedRows
 	}
 
-	if err := w.records.RequestPass(ctx, gen, why, j.commits[len(j.commits)-1], scope); err != nil {
+	if err := w.records.RequestPass(ctx, gen, why, cause, j.commits[len(j.commits)-1], scope); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
 	w.queue.removeJobAndEarlierInGroup(j)

@@ -34,7 +34,7 @@ func (*storesWithoutJoin) Generations() []dependency.Generation {
 }
 
 func (s *storesWithoutJoin) RequestPass(
-	_ context.Context, gen *dependency.Generation, _ string, _ source.Commit, _ source.TenantScope,
+	_ context.Context, gen *dependency.Generation, _ string, _ source.PassCause, _ source.Commit, _ source.TenantScope,
 ) error {
 	s.reconciled = append(s.reconciled, gen.Store)
 	return nil

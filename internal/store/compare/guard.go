@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // deleteGuard holds what a pass knows for the delete guard. A count may scan the whole target, so a
@@ -27,7 +28,7 @@ type countNeededError struct{ count func(context.Context) error }
 func (countNeededError) Error() string { return "the delete guard needs a count" }
 
 // writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
-// exceed the delete guard, it skips the deletes and counts them in progress.Held.
+// exceed the delete guard, it skips the deletes: see block.
 func (p *pass) writeWithinDeleteLimit(
 	ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState,
 ) error {
@@ -55,12 +56,15 @@ func (p *pass) writeWithinDeleteLimit(
 		allowed = p.passesDeleteGuard(deletes, inserts)
 	}
 
-	docs = p.withhold(docs, func(d *target.Document) bool {
-		return isDelete(d) && !drops[d.ID] && (p.tenants.isWithheld(d) || !allowed)
+	docs = slices.DeleteFunc(docs, func(d target.Document) bool {
+		isBlocked := isDelete(&d) && !drops[d.ID] && (p.tenants.isWithheld(&d) || !allowed)
+		if isBlocked {
+			p.block(d)
+		}
+		return isBlocked
 	})
 	if !allowed {
 		deletes = 0
-		p.guard.hasWithheld = true
 	}
 
 	written, err := p.writeRepairs(ctx, docs, rejected)
@@ -82,19 +86,23 @@ func (p *pass) writeWithinDeleteLimit(
 	return nil
 }
 
-// withhold removes the deletes that a guard blocks from docs, and counts them.
-func (p *pass) withhold(docs []target.Document, isBlocked func(*target.Document) bool) []target.Document {
-	return slices.DeleteFunc(docs, func(d target.Document) bool {
-		if !isBlocked(&d) {
-			return false
-		}
+// block takes a delete that a guard does not allow.
+func (p *pass) block(d target.Document) {
+	if _, isOldCopy := p.oldCopies[d.ID]; isOldCopy || p.causeOfDeletes() == source.CauseUnknown {
+		p.withhold(&d)
+	} else {
+		p.maybeIntended[d.ID] = d
+	}
+}
 
-		p.progress.Held++
-		if len(p.blockedDeletes) < maxSuspects {
-			p.blockedDeletes[d.ID] = true
-		}
-		return true
-	})
+// withhold counts a delete that awaits an operator's approval.
+func (p *pass) withhold(d *target.Document) {
+	p.progress.Held++
+	p.guard.hasWithheld = p.guard.hasWithheld || !p.tenants.isWithheld(d)
+
+	if len(p.blockedDeletes) < maxSuspects {
+		p.blockedDeletes[d.ID] = true
+	}
 }
 
 // passesDeleteGuard reports whether the deletes stay within the delete guard.

@@ -35,6 +35,8 @@ type pass struct {
 	suspects map[string]comparison // the documents that seemed to differ
 	// oldCopies holds the deletes for those suspects whose new content was refused.
 	oldCopies map[string]target.Document
+	// maybeIntended holds the deletes that await applyIntendedDeletes.
+	maybeIntended map[string]target.Document
 	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
 	// that progress.Held counts each only once. It has at most maxSuspects entries.
 	blockedDeletes      map[string]bool
@@ -193,6 +195,7 @@ func newPass(cfg *Config, passes *record.Passes, count int64) *pass {
 		audit:          newAudit(cfg.Leader.CachedState().Record.Verification, current),
 		suspects:       map[string]comparison{},
 		oldCopies:      map[string]target.Document{},
+		maybeIntended:  map[string]target.Document{},
 		blockedDeletes: map[string]bool{},
 		repairedAt:     now,
 		savedAt:        now,

@@ -29,6 +29,9 @@ func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := p.applyIntendedDeletes(ctx); err != nil {
+		return err
+	}
 	if err := p.removeOldCopies(ctx); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // MinDocsForDeleteGuard is the number of documents from which the delete guard applies. That
@@ -88,6 +89,40 @@ func (p *Passes) CurrentDeleteGuard(now time.Time, documents int64) DeleteGuard 
 	}
 	g.Peak = max(g.Peak, documents)
 	return g
+}
+
+// CauseOfDeletes returns what has taken documents out of the query, as far as the record knows
+// during a pass. Unless that is CauseUnknown, the application has intended it, and the delete guard
+// does not apply to the documents whose rows exist. After CauseRoutineGap, it applies to none.
+//
+// The result holds only for loads that ended before the store last caught up.
+func (r *Record) CauseOfDeletes(pass *Pass) source.PassCause {
+	gen := r.Live
+	if gen.Phase() != Following || r.Next != nil || gen.Passes.DeletesAwaitingApproval() > 0 || !gen.seesAllChanges() {
+		return source.CauseUnknown
+	}
+
+	cause := pass.Cause
+	if next := gen.Passes.Requested; next != nil {
+		cause = cause.Merge(next.Cause)
+	}
+
+	switch {
+	case cause != source.CauseCheck:
+		return cause
+	case gen.Passes.Regular != "": // the clock, or the cascade of a logged change
+		return source.CauseLoggedRows
+	}
+	return source.CauseUnknown
+}
+
+// seesAllChanges reports whether only the clock, or a change that the pipeline has seen, can have
+// changed the query's result.
+func (gen *Generation) seesAllChanges() bool {
+	if gen.Trace == nil || gen.Uncaptured || gen.HasUnhandledSchemaChange() || !gen.Trace.IsVolatileOnlyByClockOrCascade() {
+		return false
+	}
+	return gen.Passes.Regular == "" || slices.Contains(gen.Trace.Volatile, gen.Passes.Regular)
 }
 
 // CauseOfHold returns the change after which deletes were first withheld; "" if it is unknown. Each

@@ -39,7 +39,9 @@ type Passes struct {
 
 // Request is a request for a pass, with its reason.
 type Request struct {
-	Why string `json:"why"`
+	Why   string           `json:"why"`
+	Cause source.PassCause `json:"cause,omitempty"` // see Record.CauseOfDeletes
+
 	// These fields identify a transaction, as in source.Commit. The pass reads nothing until that
 	// transaction is visible to queries. All three may be zero.
 	Pos       string    `json:"pos,omitempty"`
@@ -97,7 +99,7 @@ type PassProgress struct {
 	Checked int64 `json:"checked,omitempty"` // documents that the query returns
 	Written int64 `json:"written,omitempty"`
 	Deleted int64 `json:"deleted,omitempty"`
-	Dropped int64 `json:"dropped,omitempty"` // deletes for emptied tenants, which no guard counts
+	Dropped int64 `json:"dropped,omitempty"` // intended deletes, which no guard counts
 	Held    int64 `json:"held,omitempty"`    // deletes that the DeleteGuard has withheld
 	// HeldTenants are those whose own guard has withheld some of them, sorted.
 	HeldTenants []string `json:"held_tenants,omitempty"`
@@ -159,6 +161,11 @@ func (gen *Generation) RequestPass(why string, commit source.Commit, scope sourc
 	gen.request(Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope})
 }
 
+// RequestCheck is like RequestPass, if no change is known that the pass must make up for.
+func (gen *Generation) RequestCheck(why string, scope source.TenantScope) {
+	gen.request(Request{Why: why, Cause: source.CauseCheck, TenantScope: scope})
+}
+
 // RequestMissingDocuments requests the pass that repairs damage.
 func (gen *Generation) RequestMissingDocuments() {
 	gen.request(Request{Why: WhyDamage, OnlyMissing: true})
@@ -187,6 +194,7 @@ func mergeRequests(earlier *Request, later Request) *Request {
 		merged = *earlier
 	}
 	merged.TenantScope = earlier.Union(later.TenantScope)
+	merged.Cause = earlier.Cause.Merge(later.Cause)
 	merged.OnlyMissing = earlier.OnlyMissing && later.OnlyMissing
 	if earlier.Why == WhyRejections || later.Why == WhyRejections { // it decides the pace
 		merged.Why = WhyRejections
@@ -379,7 +387,7 @@ func (p *Passes) startPass(e *PassEvent, now time.Time) {
 
 	pass := &Pass{
 		ID:      e.ID,
-		Request: Request{Why: p.Regular},
+		Request: Request{Why: p.Regular, Cause: source.CauseCheck},
 		Began:   now,
 		Rewrite: now.Sub(p.Rewritten) >= RewriteEvery,
 	}
@@ -390,6 +398,7 @@ func (p *Passes) startPass(e *PassEvent, now time.Time) {
 	}
 	if p.DeletesAwaitingApproval() > 0 {
 		pass.Why = cmp.Or(p.CauseOfHold(), WhyHeld)
+		pass.Cause = source.CauseUnknown
 	}
 
 	if p.needsWholePass() {

@@ -174,6 +174,8 @@ type Generation struct {
 	// query's dependencies; "" before the first time. If the current Trace.Fingerprint differs, a
 	// view or another dependency has been redefined.
 	Followed string `json:"followed,omitempty"`
+	// Uncaptured is set while the pipeline does not see the changes of one of those tables.
+	Uncaptured bool `json:"uncaptured,omitempty"`
 	// Identity is the last saved hash of the schema of the query's tables, or "". If Trace.Identity
 	// differs, DDL has run since.
 	Identity string `json:"identity,omitempty"`

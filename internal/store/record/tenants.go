@@ -98,7 +98,7 @@ func (t *Tenants) addDrop(name string, now time.Time) {
 
 // RequestPassForLog is RequestPass for a change that the pipeline has read. The scope's Emptied are
 // dropped tenants.
-func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope source.TenantScope, now time.Time) {
+func (gen *Generation) RequestPassForLog(why string, cause source.PassCause, commit source.Commit, scope source.TenantScope, now time.Time) {
 	for _, name := range scope.Emptied {
 		gen.Tenants.addDrop(name, now)
 	}
@@ -111,7 +111,7 @@ func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope
 		gen.Tenants.Postponed = mergeRequests(gen.Tenants.Postponed, request)
 		return
 	}
-	gen.RequestPass(why, commit, scope)
+	gen.request(Request{Why: why, Cause: cause, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope})
 }
 
 // TenantEvent is the part of an Event that concerns tenants.

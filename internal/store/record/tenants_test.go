@@ -149,7 +149,7 @@ func TestTenants_DropOutlastsLateMessages(t *testing.T) {
 	tenants := &r.Live.Tenants
 	r.send(&record.TenantEvent{Listed: map[string]string{"a": "1"}})
 
-	r.Live.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf("a", true), noon)
+	r.Live.RequestPassForLog("a drop", source.CauseUnknown, source.Commit{}, source.ScopeOf("a", true), noon)
 	if !tenants.HasUnlisted() {
 		t.Error("got no reason for a census, want the drop")
 	}
@@ -173,7 +173,7 @@ func TestTenants_RememberedDropsAreBounded(t *testing.T) {
 	r := newTenantRecord()
 	for n := range 1100 {
 		scope := source.ScopeOf(strconv.Itoa(n), true)
-		r.Live.RequestPassForLog("a drop", source.Commit{}, scope, noon.Add(time.Duration(n)))
+		r.Live.RequestPassForLog("a drop", source.CauseUnknown, source.Commit{}, scope, noon.Add(time.Duration(n)))
 	}
 
 	if dropped := r.Live.Tenants.Dropped; len(dropped) != 1000 || dropped["100"].IsZero() {
@@ -185,7 +185,7 @@ func TestTenants_ChangesOfFailingOneWaitForItsRecovery(t *testing.T) {
 	r := newTenantRecord()
 	r.send(&record.TenantEvent{Failed: []string{"a"}})
 
-	r.Live.RequestPassForLog("a change", source.Commit{Xid: 7}, source.ScopeOf("a", false), noon)
+	r.Live.RequestPassForLog("a change", source.CauseUnknown, source.Commit{Xid: 7}, source.ScopeOf("a", false), noon)
 	if got := r.Live.Passes.Requested; got != nil {
 		t.Errorf("got the request %+v, want none", got)
 	}

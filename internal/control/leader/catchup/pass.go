@@ -175,10 +175,10 @@ func (cl *call) requestedPassID(gen *record.Generation) int {
 // requestNeededPasses adds to the pending passes what the wait needs beyond them.
 func (cl *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
 	if needsNewPass {
-		gen.RequestFullPass(record.WhyWait, source.Commit{})
+		gen.RequestCheck(record.WhyWait, source.TenantScope{})
 	}
 	if only := volatileTenants(gen); only != nil {
-		gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
+		gen.RequestCheck(whyVolatileTenants, source.TenantScope{Only: only})
 	}
 
 	need, damaged := cl.needOfDamage(gen)

@@ -51,6 +51,7 @@ func (r *Registry) MarkTracked(name string, known *record.Record) {
 				tables := r.ClassifyTables(gen, m)
 				why := dependency.WhyResultMayChangeUnnoticed(gen.Trace, tables)
 				gen.MarkDependenciesTracked(why, dependency.TenantsChangingUnnoticed(gen.Trace, tables)...)
+				gen.Uncaptured = slices.ContainsFunc(tables, func(t dependency.Table) bool { return t.Unseen })
 			}
 		}
 	}
