@@ -179,6 +179,12 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		}
 	}
 
+	if resetter, ok := f.gen.target.Writer.(target.ColumnResetter); ok {
+		if err := resetter.ResetColumns(ctx, f.gen.name); err != nil {
+			return err
+		}
+	}
+
 	if err := f.saveLoadedSample(ctx, answer); err != nil {
 		return err
 	}

@@ -15,9 +15,10 @@ import (
 
 // outcome is the result of one reload.
 type outcome struct {
-	storesChanged bool
-	needsRestart  []string // top-level keys
-	err           error
+	storesChanged   bool
+	newTableQueries []string // see storesWithNewTableQuery
+	needsRestart    []string // top-level keys
+	err             error
 }
 
 // Reload reloads the config file, as SIGHUP does, and returns an error if the file is rejected. It
@@ -44,6 +45,10 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 	text := "The config file was accepted. The stores are unchanged."
 	if o.storesChanged {
 		text = "The config file was accepted. The stores have changed; 'kafkasync status' shows their progress."
+	}
+	if len(o.newTableQueries) > 0 {
+		text += " The reindex of " + strings.Join(o.newTableQueries, ", ") +
+			" resets the target table's columns that the new query no longer returns; 'kafkasync check' names them."
 	}
 	if o.storesChanged && w.clustered {
 		text += " Also send SIGHUP to each 'kafkasync stores' process."

@@ -151,6 +151,7 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	}
 
 	changed := w.storesChanged(loaded)
+	newTableQueries := storesWithNewTableQuery(w.running.Stores, loaded.Stores)
 	files := hashFiles(referencedFiles(loaded.Stores)...)
 	if changed {
 		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
@@ -161,7 +162,23 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 		w.running.StoresProblem = nil
 		w.files = files
 	}
-	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
+	return outcome{storesChanged: changed, newTableQueries: newTableQueries, needsRestart: changedKeys(&w.running, loaded)}
+}
+
+// storesWithNewTableQuery returns the stores whose Postgres target may lose columns. Only the
+// databases could tell which, and a reload does not connect to them.
+func storesWithNewTableQuery(running, loaded []config.Store) (names []string) {
+	for _, now := range loaded {
+		before := slicesx.Find(running, func(s config.Store) bool { return s.Name == now.Name })
+		if before == nil || now.Target.Kind != "postgres" {
+			continue
+		}
+
+		if before.Query != now.Query || before.Table != now.Table || !reflect.DeepEqual(before.Embed, now.Embed) {
+			names = append(names, now.Name)
+		}
+	}
+	return names
 }
 
 // updateConfigWarnings updates the list that UnappliedConfigWarnings returns.

@@ -83,6 +83,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 
 	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
 	found = append(found, checkTargetHazards(ctx, one)...)
+	found = append(found, announceResets(ctx, one)...)
 	found = append(found, one.DiagnoseTargetOverlap(ctx)...)
 
 	switch err := one.Target.Writer.TryWrite(ctx, trial); {
@@ -114,4 +115,21 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 		return nil
 	}
 	return []kafkasync.Finding{finding.WarningOf(finding.StoreTarget, fit.Hazard)}
+}
+
+// announceResets warns if the query no longer returns columns that the store writes.
+func announceResets(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	resetter, ok := one.Target.Writer.(target.ColumnResetter)
+	if !ok {
+		return nil
+	}
+
+	columns, _ := resetter.ColumnsToReset(ctx) // TryWrite reports the error
+	if len(columns) == 0 {
+		return nil
+	}
+	return []kafkasync.Finding{finding.Warning(finding.StoreTarget,
+		"the reindex resets these columns of the target table, which the query no longer returns: "+strings.Join(columns, ", "),
+		"every row gets their defaults, or NULL",
+		"to keep the values, rename the columns in the target table before the reindex ends")}
 }

@@ -19,7 +19,7 @@ type generationRow struct {
 	Name    string // "" if there is no row
 	Owner   target.Owner
 	Mark    int64
-	Columns []string // the fields of the documents
+	Columns []string // the fields of the documents; see also chunksMarker and resetMarker
 	// Identity is the result of tableFingerprint at the last call of Create or Watch.
 	Identity string
 }
@@ -72,10 +72,14 @@ func (t *tableTarget) Create(ctx context.Context, generation string, owner targe
 		if err != nil {
 			return err
 		}
+		columns, err := t.columnsToRecord(ctx, conn, l, owner)
+		if err != nil {
+			return err
+		}
 
 		return conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
-			t.table, generation, owner.JSON(), l.generation.Columns, identity, t.lockID)
+			t.table, generation, owner.JSON(), columns, identity, t.lockID)
 	})
 
 	switch {

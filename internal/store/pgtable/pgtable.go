@@ -94,6 +94,7 @@ var _ interface {
 	target.ChunkCounter
 	target.ArrayParser
 	target.FitChecker
+	target.ColumnResetter
 } = (*tableTarget)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

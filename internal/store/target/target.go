@@ -190,6 +190,16 @@ type FitChecker interface {
 	CheckFit(ctx context.Context) (Fit, error)
 }
 
+// ColumnResetter is a Writer whose writes leave alone the columns that the documents lack.
+type ColumnResetter interface {
+	// ColumnsToReset returns the quoted names of the columns that a reindex with the query in the
+	// config file would reset.
+	ColumnsToReset(ctx context.Context) ([]string, error)
+	// ResetColumns ends a reindex. It gives their defaults to the columns that the replaced
+	// generation wrote, and that this one does not write.
+	ResetColumns(ctx context.Context, generation string) error
+}
+
 // Fit is the result of a FitChecker. Both fields are nil if all is well.
 type Fit struct {
 	// Mismatch says why writes fail or change values. Writer.TryWrite fails for the same reason.
