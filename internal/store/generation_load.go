@@ -40,6 +40,11 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 			return err
 		}
 	}
+	if doubles := known.Fractions.Doubles; len(doubles) > 0 && f.gen.target.Fractions != nil {
+		if err := f.gen.target.Fractions.MapAsDouble(ctx, f.gen.name, doubles); err != nil {
+			return err
+		}
+	}
 	if err := f.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
 		return err
 	}

@@ -34,7 +34,8 @@ type simTarget struct {
 	down    atomic.Bool
 	latency time.Duration // of a write
 	// fences makes a single index skip the late writes of a replaced generation, as Redis does.
-	fences bool
+	fences  bool
+	guesser *typeGuesser // may be nil
 	// turnedAway counts the requests that have found the target down.
 	turnedAway atomic.Int64
 	requests   atomic.Int64
@@ -133,7 +134,12 @@ func (t *simTarget) connect(alive func() error) target.Target {
 	c := &targetClient{t, alive}
 	switch t.kind {
 	case index:
-		return target.Target{Writer: c, Marker: c, Reader: c, Switch: c}
+		dest := target.Target{Writer: c, Marker: c, Reader: c, Switch: c}
+		if t.guesser != nil {
+			dest.Mapper = t.guesser
+			dest.Fractions = t.guesser
+		}
+		return dest
 	case cache:
 		return target.Target{Writer: c, Marker: c, Reader: c}
 	}

@@ -49,21 +49,25 @@ func (ix *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte)
 		return truncatedDecimalWarnings(indexes[at], "the index maps", fields), nil
 	}
 
-	trial, err := ix.probeDynamicMapping(ctx, fields)
+	trial, err := ix.probeDynamicMapping(ctx, fields, nil)
 	if err != nil {
 		return nil, err
 	}
 	return truncatedDecimalWarnings(trial, "the new index may map", fields), nil
 }
 
+// field returns the mapping of the field with a path; zero if there is none.
+func (i *indexInfo) field(path string) fieldInfo {
+	field := fieldInfo{Properties: i.Mappings.Properties}
+	for name := range strings.SplitSeq(path, ".") {
+		field = field.Properties[name]
+	}
+	return field
+}
+
 func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
-		field := fieldInfo{Properties: index.Mappings.Properties}
-		for name := range strings.SplitSeq(path, ".") {
-			field = field.Properties[name]
-		}
-
-		if isInteger(field.Type) {
+		if field := index.field(path); isInteger(field.Type) {
 			found = append(found, finding.Warning(finding.TruncatedFractions,
 				fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
 					subject, path, field.Type, fields[path].fraction),
@@ -124,8 +128,8 @@ func collectNumberSamples(all map[string]numberSamples, path string, value any) 
 // probeDynamicMapping finds out which types the engine would guess for the fields. It writes one
 // document to a temporary index, and returns that index's mapping. To get the worst case, it gives
 // a field an integer value if any sample document has an integer there. A real index is needed,
-// because only the engine knows the effect of its index templates.
-func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
+// because only the engine knows the effect of its index templates. doubles is for MapAsDouble.
+func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples, doubles []string) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
 		object := document
@@ -149,6 +153,9 @@ func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numb
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, ix.deleteIndex(context.WithoutCancel(ctx), generation)) }()
 	if err := ix.Create(ctx, generation, target.Owner{}); err != nil {
+		return nil, err
+	}
+	if err := ix.MapAsDouble(ctx, generation, doubles); err != nil {
 		return nil, err
 	}
 	if _, err := ix.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {

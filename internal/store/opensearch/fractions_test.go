@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestCheckDecimals_WarnsIfJSONFieldWithDecimalsIsMappedAsInteger(t *testing.T) {
@@ -40,4 +41,25 @@ func TestCheckDecimals_WarnsIfJSONFieldWithDecimalsIsMappedAsInteger(t *testing.
 
 	e.createAndServe(t, "2", second)
 	reports(e, "after a fraction came first")
+}
+
+func TestCutFields_AreRepairedOnlyIfGuessedAndSmall(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	const first, second = `{"data":{"kg":1,"own":1,"id":9007199254740993}}`, `{"data":{"kg":2.5,"own":2.5,"id":2.5}}`
+	e := open(t, "").withTypedColumns(t, `{"mappings": {"properties": {"data.own": {"type": "long"}}}}`)
+	e.createAndServe(t, "1", first, second)
+
+	cut, err := e.FindCutFields(t.Context(), "1", []target.Document{{Body: []byte(second)}})
+	must(t, err)
+	repairable, warnings, err := e.JudgeCutFields(t.Context(), "1", cut)
+	if err != nil || !slices.Equal(repairable, []string{"data.kg"}) || len(warnings) != 2 {
+		t.Fatalf("got %q, %v and %v, want data.kg, and warnings about the two others", repairable, warnings, err)
+	}
+
+	must(t, e.Create(t.Context(), "2", target.Owner{}))
+	for range 2 {
+		must(t, e.MapAsDouble(t.Context(), "2", repairable))
+	}
+	e.createAndServe(t, "2", first, second)
+	e.requireCount(t, "ALIAS", `{"range": {"data.kg": {"gt": 2}}}`, 1)
 }

@@ -31,6 +31,7 @@ type Index struct {
 	uuids     sync.Map   // of the indexes, by generation, as first seen
 	aliasMu   sync.Mutex // serializes alias updates
 	outage    shardOutage
+	fractions fractionCache
 
 	misdirected sync.Map // by generation, another index to which a write has gone
 }
@@ -61,7 +62,7 @@ func New(cfg Config, name string) (*Index, error) {
 
 // Target returns the index as the target of a store.
 func (ix *Index) Target() target.Target {
-	return target.Target{Writer: ix, Marker: ix, Owners: ix, Reader: ix, Switch: ix, Mapper: ix}
+	return target.Target{Writer: ix, Marker: ix, Owners: ix, Reader: ix, Switch: ix, Mapper: ix, Fractions: ix}
 }
 
 // Reconnect implements target.DataLossDetector.
@@ -198,6 +199,7 @@ type indexInfo struct {
 	Aliases  aliases `json:"aliases"`
 	Mappings struct {
 		Meta       map[string]json.RawMessage `json:"_meta"`
+		Dynamic    any                        `json:"dynamic"`
 		Templates  []map[string]any           `json:"dynamic_templates"`
 		Properties map[string]fieldInfo       `json:"properties"`
 	} `json:"mappings"`
@@ -211,6 +213,8 @@ type indexInfo struct {
 
 type fieldInfo struct {
 	Type       string               `json:"type"`
+	Dynamic    any                  `json:"dynamic"` // a string or a bool; nil: as in the parent
+	Enabled    any                  `json:"enabled"`
 	DocValues  *bool                `json:"doc_values"` // nil: the default, true
 	Properties map[string]fieldInfo `json:"properties"`
 }

@@ -34,6 +34,8 @@ type Target struct {
 	Queue Queue
 	// Mapper checks the field types of an index. It is nil if the target's fields are untyped.
 	Mapper MappingChecker
+	// Fractions is nil unless the target guesses a field's type from its first value.
+	Fractions FractionKeeper
 	// Embedder adds vector embeddings to documents, and is nil if the store is configured without
 	// any. If Embedder is set, Reader must implement VectorReader.
 	Embedder Embedder
@@ -146,6 +148,18 @@ type MappingChecker interface {
 	// CheckTruncatedDecimals returns a warning for each number in the documents that would lose its
 	// fractional part when stored.
 	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
+}
+
+// FractionKeeper finds the fields that cut off fractions, because their first value was whole. A
+// field is named by its path, such as "specs.kg".
+type FractionKeeper interface {
+	// FindCutFields returns the integer fields for which written documents have a fraction.
+	FindCutFields(ctx context.Context, generation string, docs []Document) ([]string, error)
+	// JudgeCutFields returns those of the fields that a reindex would repair, and warnings about
+	// the others.
+	JudgeCutFields(ctx context.Context, generation string, fields []string) (repairable []string, _ []kafkasync.Finding, _ error)
+	// MapAsDouble keeps a generation without documents from guessing the type of the fields.
+	MapAsDouble(ctx context.Context, generation string, fields []string) error
 }
 
 // Watcher detects bulk changes by other programs that a DataLossDetector cannot detect, such as a

@@ -96,7 +96,26 @@ func (w *Writer) finish(ctx context.Context, docs []target.Document, rejected ma
 	if err := w.reportRejections(ctx, docs, rejected); err != nil {
 		return err
 	}
-	return w.removeOldCopies(ctx, docs, rejected, !o.repairs)
+	if err := w.removeOldCopies(ctx, docs, rejected, !o.repairs); err != nil {
+		return err
+	}
+	return w.reportCutFields(ctx, docs)
+}
+
+// reportCutFields tells the leader of the fields that have newly lost a fraction. It precedes the
+// commit of the message, because no comparison of documents would find the loss later.
+func (w *Writer) reportCutFields(ctx context.Context, docs []target.Document) error {
+	keeper := w.cfg.Target.Fractions
+	known := w.cfg.state().Fractions.Cut
+	if keeper == nil || len(known) >= record.MaxCutFields {
+		return nil
+	}
+
+	cut, err := keeper.FindCutFields(ctx, w.cfg.Generation, docs)
+	if cut = slicesx.Without(cut, known...); err != nil || len(cut) == 0 {
+		return err
+	}
+	return w.cfg.Leader.Send(ctx, record.Event{Generation: w.cfg.Generation, Fractions: &record.Fractions{Cut: cut}})
 }
 
 // writeRequest writes the first n documents, and adds those that the target rejects to rejected.
