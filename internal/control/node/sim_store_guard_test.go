@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -25,7 +26,9 @@ func TestDeleteGuard_HoldsTruncateButNoDeleteOfJoinedTable(t *testing.T) {
 
 		before := s.target.visible(true)
 		s.db.Commit(sourcetest.Tx{line(sourcetest.Delete, ""), line(sourcetest.Truncate, "")})
-		s.awaitStoreError(time.Minute, "kafkasync store adopt search")
+		s.awaitStore(time.Minute, "withheld deletes", func(one api.Store) bool {
+			return one.Reconciliation != nil && one.Reconciliation.HeldDeletes > 0
+		})
 		s.expectUnchanged(before, 10*time.Second)
 	})
 }
