@@ -75,6 +75,7 @@ func (r *round) candidatesByTable() (tables []*table, byTable map[*table][]candi
 
 var (
 	errNoView  = errors.New("no read view from before it was open, as after a restart, DDL or a long lag")
+	errRule    = errors.New("the table's rule does not fit its present columns")
 	errTooSlow = errors.New("finding its rows took too long")
 )
 
@@ -153,8 +154,11 @@ func (f *Follower) collect(ctx context.Context, p *part) {
 		w.traced[c.effect]++
 	}
 	for _, c := range r.candidates {
-		if c.table.published != nil {
+		switch {
+		case c.table.published != nil:
 			w.candidates = append(w.candidates, c)
+		case c.table.captured: // which is harmless if the stream skips the table too
+			f.misses.add(errRule, c.table.name)
 		}
 	}
 
