@@ -107,11 +107,26 @@ func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer
 
 	began := time.Now()
 	n, err := gen.target.Reader.Count(ctx, gen.name)
+	if err == nil && known == answer.Record.Live { // the guard of a reindex needs an exact number
+		n, err = gen.subtractLost(ctx, n)
+	}
+
 	if err == nil || errors.Is(err, target.ErrDataLost) {
 		gen.documentCount.Store(n)
 		gen.counts.ChargeSince(began, time.Since(began))
 	}
 	return n, err
+}
+
+// subtractLost corrects a count that includes the documents that another program has deleted.
+func (gen *generation) subtractLost(ctx context.Context, count int64) (int64, error) {
+	counter, ok := gen.target.Reader.(target.LossCounter)
+	if !ok {
+		return count, nil
+	}
+
+	lost, err := counter.CountLost(ctx, gen.name)
+	return max(0, count-lost), err
 }
 
 // checkCurrentServer reconnects to the target, and checks it for data loss. The writes so far may

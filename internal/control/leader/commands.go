@@ -117,6 +117,9 @@ func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
+		if targets.IsRedisPrefix(d.Place) {
+			text += " Keys that the store has not written stay, unless they have the id of a row."
+		}
 	}
 
 	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {

@@ -65,7 +65,7 @@ func (k *keyspace) readValuesAndScores(ctx context.Context, ids []string, callba
 	return nil
 }
 
-// Count implements target.Reader.
+// Count implements target.Reader. It counts what the store has written: see CountLost.
 func (k *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := k.client.ZCard(ctx, k.versionsKey()).Result()
 	return n, k.wrapWithRemedy("counting the documents in", err)

@@ -72,12 +72,14 @@ type keyspace struct {
 	prefix string
 
 	writeCounter writeCounter
+	lost         lostKeys
 }
 
 // The store finds these optional interfaces by type assertion.
 var _ interface {
 	io.Closer
 	target.VectorReader
+	target.LossCounter
 } = (*keyspace)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

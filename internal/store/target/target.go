@@ -140,6 +140,13 @@ type WriteCounter interface {
 	CountWrites(ctx context.Context, generation string) (int64, error)
 }
 
+// LossCounter is a Reader whose Count includes the documents that another program has deleted.
+type LossCounter interface {
+	// CountLost returns their number. Each call looks at a bounded part of the target, so in a
+	// large one, the result follows a deletion or a repair only after several calls.
+	CountLost(ctx context.Context, generation string) (int64, error)
+}
+
 // MappingChecker is implemented by a target whose fields are typed.
 type MappingChecker interface {
 	// CheckMapping returns a warning for each field of the live index whose type cannot hold the

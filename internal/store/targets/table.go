@@ -259,6 +259,9 @@ func postgresTargetKind() Kind {
 	}
 }
 
+// IsRedisPrefix reports whether an Opened.Place is that of a Redis target.
+func IsRedisPrefix(place string) bool { return strings.HasPrefix(place, "redis ") }
+
 // TableAt returns the table of an Opened.Place, if the place is that of a Postgres target.
 func TableAt(place string) (table string, ok bool) {
 	return strings.CutPrefix(place, "table ")
