@@ -114,10 +114,11 @@ func (l *load) present(name string) tableLifetime {
 }
 
 // isGapOfAlteredTable reports whether a gap is for the DDL of schemaChanger.alterTables, which
-// reuses a name, converts a key and attaches a partition. Such a gap excuses no logged change.
+// reuses a name, converts a key and attaches a partition, or for a new partition under
+// backfill: off. Such a gap excuses no logged change.
 func isGapOfAlteredTable(g api.Gap) bool {
-	return g.Kind == source.GapMigration &&
-		slices.Contains([]string{"public.bent", "public.numbers", "public.stock"}, g.Table)
+	isOfDDL := g.Kind == source.GapMigration || g.Kind == source.GapColumns || g.Kind == source.GapPartition
+	return isOfDDL && slices.Contains([]string{"public.bent", "public.numbers", "public.sales", "public.stock"}, g.Table)
 }
 
 // excuses assigns the recorded gaps to the existing tables, and returns the resulting exemptions. A
