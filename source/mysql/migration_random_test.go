@@ -74,7 +74,7 @@ type judgedTable struct {
 	written               []string // the keys of the rows that were updated or deleted
 
 	mayKeepKey     bool
-	underFormerKey map[string]string // the line of want that each such line stands for
+	underFormerKey map[string][]string // the lines of want that each such line may stand for
 }
 
 type ddlFixture struct {
@@ -202,6 +202,15 @@ func carried(table, key string, row map[string]string) string {
 	return text
 }
 
+// asLogged leaves out the generated column where MariaDB 11.8 does: in updates and deletes.
+func (f *ddlFixture) asLogged(op string, row map[string]string) map[string]string {
+	if op != "c" && f.db.server.Flavour() == mysql.MariaDB {
+		row = maps.Clone(row)
+		delete(row, "hash")
+	}
+	return row
+}
+
 func (f *ddlFixture) insert(table *judgedTable) {
 	assignments := table.values()
 	f.mustRun(table, "INSERT INTO "+table.name+" SET "+strings.Join(assignments, ", "))
@@ -218,8 +227,8 @@ func (table *judgedTable) expect(op, key string, row map[string]string) {
 	table.want = append(table.want, line)
 
 	if table.mayKeepKey {
-		former := map[string]string{"id": "code", "code": "id"}[key]
-		table.underFormerKey[op+carried(table.name, former, row)] = line
+		former := op + carried(table.name, map[string]string{"id": "code", "code": "id"}[key], row)
+		table.underFormerKey[former] = append(table.underFormerKey[former], line)
 	}
 }
 
@@ -236,12 +245,12 @@ func (f *ddlFixture) write(table *judgedTable) {
 
 	if f.random.IntN(3) == 0 {
 		f.mustRun(table, "DELETE FROM "+table.name+where)
-		table.expect("d ", key, row)
+		table.expect("d ", key, f.asLogged("d", row))
 		return
 	}
 
 	f.mustRun(table, fmt.Sprintf("UPDATE %s SET name = 'ü%d'%s", table.name, table.next(), where))
-	table.expect("u ", key, f.rows(table, where)[0])
+	table.expect("u ", key, f.asLogged("u", f.rows(table, where)[0]))
 }
 
 // alter draws statements until the server accepts one that leaves the table a key.
@@ -258,7 +267,7 @@ func (f *ddlFixture) alter(table *judgedTable, kinds []func() []ddlClause, logge
 
 			dropsIndex := strings.Contains(statement, "DROP PRIMARY") || strings.Contains(statement, "DROP INDEX")
 			if dropsIndex && !f.hasNames && !table.mayKeepKey {
-				table.mayKeepKey, table.underFormerKey = true, map[string]string{}
+				table.mayKeepKey, table.underFormerKey = true, map[string][]string{}
 			}
 			break
 		}
@@ -356,7 +365,7 @@ func (f *ddlFixture) describe(c *source.Change) string {
 	}
 
 	name := strings.TrimPrefix(c.Table.Name, f.db.prefix())
-	return name + " " + c.Op.String() + " " + carried(name, c.Table.PrimaryKey[0], row)
+	return name + " " + c.Op.String() + " " + carried(name, c.Table.PrimaryKey[0], f.asLogged(c.Op.String(), row))
 }
 
 // settle reads until the stream has compared all tables with the catalog. It reads the catalog in
@@ -391,8 +400,12 @@ func (f *ddlFixture) judge(table *judgedTable, changes []string, gaps []source.G
 	}
 	admitsMisreading := slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Kind == source.GapMissed })
 
-	got := slicesx.Map(linesOf(table, changes), func(line string) string { return cmp.Or(table.underFormerKey[line], line) })
-	wrong, missing := slicesx.Without(got, table.want...), slicesx.Without(table.want, got...)
+	got := linesOf(table, changes)
+	wrong := slicesx.Filter(slicesx.Without(got, table.want...), func(line string) bool { return table.underFormerKey[line] == nil })
+	missing := slicesx.Without(table.want, got...)
+	for _, line := range got {
+		missing = slicesx.Without(missing, table.underFormerKey[line]...)
+	}
 
 	switch {
 	case table.harmless && len(gaps) > 0:
@@ -432,7 +445,7 @@ func (f *ddlFixture) wantUnwrittenRowsUnchanged(table *judgedTable) {
 
 	for _, line := range table.want {
 		id := strings.TrimPrefix(strings.Fields(line)[1], "key=")
-		if table.isNew && line[0] != 'd' && !slices.Contains(table.written, id) && !isSamePayload(line[2:], carried(table.name, key, now[id])) {
+		if table.isNew && line[0] != 'd' && !slices.Contains(table.written, id) && !isSamePayload(line[2:], carried(table.name, key, f.asLogged(line[:1], now[id]))) {
 			f.fail(table, "got no gap, want one: the message %q is outdated by %v", line, now[id])
 		}
 	}
