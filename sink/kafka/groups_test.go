@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -60,7 +61,8 @@ func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 		}
 
 		got := listing.Groups
-		want := []kafka.Group{{Name: "groups-behind", Topics: []kafka.GroupTopic{{Topic: a, Done: 1, Behind: behind}}}}
+		inA := kafka.GroupTopic{Topic: a, Done: 1, Behind: behind, Reports: map[int32]group.Report{}}
+		want := []kafka.Group{{Name: "groups-behind", Topics: []kafka.GroupTopic{inA}}}
 		if len(got) == 1 && len(got[0].Topics) == 1 {
 			place := &got[0].Topics[0]
 			var left int64

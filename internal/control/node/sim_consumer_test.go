@@ -6,10 +6,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 func TestExpiredOffsets_AreReportedUntilOperatorActs(t *testing.T) {
+	tier.Set(t, tier.Simulation)
 	simulate(t, "", func(s *simCluster) {
 		check := func(err error) {
 			if err != nil {
@@ -58,6 +60,7 @@ func TestExpiredOffsets_AreReportedUntilOperatorActs(t *testing.T) {
 }
 
 func TestDeletedMessages_AreReportedUntilRebuild(t *testing.T) {
+	tier.Set(t, tier.Simulation)
 	simulate(t, "", func(s *simCluster) {
 		reset := func(to consumer.Start) {
 			if _, err := s.kafka.Reset(s.t.Context(), "indexer", "items", to); err != nil {

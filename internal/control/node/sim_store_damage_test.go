@@ -119,6 +119,7 @@ func TestSpotCheck_ReportsAndRepairsDeletedDocuments(t *testing.T) {
 }
 
 func TestSpotCheck_NoticesDeletesWhileStoreWasDown(t *testing.T) {
+	tier.Set(t, tier.Simulation)
 	for _, which := range []string{"oldest", "newest"} {
 		t.Run(which, func(t *testing.T) {
 			simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {

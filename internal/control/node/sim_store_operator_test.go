@@ -68,6 +68,7 @@ func (s *simStoreCluster) expectExplanation(node string, want record.Reason) {
 }
 
 func TestStoreExplain_NamesUnfinishedWork(t *testing.T) {
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
 		for _, node := range []string{"a", "b", "c"} {
 			s.expectExplanation(node, record.ReasonCurrent)
