@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/bench/database"
@@ -63,15 +64,17 @@ func (p *Partition) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	}
 	ofReader.User = url.User(parentReader)
 
-	report := fmt.Sprintf(reportHead, p.rows, p.tableRows, partitions)
+	var report strings.Builder
+	fmt.Fprintf(&report, reportHead, p.rows, p.tableRows, partitions)
+
 	for i, role := range []struct{ mayRead, url string }{{"only the parent", ofReader.String()}, {"each partition", ofOwner}} {
 		result, err := p.attach(ctx, r, role.url, p.tableRows+i*p.rows)
 		if err != nil {
 			return "", fmt.Errorf("a role that may read %s: %w", role.mayRead, err)
 		}
-		report += fmt.Sprintf("| %s | %d | %d | %.1f |\n", role.mayRead, result.messages, result.scans, result.took.Seconds())
+		fmt.Fprintf(&report, "| %s | %d | %d | %.1f |\n", role.mayRead, result.messages, result.scans, result.took.Seconds())
 	}
-	return report, nil
+	return report.String(), nil
 }
 
 func (p *Partition) createTable(ctx context.Context, db *database.Postgres) error {

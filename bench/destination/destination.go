@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"runtime"
 	"runtime/metrics"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -61,14 +62,15 @@ func (Load) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 		}
 	}
 
-	text := "\n" + report.Header(fmt.Sprintf("%d products into OpenSearch", r.Products), "median", "divided by the script's")
+	var text strings.Builder
+	text.WriteString("\n" + report.Header(fmt.Sprintf("%d products into OpenSearch", r.Products), "median", "divided by the script's"))
 	for _, name := range []string{scriptTime, backfillTime, consumerTime, verifyTime} {
-		text += fmt.Sprintf("| %s | %.1f | %.2f |\n", name, report.Median(all[name]), report.Median(report.Ratios(all[name], all[scriptTime])))
+		fmt.Fprintf(&text, "| %s | %.1f | %.2f |\n", name, report.Median(all[name]), report.Median(report.Ratios(all[name], all[scriptTime])))
 	}
 	for _, name := range []string{earlyHeap, lateHeap} {
-		text += fmt.Sprintf("| %s | %.1f | |\n", name, report.Median(all[name]))
+		fmt.Fprintf(&text, "| %s | %.1f | |\n", name, report.Median(all[name]))
 	}
-	return text, nil
+	return text.String(), nil
 }
 
 // trial is one round, on a new shop.

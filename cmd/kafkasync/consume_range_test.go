@@ -43,11 +43,11 @@ func TestConsume_SelectsByKeyAndTimeAndEnds(t *testing.T) {
 	} {
 		got := runCommand(t.Context(), append(strings.Fields("consume products "+flags), "--json", "--brokers", broker)...)
 
-		values := ""
+		var values strings.Builder
 		for _, value := range []string{"a", "b", "c", "d"} {
-			values += strings.Repeat(value, strings.Count(got.stdout, `"value":"`+value+`"`))
+			values.WriteString(strings.Repeat(value, strings.Count(got.stdout, `"value":"`+value+`"`)))
 		}
-		if got.exit != 0 || values != want {
+		if got.exit != 0 || values.String() != want {
 			t.Errorf("%s: got %+v, want the values %q", flags, got, want)
 		}
 	}

@@ -120,7 +120,7 @@ func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 func TestStartBackfill_RefusesMisplacedIDsAndUnknownConsumer(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Operator.RefuseUnknownGroup = func(_ context.Context, name string) *kafkasync.Fault {
+	n.RefuseUnknownGroup = func(_ context.Context, name string) *kafkasync.Fault {
 		return &kafkasync.Fault{What: "Kafka has no consumer group " + name}
 	}
 	one := []string{"1"}
@@ -131,7 +131,7 @@ func TestStartBackfill_RefusesMisplacedIDsAndUnknownConsumer(t *testing.T) {
 		"has no consumer group indexr": {Table: sourcetest.Items, For: "indexr"},
 	} {
 		cmd.Pipeline = "shop"
-		if _, err := n.Operator.ExecuteCommand(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := n.ExecuteCommand(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want a refusal with %q", err, want)
 		}
 	}

@@ -40,8 +40,8 @@ func recordOf(m kafkasync.Message) broker.Record {
 	return broker.Record{Key: m.Key, Value: m.Value, Headers: headers}
 }
 
-func letter(consumer string, r broker.Record) broker.Record {
-	return deadletter.Annotate(r, [2]string{deadletter.HeaderConsumer, consumer}, [2]string{deadletter.HeaderTopic, "products"})
+func letter(r broker.Record) broker.Record {
+	return deadletter.Annotate(r, [2]string{deadletter.HeaderConsumer, "indexer"}, [2]string{deadletter.HeaderTopic, "products"})
 }
 
 func resolution(consumer string, r broker.Record) broker.Record {
@@ -76,8 +76,8 @@ func (d *topic) want(rows int) {
 func TestSet_ClosesRowOnlyByItsOwnNewerMessage(t *testing.T) {
 	withTopic(t, func(d *topic) {
 		opened := time.Now()
-		d.write(0, letter("indexer", change("1", 10)), broker.Record{Value: []byte("not a letter")})
-		d.write(0, letter("indexer", change("1", 20)), letter("indexer", change("1", 10)))
+		d.write(0, letter(change("1", 10)), broker.Record{Value: []byte("not a letter")})
+		d.write(0, letter(change("1", 20)), letter(change("1", 10)))
 		d.want(1)
 
 		otherTable := recordOf(kafkasync.Message{Op: kafkasync.Updated, Table: "public.brands", Key: []byte("1"), Seq: 30})
@@ -90,7 +90,7 @@ func TestSet_ClosesRowOnlyByItsOwnNewerMessage(t *testing.T) {
 
 		d.write(0, resolution("indexer", change("1", 20)))
 		d.want(0)
-		d.write(0, letter("indexer", change("1", 20)))
+		d.write(0, letter(change("1", 20)))
 		d.want(1)
 	})
 }
@@ -100,11 +100,11 @@ func TestSet_OrdersPartitionsByTime(t *testing.T) {
 		withTopic(t, func(d *topic) {
 			truncate := recordOf(kafkasync.Message{Op: kafkasync.Truncated, Table: "public.products", Seq: 5})
 
-			d.write(first, letter("indexer", truncate))
+			d.write(first, letter(truncate))
 			d.write(1-first, resolution("indexer", truncate))
 			d.want(0)
 
-			d.write(first, letter("indexer", truncate))
+			d.write(first, letter(truncate))
 			d.want(1)
 			d.write(1-first, deadletter.ResolutionOfAll("indexer"))
 			d.want(0)
@@ -117,7 +117,7 @@ func TestSet_KeepsUnreadableRecordsApart(t *testing.T) {
 		one := broker.Record{Value: []byte("by hand")}
 		other := broker.Record{Value: []byte("by another hand")}
 
-		d.write(0, letter("indexer", one), letter("indexer", other), letter("indexer", one))
+		d.write(0, letter(one), letter(other), letter(one))
 		d.want(2)
 		d.write(0, resolution("indexer", one))
 		d.want(1)
@@ -126,7 +126,7 @@ func TestSet_KeepsUnreadableRecordsApart(t *testing.T) {
 
 func TestSet_FollowsDeletions(t *testing.T) {
 	withTopic(t, func(d *topic) {
-		d.write(0, letter("indexer", change("1", 1)), letter("indexer", change("2", 2)), letter("indexer", change("3", 3)))
+		d.write(0, letter(change("1", 1)), letter(change("2", 2)), letter(change("3", 3)))
 		d.want(3)
 
 		d.kafka.DeleteRecordsBefore("dead", 0, 1)
@@ -135,7 +135,7 @@ func TestSet_FollowsDeletions(t *testing.T) {
 		d.kafka.DeleteTopic("dead")
 		d.kafka.CreateTopic("dead", 2, false)
 		for seq := range int64(4) {
-			d.write(0, letter("indexer", change("4", seq)))
+			d.write(0, letter(change("4", seq)))
 		}
 		d.want(1)
 	})
@@ -146,7 +146,7 @@ func TestSet_IsBoundedAndSaysSoUntilAllIsDiscarded(t *testing.T) {
 	withTopic(t, func(d *topic) {
 		records := make([]broker.Record, deadletter.MaxRows+1)
 		for i := range records {
-			records[i] = letter("indexer", broker.Record{Key: strconv.AppendInt(nil, int64(i), 10)})
+			records[i] = letter(broker.Record{Key: strconv.AppendInt(nil, int64(i), 10)})
 		}
 		d.write(0, records...)
 		d.write(0, resolution("indexer", records[0]), deadletter.ResolutionOfAll("cache"))

@@ -51,10 +51,8 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 			err = m.SetHeader("delay", h.Value)
 		case "delayed":
 			err = m.SetHeader("delayed", h.Value)
-		case "sweep":
-			err = m.SetHeader("sweep", h.Value)
-		case "routine":
-			err = m.SetHeader("routine", h.Value)
+		case "sweep", "routine":
+			err = m.SetHeader(d.intern(h.Name), h.Value)
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":

@@ -208,7 +208,7 @@ func readEntry(ctx context.Context, c *server.Session, name string) (*entry, err
 	case t.ColumnGrantsOnly:
 		return &entry{state: hidden}, nil
 	case t.UnparsedKeys != nil:
-		return &entry{state: unparsed, why: t.UnparsedKeys}, nil
+		return &entry{state: unparsed, why: t.UnparsedKeys}, nil //nolint:nilerr // the entry reports it
 	}
 
 	e := new(entry)

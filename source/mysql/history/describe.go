@@ -102,7 +102,7 @@ func (t *Tables) observeSign(table string, sign uint64, named bool) *version {
 
 func checksum(m *replication.TableMapEvent, logged *rows.TableInfo) uint64 {
 	sum := fnv.New64a()
-	_, _ = fmt.Fprint(sum, m.ColumnType, m.ColumnMeta, m.NullBitmap, logged.Columns, logged.PrimaryKey) // a hash takes any text
+	_, _ = fmt.Fprintf(sum, "%v %v %v %v %v", m.ColumnType, m.ColumnMeta, m.NullBitmap, logged.Columns, logged.PrimaryKey) // a hash takes any text
 	return sum.Sum64()
 }
 

@@ -61,7 +61,7 @@ func (t *Tables) forget(matches func(table string) bool) {
 	}
 	maps.DeleteFunc(t.definitions.Guesses, func(table string, _ *definition.Guess) bool { return matches(table) })
 
-	t.agenda.remove(func(table string) bool { return matches(table) && t.definitions.Get(table) == nil })
+	t.remove(func(table string) bool { return matches(table) && t.definitions.Get(table) == nil })
 }
 
 // Change is a migration of one table.
