@@ -132,7 +132,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		},
 		{"cascades", "-rest 0 -only cascades -source mariadb -rows 10 -txs 0 -rounds 1 " +
 			"-cascade-rows 60000 -cascade-for 1s", []string{
-			"| 10.0 rows read; ", " followed, 0 missed |", "| left to a gap or a notice after 50001 rows read; ",
+			"| 10.0 rows read; ", " followed, 0 missed |", "| left to a gap after 50001 rows read; ",
 		}},
 		{"attach", "-rest 0 -only attach -attach-to 5000 -attach-rows 700", []string{
 			"| only the parent | 700 | 0 | ", "| each partition | 700 | 0 | ",

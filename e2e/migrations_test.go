@@ -51,9 +51,12 @@ func runQuickMigrations(t *testing.T, setup migrationSetup, outages ...string) {
 	w := startRandomMigrations(t, setup)
 
 	for _, name := range outages {
-		i := slices.IndexFunc(migrationOutages, func(o migrationOutage) bool { return o.name == name })
-		w.runRound(w.kinds, migrationOutages[i])
+		w.runRound(w.kinds, outageNamed(name))
 	}
+}
+
+func outageNamed(name string) migrationOutage {
+	return migrationOutages[slices.IndexFunc(migrationOutages, func(o migrationOutage) bool { return o.name == name })]
 }
 
 func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
@@ -63,7 +66,7 @@ func TestMigrations_ConsumerEqualsItsTablesThroughEveryOutage(t *testing.T) {
 	first := tier.Seed(t)
 	for i := range envInt(t, "E2E_SEEDS", 3) {
 		for _, flavour := range migratedFlavours {
-			runSeedOfMigrations(t, flavour, first+uint64(i), len(migrationOutages))
+			runSeedOfMigrations(t, flavour, first+uint64(i), migrationOutages...)
 		}
 	}
 }
@@ -88,19 +91,19 @@ func TestMigrations_ConsumerEqualsItsTablesAfterCrashesOfPostgres(t *testing.T) 
 	}
 }
 
-// In the first round of these seeds, a failover and a kill follow harmless ALTERs. The checkpoint
-// can then be older than the stored definitions, and the rows in between need the replaced ones.
+// If a failover or a kill follows harmless ALTERs, the checkpoint can be older than the stored
+// definitions. The rows in between then need the replaced ones.
 func TestMigrations_CrashResendsNothingIfBinlogLacksColumnNames(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
-	runSeedOfMigrations(t, "mysql", 138421, 1)
-	runSeedOfMigrations(t, "mysql", 138422, 1)
+	runSeedOfMigrations(t, "mysql", 138421, outageNamed("a failover"))
+	runSeedOfMigrations(t, "mysql", 138422, outageNamed("a kill"))
 }
 
 // runSeedOfMigrations plays rounds in a subtest, each with another outage. Even seeds follow
 // cascades. Three seeds in four have a binlog without column names, which is the servers' default.
-func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, rounds int) {
+func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, outages ...migrationOutage) {
 	t.Run(fmt.Sprintf("%s/%d", flavour, seed), func(t *testing.T) {
 		t.Parallel()
 
@@ -112,7 +115,7 @@ func runSeedOfMigrations(t *testing.T, flavour string, seed uint64, rounds int) 
 			followsCascades: flavour != "postgres" && seed%2 == 0,
 		})
 
-		for _, outage := range shuffled(w, migrationOutages)[:rounds] {
+		for _, outage := range shuffled(w, outages) {
 			w.runRound(w.kinds, outage)
 		}
 	})

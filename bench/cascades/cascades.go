@@ -161,7 +161,7 @@ func (t *trial) measureHugeCascade(ctx context.Context) (row string, err error) 
 
 		outcome := "followed"
 		if p.Cascades.Missed > 0 {
-			outcome = "left to a gap or a notice"
+			outcome = "left to a gap"
 		}
 
 		after, err := machine.PeakMemory(node.PID())

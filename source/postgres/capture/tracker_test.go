@@ -438,8 +438,8 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 	var rewritten []string
 	for _, g := range ct.memory.Gaps() {
 		rewritten = append(rewritten, g.Table)
-		if g.From != "" || g.To == "" || g.Kind != source.GapMigration {
-			t.Errorf("got the gap %+v, want one of the whole table that ends", g)
+		if g.From != "" || g.To == "" || g.Kind != source.GapColumns {
+			t.Errorf("got the gap %+v, want an unguarded one of the whole table that ends", g)
 		}
 	}
 
