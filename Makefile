@@ -102,8 +102,12 @@ export GORACE := atexit_sleep_ms=0
 # share of one server. Not in a terminal, because Ctrl-C does not reach other sessions.
 OWN_SESSION := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 
+# All timers of a synctest bubble share one context of the race detector, which crashes if two
+# threads fire them at once (golang/go#78156). It finds races by their order, also on one thread.
+ONE_THREAD := -cpu 1
+
 # go vet is part of make lint.
-GO_TEST = go test $(OWN_SESSION) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
+GO_TEST = go test $(OWN_SESSION) $(if $(RACE),$(ONE_THREAD)) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
 
 short: ## The unit tests only, without servers
 	go test -short -shuffle=$(SHUFFLE) ./...
@@ -179,7 +183,7 @@ T       ?= 30s
 EVERYDAY_TIERS := smoke,integration,postgres,mysql,kafka,repair,stores,targets,control,simulation
 
 soak: ## The soak tier, then the end-to-end tests with 100 kills, millions of rows and long outages
-	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
+	TEST_TIERS=soak go test -race $(ONE_THREAD) -count=1 -timeout 90m ./...
 	TEST_TIERS=$(EVERYDAY_TIERS),soak E2E_SOAK=1 E2E_REAL_INTERVALS=1 \
 		E2E_KILLS=100 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 \
 		E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 \

@@ -19,11 +19,11 @@ func recordsOf(t *testing.T, topic string) (lines []string) {
 	brokers := devtest.Kafka(t).Brokers()
 
 	readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) {
-		line := string(r.Value)
+		words := []string{string(r.Value)}
 		for _, h := range r.Headers {
-			line += " " + h.Key + "=" + string(h.Value)
+			words = append(words, h.Key+"="+string(h.Value))
 		}
-		lines = append(lines, line)
+		lines = append(lines, strings.Join(words, " "))
 	})
 	return lines
 }

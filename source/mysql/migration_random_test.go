@@ -193,13 +193,13 @@ func (f *ddlFixture) key(table *judgedTable) string {
 
 // carried returns what a message has of a row.
 func carried(table, key string, row map[string]string) string {
-	text := "key=" + row[key]
+	words := []string{"key=" + row[key]}
 	if strings.HasPrefix(table, "payload") {
 		for _, name := range payloadColumns {
-			text += " " + name + "=" + row[name]
+			words = append(words, name+"="+row[name])
 		}
 	}
-	return text
+	return strings.Join(words, " ")
 }
 
 // asLogged leaves out the generated column where MariaDB 11.8 does: in updates and deletes.
