@@ -438,8 +438,10 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 	var rewritten []string
 	for _, g := range ct.memory.Gaps() {
 		rewritten = append(rewritten, g.Table)
-		if g.From != "" || g.To == "" || g.Kind != source.GapColumns {
-			t.Errorf("got the gap %+v, want an unguarded one of the whole table that ends", g)
+
+		mayHideTruncate := g.Table == "public.parts"
+		if g.From != "" || g.To == "" || g.Guarded() != mayHideTruncate {
+			t.Errorf("got the gap %+v, want one of the whole table that ends, guarded: %t", g, mayHideTruncate)
 		}
 	}
 
