@@ -16,14 +16,11 @@ const familiesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		WHERE p.relkind = 'r' AND p.relhassubclass AND p.relpersistence <> 't'
 		UNION
 		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT pn.nspname, p.relname,
-		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
-			JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
-			WHERE i.indrelid = p.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n),
-		cn.nspname, c.relname, c.oid, (SELECT sum(hashtext(i.xmin::text)) FROM pg_inherits i WHERE i.inhrelid = c.oid), c.relkind <> 'r'
-	FROM tree t JOIN pg_class p ON p.oid = t.root JOIN pg_namespace pn ON pn.oid = p.relnamespace
-	JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace cn ON cn.oid = c.relnamespace
-	WHERE c.relpersistence <> 't' ORDER BY p.oid, c.oid`
+	SELECT n.nspname, c.relname, ` + PrimaryKeySQL + `, cn.nspname, child.relname, child.oid,
+		(SELECT sum(hashtext(i.xmin::text)) FROM pg_inherits i WHERE i.inhrelid = child.oid), child.relkind <> 'r'
+	FROM tree t JOIN pg_class c ON c.oid = t.root JOIN pg_namespace n ON n.oid = c.relnamespace
+	JOIN pg_class child ON child.oid = t.oid JOIN pg_namespace cn ON cn.oid = child.relnamespace
+	WHERE child.relpersistence <> 't' ORDER BY c.oid, child.oid`
 
 // Families returns the tables from which others inherit. It leaves out hypertables, because
 // TimescaleDB moves the rows of their chunks about.

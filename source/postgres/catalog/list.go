@@ -357,6 +357,11 @@ func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 	return found, server.Classify(err, "listing the indexes")
 }
 
+// PrimaryKeySQL is the array of the primary key's columns, in key order, for a row of pg_class c.
+const PrimaryKeySQL = `ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
+		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+		WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)`
+
 // PartitionTreeSQL lists the table $1 and its partitions.
 const PartitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid

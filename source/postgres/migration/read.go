@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source/definition"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -142,9 +143,7 @@ func (w *Watch) readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (
 const keysSQL = `SELECT c.oid, ARRAY(SELECT ` + columnVersionSQL + ` FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum),
 		EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 			WHERE r.prrelid = c.oid AND p.pubname = $2::name AND NOT p.puballtables),
-		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
-			JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
-			WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)
+		` + catalog.PrimaryKeySQL + `
 	FROM pg_class c WHERE c.oid = ANY($1::oid[])`
 
 // readKeys returns the tables with their primary keys, and without columns and files.
