@@ -100,8 +100,15 @@ func (s *rowStory) gather(cmd *cobra.Command, g *consumerGroupFlags) error {
 
 	s.otherTables = map[string]bool{}
 	for _, topic := range topicsOf(partitions) {
-		options := tail.Options{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token, Topic: topic}
-		options.FromBeginning, options.Since, options.ToEnd = true, s.since, true
+		options := tail.Options{
+			Brokers:       c.Brokers,
+			Properties:    c.Kafka,
+			Token:         c.Token,
+			Topic:         topic,
+			FromBeginning: true,
+			Since:         s.since,
+			ToEnd:         true,
+		}
 		if err := tail.Run(cmd.Context(), options, s.note); err != nil {
 			return explainReadError(cmd.Context(), options, err)
 		}

@@ -10,7 +10,7 @@ import (
 
 // Equal is for consumer.Verify. It reports whether a document has exactly the fields of a row,
 // besides its version. The order of the fields and the spelling of numbers do not matter, because
-// the engine may write a source anew.
+// the engine may reformat _source.
 func (ix *Index[K, Row]) Equal(row Row, source json.RawMessage) bool {
 	text, err := encodeRow(&row)
 	if err != nil {

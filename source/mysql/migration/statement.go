@@ -81,7 +81,7 @@ func (j *Judge) applyColumns(clauses []ddl.ColumnChange) (after *definition.Tabl
 // addColumn follows a clause whose column the table did not have before the statement. It returns
 // the column's id, or 0 if the clause does nothing.
 func (j *Judge) addColumn(after *definition.Table, c ddl.ColumnChange) (id int) {
-	// MariaDB can restate what an earlier clause has added, and then adds that column anew.
+	// MariaDB can restate what an earlier clause has added, and then adds that column again.
 	if added := findColumn(after, c.Old); added != nil {
 		again := *added
 		again.Name = c.New
