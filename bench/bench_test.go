@@ -115,7 +115,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| a changed row that all stores read, p50 ms | ",
-			"| SIGKILL: documents written | ",
+			"| idle, SQL statements a second | ", "| SIGKILL: documents written | ",
 		}},
 		{
 			"tenants",

@@ -66,8 +66,11 @@ type Postgres struct {
 
 func startPostgres(ctx context.Context, tls bool) (Server, error) {
 	server, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{
-		Settings: map[string]string{"autovacuum": "off", "checkpoint_timeout": "1h", "max_wal_size": "32GB"},
-		TLS:      certifiedHosts(tls),
+		Settings: map[string]string{
+			"autovacuum": "off", "checkpoint_timeout": "1h", "max_wal_size": "32GB",
+			"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "none", // until a part counts
+		},
+		TLS: certifiedHosts(tls),
 	})
 	if err != nil {
 		return nil, err

@@ -73,7 +73,7 @@ type fleet struct {
 }
 
 func (f *fleet) tables() []string {
-	statements := []string{usersSQL}
+	statements := []string{"CREATE EXTENSION pg_stat_statements", usersSQL}
 	for i := range f.stores {
 		statements = append(statements, fmt.Sprintf(fleetTableSQL, i, f.rows))
 	}

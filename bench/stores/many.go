@@ -12,15 +12,18 @@ import (
 
 // The labels of the rows of Many. Restarts and Tenants use some of them too.
 const (
-	loadTime        = "from the start until all stores are loaded, s"
-	loadCPU         = "kafkasync's CPU time until then, s"
-	manyIdleCPU     = "idle, % of a core"
-	manyThreads     = "threads"
-	manySessions    = "database connections"
-	manyEdit        = "one edit, p50 ms"
-	manySharedEdit  = "a changed row that all stores read, p50 ms"
-	manyFirstShared = "the first such change after a pause, ms"
-	manyWait        = "`store wait` for one store after one edit, p50 ms"
+	loadTime           = "from the start until all stores are loaded, s"
+	loadCPU            = "kafkasync's CPU time until then, s"
+	manyIdleCPU        = "idle, % of a core"
+	manyIdleStatements = "idle, SQL statements a second"
+	manyIdleEngine     = "idle, requests to OpenSearch a second"
+	manyIdleKafka      = "idle, requests to Kafka a second"
+	manyThreads        = "threads"
+	manySessions       = "database connections"
+	manyEdit           = "one edit, p50 ms"
+	manySharedEdit     = "a changed row that all stores read, p50 ms"
+	manyFirstShared    = "the first such change after a pause, ms"
+	manyWait           = "`store wait` for one store after one edit, p50 ms"
 )
 
 // Many is the part that measures many stores on one node in their steady state.
@@ -35,6 +38,9 @@ func (m Many) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 			{loadTime, 1},
 			{loadCPU, 1},
 			{manyIdleCPU, 1},
+			{manyIdleStatements, 1},
+			{manyIdleEngine, 1},
+			{manyIdleKafka, 1},
 			{manyThreads, 0},
 			{manySessions, 0},
 			{storeMemory, 0},
@@ -59,26 +65,6 @@ func (f *fleet) measureSteadyState(ctx context.Context) error {
 
 	used, err := f.usage()
 	f.got[storeMemory] = report.Megabytes(used.Peak)
-	return err
-}
-
-func (f *fleet) measureIdle(ctx context.Context) (err error) {
-	if err := wait.Sleep(ctx, settleTime); err != nil {
-		return err
-	}
-
-	f.got[manyIdleCPU], err = idlePercent(ctx, func() (time.Duration, error) {
-		used, err := f.usage()
-		f.got[manyThreads] = float64(used.Threads)
-		return used.CPU, err
-	})
-	if err != nil {
-		return err
-	}
-
-	var sessions float64
-	err = f.Scan(ctx, &sessions, "SELECT count(*) - 1 FROM pg_stat_activity WHERE datname = current_database()")
-	f.got[manySessions] = sessions
 	return err
 }
 

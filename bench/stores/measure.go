@@ -16,6 +16,8 @@ import (
 const (
 	// settleTime is how long startup work may take before stores count as idle.
 	settleTime = 15 * time.Second
+	// idleSpan is how long idle stores are measured. It includes the work that they do once a minute.
+	idleSpan = time.Minute
 	// editPause is the longest pause between two edits.
 	editPause = 150 * time.Millisecond
 )
@@ -56,18 +58,16 @@ func medianLatency(ctx context.Context, s *shop.Shop, statement string, await fu
 
 // idlePercent returns the share of a core by which a CPU time grows while nothing changes.
 func idlePercent(ctx context.Context, cpuTime func() (time.Duration, error)) (float64, error) {
-	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
-
 	before, err := cpuTime()
 	if err != nil {
 		return 0, err
 	}
-	if err := wait.Sleep(ctx, span); err != nil {
+	if err := wait.Sleep(ctx, idleSpan); err != nil {
 		return 0, err
 	}
 
 	after, err := cpuTime()
-	return 100 * (after - before).Seconds() / span.Seconds(), err
+	return 100 * (after - before).Seconds() / idleSpan.Seconds(), err
 }
 
 // inParallel deals the jobs out to the workers in turn. A worker ends at its first error.
