@@ -19,7 +19,7 @@ const (
 	handshakeTimeout = 5 * time.Second
 	// redialAfter is the pause between two attempts to reach a node.
 	redialAfter = 50 * time.Millisecond
-	// maxHandshakes limits the incoming connections with a handshake or request in progress.
+	// maxHandshakes limits the incoming connections with a handshake or first request in progress.
 	maxHandshakes = 128
 )
 
@@ -32,7 +32,7 @@ type mux struct {
 	dial           func(address string, timeout time.Duration) (*handshake.Conn, error)
 	identify       func(address string) (nodeInfo, error)
 	checkHandshake func(raftHandshake) error // rejects a Raft connection not meant for this node
-	serveRequest   func(net.Conn)            // handles a request
+	serveRequest   func(net.Conn) error      // handles a request
 	cfg            Config
 
 	accepted chan net.Conn
@@ -94,7 +94,7 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 
 	w.identify = func(address string) (nodeInfo, error) { return n.caller.fetchNodeInfo(ctx, address) }
 	w.checkHandshake = n.checkRaftHandshake
-	w.serveRequest = func(c net.Conn) { n.servePeerConn(ctx, c) }
+	w.serveRequest = func(c net.Conn) error { return n.serveRequest(ctx, c) }
 	return w, nil
 }
 
@@ -151,9 +151,7 @@ func (m *mux) handleConn(ctx context.Context, raw net.Conn) error {
 	}
 
 	if connType == forPeer {
-		m.serveRequest(conn)
-		m.closeConn(raw)
-		return nil
+		return m.servePeerConn(raw, conn)
 	}
 
 	h, err := readRaftHandshake(conn)
@@ -180,6 +178,25 @@ func (m *mux) handleConn(ctx context.Context, raw net.Conn) error {
 	case <-m.cutOff:
 		return errors.New("this node is disconnected from the cluster")
 	}
+}
+
+// servePeerConn answers the first request of a connection. Further ones are answered in the
+// background, so that a kept connection does not count against maxHandshakes.
+func (m *mux) servePeerConn(raw net.Conn, conn *handshake.Conn) error {
+	if err := m.serveRequest(conn); err != nil {
+		return err
+	}
+
+	m.group.Go(func() {
+		defer m.closeConn(raw)
+		for m.awaitFurtherRequest(conn) {
+			if err := m.serveRequest(conn); err != nil {
+				m.cfg.Logger.Debug("closing a connection", "from", raw.RemoteAddr().String(), "err", err)
+				return
+			}
+		}
+	})
+	return nil
 }
 
 // trackedConn is a connection that unregisters from the mux when it is closed.

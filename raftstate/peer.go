@@ -15,9 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// The peer protocol carries one request per connection. The request frame holds the request's kind,
-// the caller's cluster ID ("" if none yet), the caller's timeout in milliseconds, and a body. The
-// response frame holds a status byte and a body.
+// The peer protocol carries one request at a time: see also peer_reuse.go. The request frame holds
+// the request's kind, the caller's cluster ID ("" if none yet), the caller's timeout in
+// milliseconds, and a body. The response frame holds a status byte and a body.
 
 // requestKind identifies a request on the wire. The comment on each value says which node serves
 // the request, and how.
@@ -124,23 +124,21 @@ func decodeRemoteError(r *codec.Reader, sentinel error) error {
 	return errors.Join(r.CheckFullyDecoded(), fmt.Errorf("%w%s", sentinel, text))
 }
 
-// servePeerConn reads and answers the one request of a connection.
-func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
+// serveRequest reads and answers one request.
+func (n *Node) serveRequest(ctx context.Context, conn net.Conn) error {
 	data, err := readFrame(conn, maxFrame)
 	if err != nil {
-		n.cfg.Logger.Debug("rejecting a request", "err", err)
-		return
+		return fmt.Errorf("reading a request: %w", err)
 	}
 	q, err := decodeRequest(data)
 	if err != nil {
-		n.cfg.Logger.Debug("rejecting a request", "err", err)
-		return
+		return fmt.Errorf("reading a request: %w", err)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, min(q.wait, maxPeerTimeout))
 	defer cancel()
 	if err := conn.SetDeadline(time.Now().Add(min(q.wait, maxPeerTimeout))); err != nil {
-		return
+		return fmt.Errorf("setting the timeout of a request: %w", err)
 	}
 
 	body, err := n.handlePeerRequest(ctx, q)
@@ -149,8 +147,9 @@ func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxAnswerFrame))
 	}
 	if _, err := conn.Write(appendFrame(nil, out)); err != nil {
-		n.cfg.Logger.Debug("responding to a node failed", "err", err)
+		return fmt.Errorf("responding to a request: %w", err)
 	}
+	return nil
 }
 
 // handlePeerRequest executes a request of another node and returns the answer's body.

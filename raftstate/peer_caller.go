@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -36,6 +37,8 @@ type peerClient struct {
 	cfg     Config
 	gate    *gate
 	cluster func() string // this node's cluster ID; "" before it has joined a cluster
+
+	kept redial.Idle[*peerConn] // to the leader: see peer_reuse.go
 }
 
 // call sends a request to the node at an address and returns its answer.
@@ -59,18 +62,17 @@ func (c *peerClient) exchange(
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	conn, err := c.dial(ctx, address)
+	conn, err := c.connect(ctx, address, kind)
 	if err != nil {
 		return nil, false, fmt.Errorf("querying the node at %s: %w", address, &dialError{err})
 	}
-	defer func() { _ = conn.Close() }() // the response has been read or abandoned
 
-	unhook := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	defer unhook()
+	unhook := interruptWhenDone(ctx, conn)
+	defer func() { c.release(conn, unhook() && err == nil) }()
 
 	deadline, _ := ctx.Deadline()
 	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
-	_, err = conn.Write(appendFrame([]byte{forPeer}, q.encode()))
+	_, err = conn.Write(appendFrame(nil, q.encode()))
 	if err == nil {
 		data, err = readFrame(conn, maxAnswerFrame)
 	}
@@ -85,9 +87,6 @@ func (c *peerClient) exchange(
 }
 
 func (c *peerClient) dial(ctx context.Context, address string) (*handshake.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, StallTimeout)
-	defer cancel()
-
 	raw, err := c.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, err

@@ -38,6 +38,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	}
 	defer func() {
 		end() // cancels the requests that are being answered
+		n.caller.kept.Clear()
 		err = errors.Join(err, w.close())
 	}()
 	go n.watchDisk(alive, s.log, w)
