@@ -17,21 +17,19 @@ import (
 // FollowFamilies makes the selector capture the tables that inherit from a table with a rule. No
 // stream may be running.
 func (pb *Publisher) FollowFamilies(ctx context.Context, conn *pgx.Conn) ([]source.Family, error) {
-	all, err := catalog.Families(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-
-	selected := pb.selector.SelectFamilies(all)
-	pb.selector.SetFamilies(selected)
-	return selected, nil
+	w := childWatch{publisher: pb}
+	err := w.follow(ctx, conn)
+	return w.families, err
 }
 
 // FindRulesForHypertables returns a Fault for each hypertable whose rule gets no messages. Such a
 // table is still captured: a store that reads it also captures its chunks.
 func (pb *Publisher) FindRulesForHypertables(ctx context.Context, conn *pgx.Conn) (map[string]*kafkasync.Fault, error) {
 	hypertables, err := catalog.Hypertables(ctx, conn)
+	return pb.faultsOfHypertables(hypertables), err
+}
 
+func (pb *Publisher) faultsOfHypertables(hypertables []string) map[string]*kafkasync.Fault {
 	found := map[string]*kafkasync.Fault{}
 	for _, table := range hypertables {
 		if pb.selector.Captures(table) && pb.selector.HasConsumers(table) {
@@ -42,7 +40,7 @@ func (pb *Publisher) FindRulesForHypertables(ctx context.Context, conn *pgx.Conn
 			}
 		}
 	}
-	return found, err
+	return found
 }
 
 // childWatch follows the tables whose rows are in other tables, for a stream.
@@ -53,6 +51,28 @@ type childWatch struct {
 	families []source.Family // as of the stream's start
 	version  string          // of the catalog at the last look
 	problems map[string]error
+
+	hypertables []string // as of the last readFamilies
+}
+
+// readFamilies returns the families that the selector should follow.
+func (w *childWatch) readFamilies(ctx context.Context, conn *pgx.Conn) (_ []source.Family, err error) {
+	if w.hypertables, err = catalog.Hypertables(ctx, conn); err != nil {
+		return nil, err
+	}
+
+	all, err := catalog.Families(ctx, conn, w.hypertables)
+	return w.publisher.selector.SelectFamilies(all), err
+}
+
+// follow implements Publisher.FollowFamilies.
+func (w *childWatch) follow(ctx context.Context, conn *pgx.Conn) (err error) {
+	if w.families, err = w.readFamilies(ctx, conn); err != nil {
+		return err
+	}
+
+	w.publisher.selector.SetFamilies(w.families)
+	return nil
 }
 
 // requireSameFamilies returns source.ErrRestart if the selector must follow other tables.
@@ -61,8 +81,8 @@ func (w *childWatch) requireSameFamilies(ctx context.Context, conn *pgx.Conn, ve
 		return nil
 	}
 
-	all, err := catalog.Families(ctx, conn)
-	if err != nil || reflect.DeepEqual(w.families, w.publisher.selector.SelectFamilies(all)) {
+	families, err := w.readFamilies(ctx, conn)
+	if err != nil || reflect.DeepEqual(w.families, families) {
 		return err
 	}
 
@@ -70,19 +90,15 @@ func (w *childWatch) requireSameFamilies(ctx context.Context, conn *pgx.Conn, ve
 	return fmt.Errorf("following inheritance: %w", source.ErrRestart)
 }
 
-// look updates the problems if the catalog has changed.
-func (w *childWatch) look(ctx context.Context, conn *pgx.Conn, version string) error {
+// look updates the problems if the catalog has changed. The families of that version were read
+// before.
+func (w *childWatch) look(ctx context.Context, version string) {
 	if version == w.version {
-		return nil
-	}
-
-	found, err := w.publisher.FindRulesForHypertables(ctx, conn)
-	if err != nil {
-		return err
+		return
 	}
 
 	problems := map[string]error{}
-	for table, fault := range found {
+	for table, fault := range w.publisher.faultsOfHypertables(w.hypertables) {
 		if w.problems[table] == nil {
 			w.log.WarnContext(ctx, "a table matches a rule, but its changes are not published", "table", table, "err", fault)
 		}
@@ -91,5 +107,4 @@ func (w *childWatch) look(ctx context.Context, conn *pgx.Conn, version string) e
 
 	w.version = version
 	w.problems = problems
-	return nil
 }

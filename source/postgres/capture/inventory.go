@@ -76,14 +76,54 @@ const (
 	andCitusVersionSQL   = ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_catalog.pg_dist_partition), 0)`
 )
 
+// versionQuery is what a connection remembers about its last queryCatalogVersion.
+type versionQuery struct{ sql, result string }
+
+const (
+	versionQueryKey = "catalog version" // in pgconn.PgConn.CustomData
+	checkingVersion = "checking for schema changes"
+)
+
 // queryCatalogVersion returns a text that changes whenever a table or a publication does. With many
 // tables, that takes a small part of the time of an inventory.
+//
+// It takes one statement while the catalog is unchanged: Citus cannot arrive without new tables.
 func queryCatalogVersion(ctx context.Context, conn *pgx.Conn) (string, error) {
-	const operation = "checking for schema changes"
+	memory := conn.PgConn().CustomData()
 
+	last, known := memory[versionQueryKey].(versionQuery)
+	if known {
+		delete(memory, versionQueryKey) // the statement fails once Citus is gone
+
+		version, err := server.QueryValue[string](ctx, conn, checkingVersion, last.sql)
+		if err != nil {
+			return "", err
+		}
+		if version == last.result {
+			memory[versionQueryKey] = last
+			return version, nil
+		}
+		last.result = version
+	}
+
+	sql, err := chooseCatalogVersionSQL(ctx, conn)
+	if err == nil && sql != last.sql {
+		last.sql = sql
+		last.result, err = server.QueryValue[string](ctx, conn, checkingVersion, sql)
+	}
+	if err != nil {
+		return "", err
+	}
+
+	memory[versionQueryKey] = last
+	return last.result, nil
+}
+
+// chooseCatalogVersionSQL returns the statement for the catalogs that the server has.
+func chooseCatalogVersionSQL(ctx context.Context, conn *pgx.Conn) (string, error) {
 	release, err := server.QueryVersion(ctx, conn.PgConn())
 	if err != nil {
-		return "", server.Classify(err, operation)
+		return "", server.Classify(err, checkingVersion)
 	}
 
 	hasCitus, err := catalog.HasCitus(ctx, conn)
@@ -98,7 +138,7 @@ func queryCatalogVersion(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if hasCitus {
 		sql += andCitusVersionSQL
 	}
-	return server.QueryValue[string](ctx, conn, operation, sql)
+	return sql, nil
 }
 
 // readTableInventory lists all user tables, and whether each is in the publication.

@@ -154,7 +154,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	if err != nil {
 		return nil, err
 	}
-	if tr.children.families, err = tr.publisher.FollowFamilies(ctx, conn); err != nil {
+	if err := tr.children.follow(ctx, conn); err != nil {
 		return nil, err
 	}
 
@@ -183,10 +183,7 @@ func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 		return nil, tr.noPublishableTablesError()
 	}
 
-	if err := tr.children.look(ctx, conn, version); err != nil {
-		return nil, err
-	}
-
+	tr.children.look(ctx, version)
 	tr.setInventory(inv)
 	tr.ServerVersion = inv.publication.Server
 	tr.OnNewTimeline = false
@@ -261,9 +258,7 @@ func (tr *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	if err := tr.Migrations.Read(ctx, conn, migration.Catalog{Snapshot: snapshot, Version: inv.version, Storage: inv.storage}); err != nil {
 		return err
 	}
-	if err := tr.children.look(ctx, conn, inv.version); err != nil {
-		return err
-	}
+	tr.children.look(ctx, inv.version)
 	tr.RefreshTook += time.Since(readingBegan) / readingDiscount
 
 	tr.setInventory(inv)

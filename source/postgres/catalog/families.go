@@ -22,9 +22,9 @@ const familiesSQL = `WITH RECURSIVE tree (root, oid) AS (
 	JOIN pg_class child ON child.oid = t.oid JOIN pg_namespace cn ON cn.oid = child.relnamespace
 	WHERE child.relpersistence <> 't' ORDER BY c.oid, child.oid`
 
-// Families returns the tables from which others inherit. It leaves out hypertables, because
-// TimescaleDB moves the rows of their chunks about.
-func Families(ctx context.Context, conn *pgx.Conn) (all []source.Family, _ error) {
+// Families returns the tables from which others inherit. It leaves out the given Hypertables,
+// because TimescaleDB moves the rows of their chunks about.
+func Families(ctx context.Context, conn *pgx.Conn, hypertables []string) (all []source.Family, _ error) {
 	var parentSchema, parent, schema, name string
 	var key []string
 	var child source.Child
@@ -41,10 +41,9 @@ func Families(ctx context.Context, conn *pgx.Conn) (all []source.Family, _ error
 		family.Children = append(family.Children, child)
 		return nil
 	})
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return nil, server.Classify(err, "listing child tables")
 	}
 
-	hypertables, err := Hypertables(ctx, conn)
-	return slices.DeleteFunc(all, func(f source.Family) bool { return slices.Contains(hypertables, f.Parent) }), err
+	return slices.DeleteFunc(all, func(f source.Family) bool { return slices.Contains(hypertables, f.Parent) }), nil
 }
