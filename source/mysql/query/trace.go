@@ -91,6 +91,13 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 	return c.explainTableAccesses(ctx, trace.ChangedRowsCTE(l, changedRowsSQL(l, nil))+l.FastestSQL())
 }
 
+// isRefusal reports whether the server would reject a statement again. Only that may shape the
+// result of an analysis, unlike a timeout or a lack of memory.
+func isRefusal(err error) bool {
+	refused, ok := errors.AsType[*mysql.MyError](err)
+	return ok && isQueryError(refused)
+}
+
 // explainTableAccesses runs EXPLAIN and returns the steps of the plan. Each step identifies its
 // table only by alias.
 func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
@@ -100,8 +107,10 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	}
 
 	result, err := c.session.QueryResult(ctx, tracing, explain+sql)
-	if err != nil {
+	if isRefusal(err) {
 		return nil, classifyLookupError(err)
+	} else if err != nil {
+		return nil, err
 	}
 
 	plan := make([]trace.Access, result.RowNumber())

@@ -94,7 +94,21 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 	// planner from seeing that they are empty and optimizing the table accesses away.
 	rows := changedRowsSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, source.MaxFoundKeys)
 	plan, err := c.explainTableAccesses(ctx, trace.ChangedRowsCTE(l, rows)+l.FastestSQL())
-	return plan, classifyLookupError(err)
+	if isRefusal(err) {
+		return nil, classifyLookupError(err)
+	}
+	return plan, err
+}
+
+// isRefusal reports whether the server would reject a statement again. Only that may shape the
+// result of an analysis, unlike a timeout or a lack of memory.
+func isRefusal(err error) bool {
+	// The SQLSTATEs mean, in order: unsupported, a bad value, a domain check, a write, a missing
+	// schema, invalid or forbidden SQL, a limit of the server, and five classes of function errors.
+	lasting := []string{"0A", "22", "23", "25006", "3F", "42", "54", "2F", "38", "39", "P0", "XX000"}
+
+	refused, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.ContainsFunc(lasting, func(class string) bool { return strings.HasPrefix(refused.Code, class) })
 }
 
 // planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
@@ -234,7 +248,7 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 	var plans []struct{ Plan planStep }
 	from := quoteName(s.Schema, s.Relation) + " " + quoteName(s.Alias)
 	switch err := c.conn.QueryRow(ctx, "EXPLAIN (FORMAT JSON) SELECT FROM "+from+" WHERE "+condition, pgx.QueryExecModeExec).Scan(&plans); {
-	case errors.Is(classifyLookupError(err), source.ErrLookupFailed): // the role may read the table only through a view
+	case isRefusal(err): // the role may read the table only through a view
 		return int64(s.Rows), nil
 	case err != nil:
 		return 0, err
