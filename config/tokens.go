@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/token"
 )
 
@@ -26,7 +25,8 @@ var (
 	//nolint:gochecknoglobals // as constant as the patterns
 	escape = strings.NewReplacer("{", "\ufdd0", "}", "\ufdd1", ":", "\ufdd2", "*", "\ufdd3", "%", "\ufdd4", "@", "\ufdd5")
 	//nolint:gochecknoglobals // as constant as the patterns
-	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
+	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@",
+		string(escapedTab), "\t")
 )
 
 // isReservedNoncharacter reports whether c is a Unicode noncharacter in the range that replaces
@@ -51,7 +51,7 @@ func tokenize(source string) token.Tokens {
 	source = percent.ReplaceAllStringFunc(source, escape.Replace)
 	source = strings.ReplaceAll(source, "@", escape.Replace("@"))
 
-	tokens := lexer.Tokenize(source)
+	tokens := lexKeepingTabs(source)
 	for _, tk := range tokens {
 		tk.Value = unescape.Replace(tk.Value)
 		tk.Origin = unescape.Replace(tk.Origin)
