@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -253,4 +254,26 @@ func TestOpen_SuggestsOldSlotAfterSlotSettingChanges(t *testing.T) {
 		t.Errorf("got %v without the former slot, want a loss of log", err)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database() || '_other')")
+}
+
+func TestOpen_NeedsNoGracePeriodForSlotThatWasNeverRead(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	s, memory, head := db.prepareFirstStart(t, columns{"public.t": nil})
+
+	// Another program's idle slot is no sign that the pipeline's slot was renamed.
+	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')")
+	defer db.run(t, "SELECT pg_drop_replication_slot(current_database() || '_other')")
+	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
+
+	for _, read := range []bool{false, true} {
+		if read {
+			memory.SetSourceSpecificState(source.Position(memory.SlotClaim().Name))
+		}
+
+		_, err := s.Open(t.Context(), head, memory)
+		if lost, ok := errors.AsType[*source.LostError](err); !ok || lost.Final == read {
+			t.Errorf("read: %t: got %#v, want a loss with a grace period only after a read", read, err)
+		}
+	}
 }

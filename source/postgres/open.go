@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -65,12 +66,13 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 		}
 	}()
 
-	slotState, err := o.slot.FindUsable(ctx, conn, at, slot.StoredName(memory))
+	slotState, err := o.slot.FindUsable(ctx, conn, at, slot.LastName(memory))
 	// This comes first, because the automatic recovery would drop an invalidated slot.
 	if foreign := o.slot.RequireNamedAsBefore(slotState, memory); foreign != nil {
 		return nil, foreign
 	}
 	if err != nil {
+		markIfNothingWasRead(err, id, at, memory)
 		o.failover.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
@@ -100,6 +102,16 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 
 	o.startGoroutines(ctx, st, id)
 	return st, nil
+}
+
+// markIfNothingWasRead sets LostError.Final in the error for a missing slot, if no stream has read
+// the slot, and no failover has happened since its creation. There is then nothing to wait for.
+func markIfNothingWasRead(err error, own server.Identity, at server.Position, memory source.PipelineState) {
+	unread := memory.SourceSpecificState() == "" && memory.SlotClaim().Server == own.System
+
+	if lost, ok := errors.AsType[*source.LostError](err); ok && unread && own.Timeline == at.Timeline {
+		lost.Final = true
+	}
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts

@@ -47,8 +47,12 @@ func (s *Slot) RequireNamedAsBefore(slot *State, memory source.PipelineState) er
 		return nil
 	}
 
-	before := cmp.Or(StoredName(memory), memory.SlotClaim().Name)
-	return server.FirstFault(s.RequireCompatible(slot), ForeignFault(slot, before))
+	return server.FirstFault(s.RequireCompatible(slot), ForeignFault(slot, LastName(memory)))
+}
+
+// LastName returns the name of the slot that the pipeline last read, or else claimed, or "".
+func LastName(memory source.PipelineState) string {
+	return cmp.Or(StoredName(memory), memory.SlotClaim().Name)
 }
 
 // RequireOwn returns a Fault if the slot exists, but the pipeline did not create it on this server.
