@@ -46,6 +46,7 @@ func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s),
 		expiredConsumerProblems(s), idleConsumerProblems(s), deadLetterProblems(s), uncheckedConsumerProblems(s, now),
+		slowFirstStartProblems(s),
 	)
 }
 
@@ -225,7 +226,7 @@ func serverProblems(s *api.Status) (found []Problem) {
 func pipelineLagProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		if p.Error != "" || p.LagSeconds < maxLag {
+		if p.Error != "" || p.LagSeconds < maxLag || hasNeverStarted(p) {
 			continue
 		}
 
@@ -244,6 +245,24 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 			one.Fix = diagnosis.PipelineLagFix
 		}
 		found = append(found, one.as("pipeline", p.Name, "lag"))
+	}
+	return found
+}
+
+// hasNeverStarted reports whether a pipeline has no position yet, so that it cannot be behind.
+func hasNeverStarted(p *api.Pipeline) bool { return p.State == "starting" && p.Position == "" }
+
+// slowFirstStartProblems belong last, because another problem is usually their cause: a pipeline
+// waits for its stores to name their tables.
+func slowFirstStartProblems(s *api.Status) (found []Problem) {
+	for i := range s.Pipelines {
+		if p := &s.Pipelines[i]; p.Error == "" && p.LagSeconds >= maxLag && hasNeverStarted(p) {
+			one := Problem{
+				What: "Pipeline " + p.Name + " has not started yet",
+				Fix:  "fix the problems above, if any; otherwise run 'kafkasync check', which tests the database and Kafka",
+			}
+			found = append(found, one.as("pipeline", p.Name, "start"))
+		}
 	}
 	return found
 }

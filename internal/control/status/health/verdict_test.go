@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -330,5 +331,20 @@ func TestStoreProblems_WarnsOfMoreStoresThanBenchmarked(t *testing.T) {
 		if got := health.StoreProblems(diagnosistest.Status(api.Status{Stores: all})); len(got) != want {
 			t.Errorf("got %+v for %d stores, want %d problems", got, stores, want)
 		}
+	}
+}
+
+func TestEvaluate_HeadsFailedFirstStartWithItsCause(t *testing.T) {
+	store := api.Store{Name: "items", Pipeline: "shop"}
+	store.SetConditions(condition.Of("", &kafkasync.Fault{What: "the login has failed", Fix: "correct the URL"}))
+
+	v := health.Evaluate(&api.Status{
+		Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: 90}},
+		Stores:    []api.Store{store},
+	}, time.Now())
+
+	if len(v.Problems) != 2 || v.Text != "Store items is waiting: the login has failed" ||
+		v.Problems[1].What != "Pipeline shop has not started yet" {
+		t.Errorf("got %+v, want the failed login, and then a pipeline that has not started", v)
 	}
 }
