@@ -27,6 +27,7 @@ type offsetPoller struct {
 
 	progress    map[rdkafka.PartitionKey]progress
 	lostBrokers group.LostBrokerDetector
+	slowPolls   int // how often in a row the group's coordinator has not responded
 }
 
 // run polls the offsets until ctx ends. A failed poll is only shown in the status; it does not make
@@ -45,11 +46,17 @@ func (o *offsetPoller) pollOffsets(ctx context.Context) {
 	topics := slices.Sorted(maps.Keys(pairs))
 
 	partitions, err := o.offsets.FetchOffsets(ctx, topics)
+	if ctx.Err() != nil {
+		return
+	}
+
+	// An ordinary rebalance, as at the start of a cluster, can outlast one poll.
+	o.slowPolls = countWhile(rdkafka.IsSlowCoordinator(err), o.slowPolls)
 	if err != nil {
-		if ctx.Err() == nil {
+		if o.slowPolls != 1 {
 			o.status.setPollError(o.cfg.explainKafkaError(err))
-			o.stopMemberIfClientUnusable(ctx, err)
 		}
+		o.stopMemberIfClientUnusable(ctx, err)
 		return
 	}
 	o.lostBrokers = group.LostBrokerDetector{}

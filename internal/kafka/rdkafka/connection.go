@@ -2,6 +2,7 @@ package rdkafka
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -112,6 +113,13 @@ func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 			fault.Fix += ": the brokers require a client certificate that they trust, in ssl.certificate.location and ssl.key.location"
 		}
 		fault.Unreachable = true // another process has its own certificate
+	case IsSlowCoordinator(err):
+		fault.What = "the coordinator of a consumer group in " + kafka + " is slow to respond"
+		fault.Fix = "wait: a group responds once it has rebalanced; if the problem persists, check the brokers' logs, " +
+			"and that every broker is reachable"
+	case errors.As(err, new(partitionLeaderError)) && isTimeout(err):
+		fault.What = "the leader of a partition in " + kafka + " is slow to respond"
+		fault.Fix = "wait: the client retries; if the problem persists, check the brokers' load, and that every broker is reachable"
 	case IsUnreachable(err), IsCode(err, ck.ErrTimedOutQueue):
 		return c.UnreachableFault(err)
 	default:

@@ -55,6 +55,18 @@ func IsUnreachable(err error) bool {
 	return IsCode(err, ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut)
 }
 
+// IsSlowCoordinator reports whether a request for committed offsets has timed out. That says
+// nothing about the brokers: during a rebalance, a member's requests queue behind its JoinGroup.
+func IsSlowCoordinator(err error) bool { return errors.Is(err, ErrFetchCommitted) && isTimeout(err) }
+
+func isTimeout(err error) bool { return IsCode(err, ck.ErrTimedOut, ck.ErrTimedOutQueue) }
+
+// partitionLeaderError is the failure of a request to the leaders of partitions, just after a
+// broker has named them.
+type partitionLeaderError struct{ error }
+
+func (e partitionLeaderError) Unwrap() error { return e.error }
+
 // IsTransient reports whether a consumer error goes away by itself, as when a broker restarts or a
 // topic does not exist yet.
 func IsTransient(err error) bool {

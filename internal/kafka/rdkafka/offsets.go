@@ -183,7 +183,7 @@ func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []Par
 		return nil, err
 	}
 	if err := o.FetchStartAndEndOffsets(ctx, partitions); err != nil {
-		return nil, err
+		return nil, partitionLeaderError{err}
 	}
 	return partitions, nil
 }
