@@ -54,6 +54,7 @@ type generation struct {
 	documentCount atomic.Int64                 // documents in the target; -1 if unknown
 	isLoaded      atomic.Bool                  // the generation is complete, but may not be live yet
 	counts        *pace.Account                // see countDocuments
+	loadCount     atomic.Pointer[loadCount]    // nil before the first
 	mapping       atomic.Pointer[mappingCheck] // the latest result; nil before the first
 
 	aliasConflict atomic.Pointer[record.AliasConflict] // see checkAlias

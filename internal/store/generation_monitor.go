@@ -82,21 +82,14 @@ func (gen *generation) checkMark(ctx context.Context, answer *record.Answer, kno
 }
 
 // countDocuments updates and returns the number of documents in the target, if this process is in
-// charge of the store. While an index loads, its number of writes stands in.
+// charge of the store. See countLoadedDocuments for an index that is loading.
 func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) (int64, error) {
 	if known.Stage == record.Planned || gen.target.Reader == nil || !answer.InCharge {
 		return gen.documentCount.Load(), nil
 	}
 
 	if counter, ok := gen.target.Reader.(target.WriteCounter); ok && known == answer.Record.Next && !gen.isLoaded.Load() {
-		writes, err := counter.CountWrites(ctx, gen.name)
-		if err != nil {
-			return 0, err
-		}
-		if writes >= 0 {
-			gen.documentCount.Store(writes)
-			return writes, nil
-		}
+		return gen.countLoadedDocuments(ctx, counter, answer.Processes)
 	}
 
 	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows

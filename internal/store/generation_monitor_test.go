@@ -20,6 +20,7 @@ type fakeSearchEngine struct {
 	*fixture
 	target.Switcher
 
+	added   int64
 	watched []string
 	found   []kafkasync.Finding
 }
@@ -38,9 +39,7 @@ func (e *fakeSearchEngine) Watch(_ context.Context, generation, next string) err
 	return errMoved
 }
 
-func (e *fakeSearchEngine) CountWrites(context.Context, string) (int64, error) {
-	return int64(e.Writes), nil
-}
+func (e *fakeSearchEngine) CountAdded(string) int64 { return e.added }
 
 func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, error) {
 	return e.found, nil
@@ -85,20 +84,33 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 	})
 }
 
-func TestCountDocuments_DoesNotSearchIndexUntilItIsLoaded(t *testing.T) {
-	e := newFakeSearchEngine(t, 3)
-	e.Writes = 4
-	next := &record.Generation{Name: e.generation.name, Stage: record.Sent}
-	answer := &record.Answer{InCharge: true, Record: record.Record{Next: next}}
+func TestCountDocuments_SeldomSearchesIndexUntilItIsLoaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newFakeSearchEngine(t, 3)
+		next := &record.Generation{Name: e.generation.name, Stage: record.Sent}
+		answer := &record.Answer{InCharge: true, Processes: 1, Record: record.Record{Next: next}}
 
-	if got, err := e.generation.countDocuments(t.Context(), answer, next); err != nil || got != 4 || e.Counts != 0 {
-		t.Errorf("while loading: got %d, %v and %d counts, want the 4 writes and no count", got, err, e.Counts)
-	}
+		expect := func(when string, documents int64, searches int) {
+			t.Helper()
+			got, err := e.generation.countDocuments(t.Context(), answer, next)
+			if err != nil || got != documents || e.Counts != searches {
+				t.Errorf("%s: got %d, %v and %d searches, want %d and %d", when, got, err, e.Counts, documents, searches)
+			}
+		}
+		expect("after a restart", 3, 1)
 
-	e.generation.isLoaded.Store(true)
-	if got, err := e.generation.countDocuments(t.Context(), answer, next); err != nil || got != 3 {
-		t.Errorf("before the switch: got %d and %v, want the 3 documents", got, err)
-	}
+		e.added = 2
+		e.Writes = 50
+		wait.For(t.Context(), recountInterval)
+		expect("after repeated writes", 5, 1)
+
+		answer.Processes = 2
+		expect("beside another process", 3, 2)
+		expect("soon afterwards", 3, 2)
+
+		e.generation.isLoaded.Store(true)
+		expect("before the switch", 3, 3)
+	})
 }
 
 func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {

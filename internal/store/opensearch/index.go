@@ -33,6 +33,7 @@ type Index struct {
 	outage    shardOutage
 	fractions fractionCache
 
+	added       sync.Map // see addedTo
 	misdirected sync.Map // by generation, another index to which a write has gone
 }
 

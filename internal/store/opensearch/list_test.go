@@ -38,9 +38,9 @@ func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
 	}
 	e.rawRequest(t, http.MethodPut, "ALIAS-1/_doc/foreign", `{}`)
 
-	// createGeneration has written one more.
-	if writes, err := e.CountWrites(t.Context(), "1"); err != nil || writes != 9002 {
-		t.Errorf("got %d writes and %v, want 9002", writes, err)
+	// createGeneration has written one more, and rewrites add none.
+	if added := e.CountAdded("1"); added != 3001 {
+		t.Errorf("got %d added documents, want 3001", added)
 	}
 
 	var all []string

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -164,32 +165,12 @@ func (ix *Index) Count(ctx context.Context, generation string) (int64, error) {
 	return result.Count, err
 }
 
-// CountWrites implements target.WriteCounter. Each write takes a sequence number in its shard.
-func (ix *Index) CountWrites(ctx context.Context, generation string) (writes int64, _ error) {
-	var stats struct {
-		Indices map[string]struct {
-			Shards map[string][]struct {
-				SeqNo struct {
-					Max int64 `json:"max_seq_no"`
-				} `json:"seq_no"`
-			}
-		}
-	}
+// CountAdded implements target.WriteCounter.
+func (ix *Index) CountAdded(generation string) int64 { return ix.addedTo(generation).Load() }
 
-	index := ix.indexName(generation)
-	err := ix.client.Send(ctx, http.MethodGet, engine.Path(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
-	if engine.IsRefusal(err) { // as by Elastic Serverless
-		return -1, nil
-	}
-
-	for _, copies := range stats.Indices[index].Shards {
-		highest := int64(-1)
-		for _, c := range copies {
-			highest = max(highest, c.SeqNo.Max)
-		}
-		writes += highest + 1
-	}
-	return writes, err
+func (ix *Index) addedTo(generation string) *atomic.Int64 {
+	counter, _ := ix.added.LoadOrStore(generation, new(atomic.Int64))
+	return counter.(*atomic.Int64)
 }
 
 // CountOf implements target.Reader.

@@ -119,7 +119,7 @@ const hashBase = 36
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
-	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.*._index"
+	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.result,items.*.error,items.*._index"
 	alias := ix.writeAliasName(generation)
 	index := ix.indexName(generation)
 
@@ -127,6 +127,9 @@ func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, r
 	if err := ix.client.Send(ctx, http.MethodPost, engine.Path(alias, bulk+"&timeout="+ix.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
+
+	added := bytes.Count(answer, []byte(`"result":"created"`)) - bytes.Count(answer, []byte(`"result":"deleted"`))
+	ix.addedTo(generation).Add(int64(added))
 
 	allInIndex := bytes.Count(answer, []byte(`"_index":"`)) == bytes.Count(answer, []byte(`"_index":"`+index+`"`))
 	if engine.HasNoErrors(answer) && allInIndex {

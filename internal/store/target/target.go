@@ -136,8 +136,9 @@ type Refresher interface {
 // WriteCounter is a Reader for which Count has a side effect: a search engine stops refreshing an
 // index only while nobody searches it, and a count is a search.
 type WriteCounter interface {
-	// CountWrites returns how many writes a generation has applied, or -1 if that is unknown.
-	CountWrites(ctx context.Context, generation string) (int64, error)
+	// CountAdded returns how many documents this process has created in a generation, less those
+	// that it has deleted.
+	CountAdded(generation string) int64
 }
 
 // LossCounter is a Reader whose Count includes the documents that another program has deleted.
