@@ -122,6 +122,12 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	}
 
 	r.Conditions = s.conditionsLocked(consumerErrs)
+	for i := range r.Conditions {
+		if c := &r.Conditions[i]; !c.Since.IsZero() {
+			c.Since = c.Since.Add(s.leader.clock.Offset())
+		}
+	}
+
 	r.Updates = s.updatesLocked(consumerErrs)
 	s.addSpotCheckLocked(r)
 }

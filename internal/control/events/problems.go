@@ -24,6 +24,9 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 	for _, p := range health.UnmergedProblems(withoutRowData(*status), now) {
 		for _, id := range p.IDs {
 			f := newProblem(id, &p)
+			if p.Listed != "" && p.Since.Before(now) { // a timeout is older than its first report
+				f.event.Time = asStored(p.Since)
+			}
 
 			// The conditions that stop a store have the events, and share one ID with its own
 			// start.

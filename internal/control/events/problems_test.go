@@ -2,6 +2,7 @@ package events_test
 
 import (
 	"compress/gzip"
+	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -152,6 +153,32 @@ func TestRecorder_KeepsOrderWithinOneSecond(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestRecorder_DatesTimeoutFromItsRequest(t *testing.T) {
+	simulate(t, func(w *fixture) {
+		timeoutOf := func(sent time.Time) error {
+			return &kafkasync.Fault{
+				What: "the target does not respond", Fix: "start it",
+				Err: &condition.TimeoutError{Since: sent, Err: context.DeadlineExceeded},
+			}
+		}
+
+		began := time.Now()
+		for range 3 {
+			sent := time.Now()
+			w.advance(55 * time.Second)
+			w.failStores(timeoutOf(sent), "search")
+		}
+
+		status, all := w.currentStatus(), w.eventsOfKind(api.EventProblem)
+		if len(all) != 1 || !all[0].Time.Equal(began) {
+			t.Errorf("got %+v, want one problem at %v", all, began)
+		}
+		if since := status.Stores[0].Conditions[0].Since; !since.Equal(began) || !status.Problems[0].Since.Equal(began) {
+			t.Errorf("got %v and %+v, want both since %v", since, status.Problems, began)
 		}
 	})
 }

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// requestTimeout bounds a request. An overloaded engine may take a long time for a bulk
+	// RequestTimeout bounds a request. An overloaded engine may take a long time for a bulk
 	// request, but a silent connection must be replaced within a minute.
-	requestTimeout = 55 * time.Second
-	// connectTimeout is shorter than requestTimeout, so that an unreachable engine is not mistaken
+	RequestTimeout = 55 * time.Second
+	// connectTimeout is shorter than RequestTimeout, so that an unreachable engine is not mistaken
 	// for a slow one.
 	connectTimeout = 15 * time.Second
 )
@@ -123,13 +123,13 @@ func (c *Client) sendOnce(ctx context.Context, method, path string, body, result
 	return nil
 }
 
-// withRequestTimeout counts requestTimeout from the previous response on the request's connection,
+// withRequestTimeout counts RequestTimeout from the previous response on the request's connection,
 // which may have been silent ever since. HTTP/1.1 has no ping to tell that from a slow engine. A
 // busy engine's connections are hardly idle, and the retry after a timeout gets a new one.
 func withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	deadline := time.Now().Add(requestTimeout)
-	timer := time.AfterFunc(requestTimeout, func() { cancel(ErrTimeout) })
+	deadline := time.Now().Add(RequestTimeout)
+	timer := time.AfterFunc(RequestTimeout, func() { cancel(ErrTimeout) })
 	trace := &httptrace.ClientTrace{GotConn: func(conn httptrace.GotConnInfo) { timer.Reset(time.Until(deadline) - conn.IdleTime) }}
 	return httptrace.WithClientTrace(ctx, trace), func() { timer.Stop(); cancel(nil) }
 }

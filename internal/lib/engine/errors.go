@@ -14,7 +14,7 @@ import (
 )
 
 // ErrTimeout is the cause of a ConnectionError if the engine took too long.
-var ErrTimeout = fmt.Errorf("timeout after %s", requestTimeout)
+var ErrTimeout = fmt.Errorf("timeout after %s", RequestTimeout)
 
 // ConnectionError is the error of a request that got no complete response.
 type ConnectionError struct {

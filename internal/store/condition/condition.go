@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
 // Condition is one kind of trouble of a store. Its JSON is a public contract.
@@ -27,7 +29,8 @@ type Condition struct {
 
 	Text
 
-	Since time.Time `json:"since,omitzero"` // the journal of events sets it
+	// Since is set by the journal of events. A process sets it only for a TimeoutError.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // Effect is what a condition does to a store.
@@ -64,8 +67,12 @@ func (s Set) With(more ...Condition) Set {
 		repeats := func(known Condition) bool {
 			return known.ID() == c.ID() && known.Cause() == c.Cause() && slices.Equal(known.Tenants, c.Tenants)
 		}
-		if !slices.ContainsFunc(s, repeats) {
+
+		if at := slices.IndexFunc(s, repeats); at < 0 {
 			s = append(s, c)
+		} else if since := timex.EarlierKnown(s[at].Since, c.Since); !since.Equal(s[at].Since) {
+			s = slices.Clone(s)
+			s[at].Since = since
 		}
 	}
 	return s

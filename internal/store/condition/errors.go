@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -69,6 +71,17 @@ func (e *DocumentError) Error() string {
 
 func (e *DocumentError) Unwrap() error { return e.Err }
 
+// TimeoutError is the failure of a request that got no response. Its condition dates from Since,
+// and its text must quote no row.
+type TimeoutError struct {
+	Since time.Time // when the request was sent
+	Err   error
+}
+
+func (e *TimeoutError) Error() string { return e.Err.Error() }
+
+func (e *TimeoutError) Unwrap() error { return e.Err }
+
 // Of returns the conditions of an error, which may be nil. An error without a kind blocks.
 func Of(generation string, err error) (all Set) {
 	if err == nil {
@@ -88,6 +101,9 @@ func Of(generation string, err error) (all Set) {
 		c.Subject = marked.Subject
 		c.Effect = marked.Effect
 		c.Tenants = marked.Tenants
+	}
+	if timeout, ok := errors.AsType[*TimeoutError](err); ok {
+		c.Since = timeout.Since
 	}
 	return Set{c}
 }
@@ -133,7 +149,10 @@ func isFromNetwork(part string, err error) bool {
 	if network, ok := errors.AsType[*net.OpError](err); ok && part == network.Error() {
 		return true
 	}
+	if timeout, ok := errors.AsType[*TimeoutError](err); ok && part == timeout.Error() {
+		return true
+	}
 
-	plain := []error{io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded}
+	plain := []error{io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded, os.ErrDeadlineExceeded}
 	return slices.ContainsFunc(plain, func(known error) bool { return part == known.Error() })
 }

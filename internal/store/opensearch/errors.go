@@ -8,11 +8,13 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -32,11 +34,13 @@ func (c *client) explain(err error) error {
 // transportFault explains a request that got no complete response.
 func transportFault(address *url.URL, err error) error {
 	host := address.Host
+	silent := "the search engine at " + host + " does not respond"
+
 	if errors.Is(err, engine.ErrTimeout) {
 		fault := &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  "a request to the search engine at " + host + " has failed",
-			Err:   err,
+			What:  silent,
+			Err:   &condition.TimeoutError{Since: time.Now().Add(-engine.RequestTimeout), Err: err},
 			Fix:   timeoutFix,
 		}
 		proxy.Explain(fault, address, 0)
@@ -45,7 +49,7 @@ func transportFault(address *url.URL, err error) error {
 
 	fault := &kafkasync.Fault{
 		Class:       kafkasync.Wait,
-		What:        "the search engine at " + host + " does not respond",
+		What:        silent,
 		Err:         err,
 		Unreachable: true,
 		Fix:         "start the search engine, or correct the url of the store in the config file",

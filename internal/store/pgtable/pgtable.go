@@ -29,6 +29,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -169,8 +170,15 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 		<-t.slots
 	}()
 
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	sent := time.Now()
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoResponse)
 	defer cancel()
+
+	defer func() {
+		if errors.Is(context.Cause(ctx), errNoResponse) && pgconn.Timeout(err) && !errors.As(err, new(*kafkasync.Fault)) {
+			err = noResponseFault(sent, err)
+		}
+	}()
 
 	if conn != nil {
 		if err = do(ctx, conn); err == nil || !conn.IsClosed() || ctx.Err() != nil {
@@ -181,6 +189,18 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 		return err
 	}
 	return do(ctx, conn)
+}
+
+// errNoResponse has the words of a connection's timeout, so that a hung server is one problem.
+var errNoResponse = errors.New("the server does not respond")
+
+func noResponseFault(sent time.Time, err error) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  errNoResponse.Error(),
+		Fix:   "check the load on the target's server, its synchronous standbys, and the network; the store retries by itself",
+		Err:   &condition.TimeoutError{Since: sent, Err: err},
+	}
 }
 
 // openWritable opens a session, unless the server is read-only. A standby or a former primary lacks

@@ -202,11 +202,15 @@ func (k *keyspace) wrapWithRemedy(doing string, err error) error {
 	contains := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 	}
-	var network *net.OpError
 	switch advice := tlsclient.Advice(err, k.client.Options().TLSConfig != nil, "rediss"); {
-	case errors.As(err, &network):
-		fault.Unreachable = true
-		fault.Fix = cmp.Or(advice, "start Redis, or correct the store's url in the config file")
+	case isNetworkError(err): // no OutageError, because a large request can time out
+		return fmt.Errorf("%s: %w", doing, &kafkasync.Fault{
+			Class:       kafkasync.Wait,
+			What:        "Redis at " + k.client.Options().Addr + " does not respond",
+			Err:         err,
+			Unreachable: true,
+			Fix:         cmp.Or(advice, "start Redis, or correct the store's url in the config file"),
+		})
 	case advice != "":
 		fault.Fix = advice
 	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
@@ -232,10 +236,13 @@ func (k *keyspace) wrapWithRemedy(doing string, err error) error {
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
 
-	if network != nil { // a large request can time out
-		return fault
-	}
 	return target.OutageError{Err: fault}
+}
+
+// isNetworkError also knows the timeouts of a new connection, whose net.OpError go-redis removes,
+// and of the wait for one.
+func isNetworkError(err error) bool {
+	return errors.As(err, new(net.Error)) || errors.Is(err, goredis.ErrPoolTimeout)
 }
 
 func (k *keyspace) clusterModeError(err error) error {

@@ -13,6 +13,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -131,6 +133,7 @@ func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (
 	client := *r.client
 	client.Timeout = limit
 
+	sent := time.Now()
 	response, err := client.Do(request)
 	if err != nil {
 		cause := stripURLFromError(err)
@@ -144,6 +147,12 @@ func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (
 			Fix: cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"),
 				"start the receiver, or correct the store's url in the config file"),
 		}
+		if os.IsTimeout(err) { // one cause, whether it hits the connection or the response
+			fault.What = "the receiver at " + r.host + " does not respond"
+			fault.Operation, fault.Cause = "", ""
+			fault.Err = &condition.TimeoutError{Since: sent, Err: cause}
+		}
+
 		proxy.Explain(fault, request.URL, 0)
 		return nil, fault
 	}
