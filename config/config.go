@@ -89,6 +89,9 @@ type Pipeline struct {
 	StoreConnections int
 	// ReplicaLoads is set by "bulk_loads: replica": stores load large batches from the replica.
 	ReplicaLoads bool
+	// AllReplicaLoads is set by "loads: replica": stores load every batch from the replica. It
+	// implies ReplicaLoads.
+	AllReplicaLoads bool
 
 	Throttle Throttle
 	// RepeatShare is the fraction of one connection's time for rows that keep changing.

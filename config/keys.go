@@ -80,6 +80,7 @@ func pipelineKeys() keySpec {
 		ruleKeys(),
 		number("store_connections", 2, 64),
 		section("throttle", text("replica_lag"), keySpec{name: "query"}).redactedAs(classUnknown),
+		enum("loads", "primary", "replica"),
 		enum("bulk_loads", "primary", "replica"),
 		enum("cascades", "auto", "follow", "off"),
 	)

@@ -33,9 +33,21 @@ func (r *reader) readLoadLimits(p *yamlMapping, c *Pipeline) {
 		c.Throttle.Query = t.readText("query")
 	}
 
-	c.ReplicaLoads = p.readEnum("bulk_loads") == "replica"
-	if c.ReplicaLoads {
+	bulkLoads := p.readEnum("bulk_loads")
+	if bulkLoads == "replica" {
 		requireReplica(p, "bulk_loads")
+	}
+
+	c.AllReplicaLoads = p.readEnum("loads") == "replica"
+	if c.AllReplicaLoads {
+		requireReplica(p, "loads")
+		if f, ok := p.get("bulk_loads"); ok && bulkLoads == "primary" {
+			r.reportConflict(f.key, f.path+" is primary, but loads: replica includes bulk loads", "remove bulk_loads")
+		}
+	}
+
+	c.ReplicaLoads = c.AllReplicaLoads || bulkLoads == "replica"
+	if c.ReplicaLoads {
 		c.Throttle.ReplicaLag = cmp.Or(c.Throttle.ReplicaLag, defaultReplicaLag)
 	}
 }

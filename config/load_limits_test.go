@@ -19,6 +19,10 @@ pipelines: [{name: shop, source: {postgres: {url: 'postgres://cdc@db/shop'%s}}, 
 		{replica, "throttle: {replica_lag: 1s}", "from 2s to 1h"},
 		{"", "throttle: {replica_lag: 5s}", "needs a read replica"},
 		{"", "bulk_loads: replica", "needs a read replica"},
+		{replica, "loads: replica", "0 true {5s }"},
+		{replica, "loads: primary, bulk_loads: replica", "0 true {5s }"},
+		{replica, "loads: replica, bulk_loads: primary", "includes bulk loads"},
+		{"", "loads: replica", "needs a read replica"},
 		{"", "store_connections: 1", "from 2 to 64"},
 	} {
 		c, err := parse(fmt.Sprintf(file, test.source, test.keys))

@@ -22,11 +22,12 @@ type failoverDB struct {
 
 // standbyServer controls a standby.
 type standbyServer struct {
-	catchUp  func() // waits until it has caught up, including the slot on Postgres 17 and later
-	promote  func() // stops replication and accepts writes
-	takeOver func() // kills the primary and points the address at this server
-	url      string
-	exec     func(sql string)
+	catchUp     func() // waits until it has caught up, including the slot on Postgres 17 and later
+	promote     func() // stops replication and accepts writes
+	takeOver    func() // kills the primary and points the address at this server
+	kill, start func()
+	url         string
+	exec        func(sql string)
 }
 
 // onEachDatabase runs a test in parallel on the given Postgres version, MySQL and MariaDB.
@@ -107,6 +108,8 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 				must(t, standby.WaitReplayed(t.Context(), flushed))
 			},
 			promote: func() { must(t, standby.Promote(t.Context())) },
+			kill:    func() { must(t, standby.Kill()) },
+			start:   func() { must(t, standby.Start(t.Context())) },
 			url:     standby.URL("shop"),
 			exec:    func(sql string) { execute(t, standby.URL("shop"), sql) },
 			takeOver: func() {
@@ -149,6 +152,11 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 				must(t, replica.WaitForGTIDs(t.Context(), executed))
 			},
 			promote: func() { must(t, replica.Promote(t.Context())) },
+			kill:    func() { must(t, replica.Kill()) },
+			start: func() {
+				must(t, replica.Start(t.Context()))
+				executeMySQL(t, replica, "shop", "START REPLICA")
+			},
 			takeOver: func() {
 				must(t, old.Kill())
 				primary.Store(replica)

@@ -199,6 +199,12 @@ type Replicated interface {
 	// either fails or sees all commits that were visible before this call. The reader may miss
 	// later commits, so write its documents only with versions from before this call.
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
+	// ReaderAtNextMark is ReaderOnReplica for frequent callers, who share one reading of the
+	// primary's position: the mark. It returns ErrNotVisible unless the commits were visible at the
+	// mark. It waits out the timeout only for a replica that lags, not for one that is refused.
+	ReaderAtNextMark(ctx context.Context, commits []Commit, timeout time.Duration) (Documents, error)
+	// NextMarkTime returns the time before which no further shared mark is read.
+	NextMarkTime() time.Time
 }
 
 // TenantCatalog is the part of a Loader that finds the tables of tenants.

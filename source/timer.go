@@ -8,6 +8,7 @@ import (
 
 type (
 	timerKey   struct{}
+	replicaKey struct{}
 	networkKey struct{}
 )
 
@@ -25,6 +26,25 @@ func RecordTime(ctx context.Context, work, network time.Duration) {
 	if total, ok := ctx.Value(networkKey{}).(*atomic.Int64); ok {
 		total.Add(int64(network))
 	}
+}
+
+// WithReplicaTimer returns a context under which a Loader calls spent with the part of a timer's
+// durations that was spent on a read replica.
+func WithReplicaTimer(ctx context.Context, spent func(time.Duration)) context.Context {
+	return context.WithValue(ctx, replicaKey{}, spent)
+}
+
+// RecordReplicaTime reports that the work of a call to RecordTime was a read replica's.
+func RecordReplicaTime(ctx context.Context, work time.Duration) {
+	if spent, ok := ctx.Value(replicaKey{}).(func(time.Duration)); ok {
+		spent(work)
+	}
+}
+
+// WithoutTimers returns a context whose database time no timer gets.
+func WithoutTimers(ctx context.Context) context.Context {
+	ignore := func(time.Duration) {}
+	return WithReplicaTimer(WithTimer(ctx, ignore), ignore)
 }
 
 // WithDatabaseTime returns a function that gives the sum of what a timer gets under the returned

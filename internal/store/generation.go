@@ -255,6 +255,7 @@ func (gen *generation) progress() (p record.Progress, err error) {
 	p.Checked = gen.verifier.Checked()
 	p.PendingVectors = gen.vectors.pendingVectors.Load()
 	p.DocumentCost = gen.loader.DocumentCost()
+	p.Replica = gen.loader.ReplicaUse()
 	p.Backfilled = gen.handler.Backfilled()
 	p.Alias = gen.aliasConflict.Load()
 	return p, err

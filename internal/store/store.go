@@ -44,7 +44,7 @@ type Config struct {
 	Budgets      *Budgets // shared by the stores of a pipeline
 	Memory       *Memory  // shared by the stores of a process; may be nil
 	Connections  int      // the pipeline's store_connections; 0: the default
-	ReplicaLoads bool     // large batches are loaded from the read replica
+	ReplicaLoads write.ReplicaLoads
 	// CheckQuery returns the problems of the store's query. As long as any of them is an error, the
 	// store loads no documents with that query. See also ErrUnknownTables.
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)

@@ -19,6 +19,9 @@ type Visibility struct {
 	Lacked  []source.Commit // the commits that are unknown to the server
 }
 
+// All reports whether all of the commits are visible.
+func (v Visibility) All() bool { return !v.Running && len(v.Lacked) == 0 }
+
 // Guards reports whether the database can check commits along with a statement: see source.Guard.
 func (l *Loader[C]) Guards() bool { return l.db.Guards }
 

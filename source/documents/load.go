@@ -113,7 +113,7 @@ type documents[C Conn] struct {
 	keysOnly bool
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
-	checkCaughtUp func(context.Context, C) error
+	checkCaughtUp connUse[C]
 }
 
 // NewDocumentReader implements source.Loader. It does not connect.

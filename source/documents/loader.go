@@ -2,10 +2,11 @@
 // the part of a source.Loader that Postgres, MySQL and MariaDB share: a small connection pool
 // (loader.go), isolating the keys that make a statement fail (load.go), choosing the faster of two
 // plans (plans.go), asking only for keys (probe.go), waiting for commits (await.go), the query text
-// (text.go), the effect of session settings (session.go), and the read replica (replica.go).
+// (text.go), the effect of session settings (session.go), and the read replica (replica.go and
+// marks.go).
 //
 // A loader connects to the server whose WAL or binlog is being read. It uses a read replica only if
-// the caller asks for one with ReaderOnReplica. Every call to a server has a timeout.
+// the caller asks for one: see source.Replicated. Every call to a server has a timeout.
 package documents
 
 import (
@@ -79,6 +80,8 @@ type Loader[C Conn] struct {
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
 	slowSlots  chan struct{} // semaphore for the slow ones among them: see takeSlowSlot
 	replica    *Loader[C]    // nil without a read replica
+	isReplica  bool
+	marks      markRounds
 	idle       redial.Idle[*pooledConn[C]]
 	server     atomic.Pointer[func() string] // see FollowServer
 	commits    visibility.Waiter
@@ -97,6 +100,10 @@ type pooledConn[C Conn] struct {
 	statements map[source.Query]prepared
 	values     source.Batch // buffer for the keys that are requested
 	network    atomic.Int64 // the time of its round trips: see Metered
+
+	// The last mark for which a connection to a replica was compared with the primary, and when.
+	admittedFor source.Position
+	admittedAt  time.Time
 }
 
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
@@ -229,6 +236,10 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
+	if l.isReplica {
+		source.RecordReplicaTime(ctx, work)
+	}
+
 	kept = isUsableAfter(err) && !k.hasTooManyShapes()
 	if kept {
 		l.idle.Put(k, k.epoch)

@@ -248,7 +248,7 @@ func TestReaderOnReplica_ReportsRefusalIfDeadlineEndsNextDial(t *testing.T) {
 				}
 				return s, nil
 			},
-			Mark: func(*fakeDatabase, context.Context) (source.Position, error) { return "1", nil },
+			Mark: fixedMark,
 			Replayed: func(*fakeDatabase, context.Context, source.Position) (source.Position, bool, error) {
 				return "2", true, nil
 			},

@@ -26,11 +26,10 @@ const (
 // Replica holds the database-specific functions for a read replica.
 type Replica[C Conn] struct {
 	Connect func(ctx context.Context) (C, error)
-	// Mark returns the position on the primary that a replica must reach to see every commit that
-	// is visible now. A healthy replica reaches it even if the application writes nothing more.
-	Mark func(primary C, ctx context.Context) (source.Position, error)
+	// Mark reads a mark. Its Sees is asked only about some of the given commits.
+	Mark func(primary C, ctx context.Context, commits []source.Commit) (Mark, error)
 	// Replayed returns the position up to which a replica's sessions see all commits. It also
-	// reports whether the replica has reached the given position, which is a result of Mark.
+	// reports whether the replica has reached the given position, which is that of a Mark.
 	Replayed func(replica C, ctx context.Context, mark source.Position) (at source.Position, reached bool, err error)
 	// Contains reports whether a replica's position is in the primary's history.
 	Contains func(primary C, ctx context.Context, at source.Position) (bool, error)
@@ -47,11 +46,13 @@ var (
 
 // newReplicaLoader returns the pool of connections to the read replica.
 func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
-	return New(Database[C]{
+	l := New(Database[C]{
 		Connect:  func(ctx context.Context, _ source.Position) (C, error) { return db.Replica.Connect(ctx) },
 		Explain:  func(err error) error { return db.Replica.labelAsReplicaError(db.Explain(err)) },
 		Selector: db.Selector,
 	}, NoCheckpoint)
+	l.isReplica = true
+	return l
 }
 
 // labelAsReplicaError rewrites an error to say that it is about the read replica. Connection errors
@@ -83,25 +84,28 @@ var _ source.Replicated = replicated[Conn]{}
 
 // ReaderOnReplica implements source.Replicated.
 func (r replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
-	mark, err := Ask(ctx, r.Loader, func(ctx context.Context, primary C) (source.Position, error) {
-		return r.db.Replica.Mark(primary, ctx)
-	})
+	mark, err := r.readMark(ctx, nil)
 	if err != nil {
-		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
+		return nil, err
 	}
 
-	admit := func(ctx context.Context, replica C) error { return r.awaitReplicaCaughtUp(ctx, replica, mark) }
+	admit := func(ctx context.Context, replica C) error { return r.awaitReplicaCaughtUp(ctx, replica, mark.At) }
 	if err := r.awaitAdmittedReplica(ctx, timeout, admit); err != nil {
 		return nil, err
 	}
+	return r.readerOnReplica(func(ctx context.Context, k *pooledConn[C]) error { return admit(ctx, k.conn) }), nil
+}
+
+// readerOnReplica returns a reader that runs a check before each statement.
+func (r replicated[C]) readerOnReplica(check connUse[C]) source.Documents {
 	return &documents[C]{
 		Loader:        r.replica,
 		query:         r.query,
 		maxBatch:      pace.NewSize(maxKeys),
 		cost:          r.cost,
 		plans:         r.plans,
-		checkCaughtUp: admit,
-	}, nil
+		checkCaughtUp: check,
+	}
 }
 
 // awaitAdmittedReplica tries connections to the replica until admit accepts one, or refuses one
@@ -109,10 +113,9 @@ func (r replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 func (r replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Duration, admit func(context.Context, C) error) error {
 	deadline := time.Now().Add(timeout)
 
-	limit := max(timeout, minReplicaTimeout)
-	limited, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the replica has not responded within %s", limit))
+	limited, cancel := withReplicaTimeout(ctx, max(timeout, minReplicaTimeout))
 	defer cancel()
-	limited = source.WithTimer(limited, func(time.Duration) {}) // waiting for the replay is no load
+	limited = source.WithoutTimers(limited) // waiting for the replay is no load
 
 	var refusal error // reported instead of the timeout, because it is more specific
 	for {
@@ -135,6 +138,10 @@ func (r replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Du
 	}
 }
 
+func withReplicaTimeout(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("the replica has not responded within %s", limit))
+}
+
 // isReplicaBehindOrDiverged reports whether err says that the replica lags behind the primary or
 // has diverged from it. Either state may be temporary, so the caller retries.
 func isReplicaBehindOrDiverged(err error) bool {
@@ -155,12 +162,9 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 
 		last := paused >= replayTimeout
 		if reached || last {
-			contained, err := Ask(ctx, l, func(ctx context.Context, primary C) (bool, error) {
-				return l.db.Replica.Contains(primary, ctx, at)
-			})
-			switch {
+			switch contained, err := l.primaryContains(ctx, at); {
 			case err != nil:
-				return fmt.Errorf("comparing the replica's position with the primary: %w", err)
+				return err
 			case contained && reached:
 				return nil
 			case contained:
@@ -178,6 +182,17 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 	}
 }
 
+// primaryContains reports whether a position is in the history of the pipeline's present primary.
+func (l *Loader[C]) primaryContains(ctx context.Context, at source.Position) (bool, error) {
+	contained, err := Ask(ctx, l, func(ctx context.Context, primary C) (bool, error) {
+		return l.db.Replica.Contains(primary, ctx, at)
+	})
+	if err != nil {
+		return false, fmt.Errorf("comparing the replica's position with the primary: %w", err)
+	}
+	return contained, nil
+}
+
 // wrapWithReplicaCheck wraps a function so that it first checks that the read replica has
 // caught up. Every statement needs this check, for two reasons. A new connection may lead to a
 // different replica. And a replica may be promoted and stop following the primary, without closing
@@ -187,7 +202,7 @@ func (d *documents[C]) wrapWithReplicaCheck(do connUse[C]) connUse[C] {
 		return do
 	}
 	return func(ctx context.Context, k *pooledConn[C]) error {
-		if err := d.checkCaughtUp(ctx, k.conn); err != nil {
+		if err := d.checkCaughtUp(ctx, k); err != nil {
 			return err
 		}
 		return do(ctx, k)

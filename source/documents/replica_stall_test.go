@@ -30,6 +30,10 @@ func (r *fakeReplica) replayed(
 	return mark, r.pollsBehind < 0, nil
 }
 
+func fixedMark(*fakeDatabase, context.Context, []source.Commit) (Mark, error) {
+	return Mark{At: "1"}, nil
+}
+
 func (r *fakeReplica) reader(t *testing.T) source.Replicated {
 	t.Helper()
 	server := &fakeDatabase{run: func(context.Context, []Key) error { return nil }}
@@ -37,7 +41,7 @@ func (r *fakeReplica) reader(t *testing.T) source.Replicated {
 	db := server.loader(t).db
 	db.Replica = &Replica[*fakeDatabase]{
 		Connect:  func(context.Context) (*fakeDatabase, error) { return server, nil },
-		Mark:     func(*fakeDatabase, context.Context) (source.Position, error) { return "1", nil },
+		Mark:     fixedMark,
 		Replayed: r.replayed,
 		Contains: func(*fakeDatabase, context.Context, source.Position) (bool, error) { return true, nil },
 	}

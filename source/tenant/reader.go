@@ -296,7 +296,25 @@ var _ source.Replicated = replicated{}
 
 // ReaderOnReplica implements source.Replicated. The tenants are still listed on the primary.
 func (r replicated) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
-	base, err := r.base.(source.Replicated).ReaderOnReplica(ctx, timeout) //nolint:forcetypeassert // see withOptionalInterfaces
+	return r.reading(r.replicatedBase().ReaderOnReplica(ctx, timeout))
+}
+
+// ReaderAtNextMark implements source.Replicated.
+func (r replicated) ReaderAtNextMark(
+	ctx context.Context, commits []source.Commit, timeout time.Duration,
+) (source.Documents, error) {
+	return r.reading(r.replicatedBase().ReaderAtNextMark(ctx, commits, timeout))
+}
+
+// NextMarkTime implements source.Replicated.
+func (r replicated) NextMarkTime() time.Time { return r.replicatedBase().NextMarkTime() }
+
+func (r replicated) replicatedBase() source.Replicated {
+	return r.base.(source.Replicated) //nolint:forcetypeassert // see withOptionalInterfaces
+}
+
+// reading returns a copy of the reader whose base is on the replica, unless there is an error.
+func (r replicated) reading(base source.Documents, err error) (source.Documents, error) {
 	if err != nil {
 		return nil, err
 	}

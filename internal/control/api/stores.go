@@ -90,6 +90,8 @@ type Store struct {
 	Cost        *StoreCost        `json:"cost,omitempty"`
 	WaitingFor  record.Bottleneck `json:"waiting_for,omitempty"` // absent unless the store lags
 	WriteOnly   bool              `json:"write_only,omitempty"`  // the target cannot be read back
+	// Replica is absent without "loads: replica", and while no process runs the store.
+	Replica *record.ReplicaUse `json:"replica,omitempty"`
 	// UncheckedSeconds is the time since the last pass ended, or else since the fill began. It is
 	// absent for a store without background passes.
 	UncheckedSeconds *float64 `json:"unchecked_seconds,omitempty"`

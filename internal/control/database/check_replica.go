@@ -17,7 +17,7 @@ const replicaTimeout = 5 * time.Second
 
 // checkReplica checks that a pipeline's read replica catches up with the primary and can run the
 // stores' queries. A problem is only a warning, because the stores also work without the replica,
-// unless the replica can never be used.
+// unless the replica can never be used, or the pipeline is to load every document from it.
 func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
 	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
 		return nil
@@ -29,6 +29,10 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 		if errors.Is(err, errors.ErrUnsupported) {
 			found.Severity = kafkasync.SeverityError
 			found.Why = "all passes read the primary"
+		}
+		if p.AllReplicaLoads {
+			found.Severity = kafkasync.SeverityError
+			found.Why = "despite loads: replica, the stores would load their documents from the primary"
 		}
 		return []kafkasync.Finding{found}
 	}

@@ -13,7 +13,11 @@ import (
 
 var errReplaying = errors.New("behind, but replaying")
 
-type failingReplica struct{ err error }
+type failingReplica struct {
+	source.Replicated
+
+	err error
+}
 
 func (r failingReplica) ReaderOnReplica(context.Context, time.Duration) (source.Documents, error) {
 	if errors.Is(r.err, errReplaying) {
@@ -28,7 +32,7 @@ func TestThrottle_OnlyLagHoldsIndefinitely(t *testing.T) {
 		source.ReplicaBehindError{At: "stopped"}: {true, false}, errors.New("promoted"): {true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			check := replicaLagCheck(failingReplica{err}, time.Second)
+			check := replicaLagCheck(failingReplica{err: err}, time.Second)
 			first := check(t.Context())
 			wait.For(t.Context(), replicaGrace)
 			if later := check(t.Context()); [2]bool{first != "", later != ""} != want {

@@ -102,11 +102,12 @@ type replicatedLoader struct {
 }
 
 func (l replicatedLoader) NewDocumentReader(q source.Query) source.Documents {
-	return replicatedDocuments{l.Loader.NewDocumentReader(q), l.toReplica}
+	return replicatedDocuments{Documents: l.Loader.NewDocumentReader(q), toReplica: l.toReplica}
 }
 
 type replicatedDocuments struct {
 	source.Documents
+	source.Replicated // only passes use the replica
 
 	toReplica *link
 }

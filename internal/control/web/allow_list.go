@@ -105,7 +105,8 @@ func (l *allowList) allowStores() {
 	l.allow(record.Counts{}, "Checked Missing Different Extra Repaired")
 
 	l.allow(api.StoreCost{}, "RecentSeconds")
-	l.allow(record.Cost{}, "Changes Lookups Loads Passes Target")
+	l.allow(record.Cost{}, "Changes Lookups Loads Passes Target Replica")
+	l.allow(record.ReplicaUse{}, "WaitSeconds")
 	l.allow(api.Embeddings{}, "Pending")
 	l.allow(record.EmbedCounts{}, "Tokens Embedded Reused Cut")
 }

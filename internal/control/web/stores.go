@@ -119,7 +119,16 @@ func collectStoreLoad(out samples, s *api.Store) {
 			out.with("work", work).counter("store_database_seconds_total", seconds,
 				"Time that the store's statements have spent in the database.")
 		}
+		if c.Replica > 0 || s.Replica != nil {
+			out.counter("store_replica_seconds_total", c.Replica, "The part of the store's database time that was spent on the read replica.")
+		}
 		out.counter("store_target_seconds_total", c.Target, "Time that the store's writes and comparisons have spent in the target.")
+	}
+
+	if r := s.Replica; r != nil {
+		out.gauge("store_replica_wait_seconds", r.WaitSeconds, "Time that the store's last batch has waited for the read replica.")
+		out.gauge("store_replica_fallback", boolToFloat(r.Fallback != ""),
+			"1 while the store loads documents from the primary instead of the read replica, otherwise 0.")
 	}
 
 	if e := s.Embeddings; e != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
 // storeRunner starts and stops the stores of a process to match the config file.
@@ -148,7 +149,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Listen:          subscription.awaitStoreStateChange,
 		Conditions:      r.conditionsOf(one),
 		Connections:     one.pipeline.StoreConnections,
-		ReplicaLoads:    one.pipeline.ReplicaLoads,
+		ReplicaLoads:    replicaLoadsOf(one.pipeline),
 		DroppedLogLines: r.DroppedLogLines,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
@@ -159,6 +160,16 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 			return err
 		},
 	}
+}
+
+func replicaLoadsOf(p config.Pipeline) write.ReplicaLoads {
+	switch {
+	case p.AllReplicaLoads:
+		return write.AllBatches
+	case p.ReplicaLoads:
+		return write.LargeBatches
+	}
+	return write.NoBatches
 }
 
 // conditionsOf returns the function that lists the conditions of a store's place in the config

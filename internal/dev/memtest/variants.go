@@ -84,6 +84,14 @@ func (r *Replicated) ReaderOnReplica(context.Context, time.Duration) (source.Doc
 	return flakyReplica{r.Replica, r}, nil
 }
 
+// ReaderAtNextMark implements source.Replicated.
+func (r *Replicated) ReaderAtNextMark(ctx context.Context, _ []source.Commit, timeout time.Duration) (source.Documents, error) {
+	return r.ReaderOnReplica(ctx, timeout)
+}
+
+// NextMarkTime implements source.Replicated.
+func (*Replicated) NextMarkTime() time.Time { return time.Time{} }
+
 type flakyReplica struct {
 	source.Documents
 

@@ -2,7 +2,8 @@
 // overtake it, combines small batches, and slows down the documents that keep changing.
 //
 // A transaction or batch is small, and likely a user's edit, if it has at most pace.Small documents
-// in a partition. It is combined with others, overtakes, and uses the primary.
+// in a partition. It is combined with others, overtakes, and uses the primary unless the pipeline
+// has "loads: replica".
 package apply
 
 import (

@@ -86,6 +86,9 @@ func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slot
 
 	release, err := wait.Acquire(waiting, writers, reserved)
 	if err == nil {
+		// The writes that arrive until the mark is read can share it, and so the load.
+		h.cfg.Loader.AwaitMarkTime(waiting)
+
 		writing, abort := context.WithCancel(ctx)
 		if c := h.combiner.combine(own, abort); c != nil {
 			c.err = h.writeIfVisible(writing, &c.work)
@@ -110,14 +113,14 @@ func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
 		return err
 	}
 
-	err := h.cfg.Loader.IfVisible(w.commits, load)
+	err := h.cfg.Loader.IfVisible(ctx, w.commits, load)
 	if errors.Is(err, source.ErrNotVisible) {
 		visible, cancel := context.WithTimeout(ctx, overtake.MaxWait)
 		defer cancel()
 		if err := h.cfg.Loader.AwaitVisible(visible, w.commits); err != nil {
 			return errors.Join(errWriteAlone, err)
 		}
-		err = load(h.cfg.Loader)
+		err = load(h.cfg.Loader.AtNextMark(ctx))
 	}
 
 	if err != nil && ctx.Err() != nil {
@@ -198,7 +201,8 @@ func (h *Handler) isReadByApplications() bool {
 // startOvertaking applies the partition's newest small transactions ahead of w, except to the
 // documents in beingWritten. See overtake.Queues.Start.
 func (h *Handler) startOvertaking(ctx context.Context, w *work, beingWritten []*pendingDoc) (stop func()) {
-	if !h.isReadByApplications() {
+	// Each of w's writes waits for an overtaking one, which would wait for a lagging replica.
+	if !h.isReadByApplications() || h.cfg.Loader.ReplicaWait() > overtake.MaxWait {
 		return func() {}
 	}
 

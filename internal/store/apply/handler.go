@@ -180,9 +180,16 @@ func (h *Handler) writePending(ctx context.Context, w *work) error {
 		return err
 	}
 
+	// One mark serves all documents. With a mark for each write, a lagging replica would limit the
+	// store to a few writes in the time of its lag, and the backlog would grow without bound.
+	from := h.cfg.Loader
+	if len(w.byID) > 0 {
+		from = from.AtNextMark(ctx)
+	}
+
 	for len(w.byID) > 0 {
 		untried := len(w.docs)
-		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil {
+		if err := h.writeAlone(ctx, w, from, w.nextDocs()); err != nil {
 			// Once unavailable documents are set aside, the others need not wait for the next
 			// attempt.
 			setAside := target.UnavailableIDs(err) != nil && len(w.docs) != untried
@@ -240,7 +247,7 @@ func (w *work) finishShared(docs []*pendingDoc, err error) error {
 //
 // While they wait for a writer slot, any newer small transaction may overtake them. Afterwards,
 // only the changes of other documents may.
-func (h *Handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) error {
+func (h *Handler) writeAlone(ctx context.Context, w *work, from *write.Loader, docs []*pendingDoc) error {
 	stop := h.startOvertaking(ctx, w, nil)
 	release, err := wait.Acquire(ctx, h.cfg.Slots, nil)
 	stop()
@@ -255,8 +262,7 @@ func (h *Handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 	if len(w.docs) == 0 {
 		send = h.cfg.Writer.WriteSuspects
 	}
-	from := h.cfg.Loader.ForBatch(ctx, len(docs))
-	done, err := h.loadAndWrite(ctx, from, send, docs)
+	done, err := h.loadAndWrite(ctx, from.ForBatch(ctx, len(docs)), send, docs)
 
 	unwritten, _ := errors.AsType[write.UnwrittenError](err)
 	failed := slices.Concat(docs[done:done+unwritten.Suspects], unavailableAmong(docs[done:], err))

@@ -7,6 +7,9 @@ type Cost struct {
 	Loads   float64 `json:"loads_seconds"`   // in the database, for initial loads and reindexes
 	Passes  float64 `json:"passes_seconds"`  // in the database, for passes and verifications
 	Target  float64 `json:"target_seconds"`  // in the target
+
+	// Replica is the part of the time in the database that was spent on the read replica.
+	Replica float64 `json:"replica_seconds,omitempty"`
 }
 
 // Database returns the time in the database.
@@ -14,7 +17,14 @@ func (c Cost) Database() float64 { return c.Changes + c.Lookups + c.Loads + c.Pa
 
 // Plus returns the sum of two costs.
 func (c Cost) Plus(d Cost) Cost {
-	return Cost{c.Changes + d.Changes, c.Lookups + d.Lookups, c.Loads + d.Loads, c.Passes + d.Passes, c.Target + d.Target}
+	return Cost{
+		c.Changes + d.Changes,
+		c.Lookups + d.Lookups,
+		c.Loads + d.Loads,
+		c.Passes + d.Passes,
+		c.Target + d.Target,
+		c.Replica + d.Replica,
+	}
 }
 
 // Since returns the growth of a cost. A figure that has fallen was reset, and counts from zero.
@@ -32,7 +42,16 @@ func (c Cost) Since(before Cost) Cost {
 		grown(c.Loads, before.Loads),
 		grown(c.Passes, before.Passes),
 		grown(c.Target, before.Target),
+		grown(c.Replica, before.Replica),
 	}
+}
+
+// ReplicaUse says how a store with "loads: replica" fares with the read replica.
+type ReplicaUse struct {
+	// WaitSeconds is how long the last batch has waited for the replica.
+	WaitSeconds float64 `json:"wait_seconds"`
+	// Fallback says why documents are loaded from the primary instead; "" if they are not.
+	Fallback string `json:"fallback,omitempty"`
 }
 
 // Bottleneck is what a lagging store spends most of its time waiting for.
@@ -42,6 +61,7 @@ type Bottleneck string
 const (
 	OnDatabase Bottleneck = "database" // the query, or a connection for it
 	OnCommit   Bottleneck = "commit"   // a logged transaction that queries do not see yet
+	OnReplica  Bottleneck = "replica"  // the replay of a mark, with "loads: replica"
 	OnTarget   Bottleneck = "target"
 	OnProvider Bottleneck = "embedding"
 	OnPipeline Bottleneck = "pipeline"

@@ -119,6 +119,8 @@ type Progress struct {
 	Backfilled int64 `json:"backfilled,omitempty"`
 	// Bottleneck is set only while a message is unfinished.
 	Bottleneck Bottleneck `json:"bottleneck,omitempty"`
+	// Replica is nil without "loads: replica".
+	Replica *ReplicaUse `json:"replica,omitempty"`
 	// The leader paces the lookups of rows that keep changing by these: see dependency.StoreLoad.
 	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
 	DocumentCost time.Duration `json:"document_cost,omitempty"`

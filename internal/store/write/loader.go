@@ -21,6 +21,7 @@ import (
 type Loader struct {
 	cfg       *Config
 	documents source.Documents
+	batch     *replicaBatch // the same as documents, if they are those of a batch on the replica
 
 	*measurements
 }
@@ -31,6 +32,10 @@ type measurements struct {
 	docBytes       atomic.Int64 // the average size in the last load
 	loadDuration   atomic.Int64
 	replicaFailure atomic.Pointer[ReplicaFailure] // nil while the replica works
+
+	// With AllBatches:
+	fallback    atomic.Pointer[ReplicaFailure] // why batches read the primary; nil if they do not
+	replicaWait atomic.Int64                   // how long the last batch has waited for the replica
 }
 
 // NewLoader returns a loader that reads the primary through documents.
@@ -42,7 +47,7 @@ func NewLoader(cfg *Config, documents source.Documents) *Loader {
 
 // from returns a loader of the same documents from another server.
 func (l *Loader) from(documents source.Documents) *Loader {
-	return &Loader{l.cfg, documents, l.measurements}
+	return &Loader{cfg: l.cfg, documents: documents, measurements: l.measurements}
 }
 
 // Keys returns up to limit of the table's keys after the cursor: see source.Documents.
@@ -81,8 +86,15 @@ func (l *Loader) AwaitVisible(ctx context.Context, commits []source.Commit) erro
 	return l.documents.AwaitVisible(ctx, commits)
 }
 
-// IfVisible saves the round trip of AwaitVisible: see source.IfVisible.
-func (l *Loader) IfVisible(commits []source.Commit, load func(*Loader) error) error {
+// IfVisible saves the round trip of AwaitVisible: see source.IfVisible. With AllBatches, it passes
+// load the loader of AtNextMark.
+func (l *Loader) IfVisible(ctx context.Context, commits []source.Commit, load func(*Loader) error) error {
+	if from, err := l.atNextMark(ctx, commits); err != nil {
+		return err
+	} else if from != l {
+		return load(from)
+	}
+
 	return source.IfVisible(l.documents, commits, func(guarded source.Documents) error { return load(l.from(guarded)) })
 }
 
@@ -126,6 +138,7 @@ func (l *Loader) LoadInSlot(
 	listed := l.cfg.state().Rejections()
 	maxDocs := l.docsPerLoad.Load()
 	for len(docs) > 0 {
+		l.renewOldMark(ctx)
 		part := nextChunkToLoad(docs, int(maxDocs), listed)
 		done, err := l.loadPart(ctx, part, &maxDocs, use)
 		if err != nil {
@@ -157,6 +170,9 @@ func (l *Loader) loadPart(
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
 	age := time.Now().Round(0).Sub(began)
 	l.loadDuration.Add(int64(min(age, MaxCountedQueryTime)))
+	if l.batch != nil { // the replica may have stopped at the mark
+		age = l.batch.age()
+	}
 
 	switch {
 	case errors.Is(err, errBatchTooLarge), err == nil && age > target.MaxLoadToWriteDelay && len(part) > 1:

@@ -3,90 +3,11 @@ package write
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// ForBatch returns the loader for a batch of n documents whose commits are visible.
-//
-// The replica must first replay a position that is taken from the primary now. It is then at least
-// as new as a load from the primary would have been, so the batch's versions stay valid.
-func (l *Loader) ForBatch(ctx context.Context, n int) *Loader {
-	replicated, ok := l.documents.(source.Replicated)
-	// A small batch costs the primary little more than checking the replica's position would.
-	if !ok || !l.cfg.ReplicaLoads || n <= pace.Small {
-		return l
-	}
-
-	// Edits wait behind the batch, so do not wait for a replica that has just failed.
-	retry := ReplicaRetry
-	if l.cfg.Leader.CachedState().Throttled { // the leader may still see it lag
-		retry = ReplicaRecheckInterval
-	}
-	if failure := l.replicaFailure.Load(); failure != nil && time.Since(failure.at) < retry {
-		return l
-	}
-
-	replica, err := replicated.ReaderOnReplica(ctx, MaxUrgentReplicaLag)
-	if err != nil {
-		if ctx.Err() == nil {
-			l.RecordReplicaFailure(ctx, err)
-		}
-		return l
-	}
-	return l.from(&confirmedReplica{Documents: replica, primary: l})
-}
-
-// confirmedReplica loads documents from a replica, and the ones that it does not return from the
-// primary. A replication filter therefore cannot delete or reject a document.
-type confirmedReplica struct {
-	source.Documents
-
-	primary *Loader
-}
-
-func (r *confirmedReplica) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
-	loaded := make([]bool, len(keys))
-	var stopped error
-	failed := r.Documents.Load(ctx, keys, func(i int, fields []source.Field, rejected error) error {
-		loaded[i] = rejected == nil
-		if loaded[i] {
-			stopped = each(i, fields, nil)
-		}
-		return stopped
-	})
-	switch {
-	case stopped != nil:
-		return stopped
-	case failed != nil:
-		err := r.primary.documents.Load(ctx, keys, each)
-		if err == nil { // otherwise the replica is not to blame
-			r.primary.RecordReplicaFailure(ctx, failed)
-		}
-		return err
-	}
-
-	r.primary.RecordReplicaSuccess()
-	if !slices.Contains(loaded, false) {
-		return nil
-	}
-
-	var missing []string
-	var indexes []int
-	for i, key := range keys {
-		if !loaded[i] {
-			missing = append(missing, key)
-			indexes = append(indexes, i)
-		}
-	}
-	return r.primary.documents.Load(ctx, missing, func(i int, fields []source.Field, rejected error) error {
-		return each(indexes[i], fields, rejected)
-	})
-}
 
 const (
 	// ReplicaRecheckInterval is how often a scan rechecks that the read replica has caught up with
@@ -167,8 +88,11 @@ func (l *Loader) ReplicaWarnings() []kafkasync.Fault {
 	if failure.IsLasting() {
 		what = "the read replica cannot be used, so all passes read the primary"
 	}
-	if l.cfg.ReplicaLoads {
+	switch {
+	case l.cfg.ReplicaLoads == LargeBatches:
 		what += "; bulk loads also read the primary"
+	case l.fallback.Load() != nil:
+		what = "the read replica cannot be used, so documents are loaded from the primary"
 	}
 	return []kafkasync.Fault{{What: what, Err: errors.New(fault.What), Fix: fault.Fix}}
 }

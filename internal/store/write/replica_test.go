@@ -4,9 +4,11 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
@@ -31,7 +33,9 @@ func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := memtest.NewReplicated(memtest.New(test.rows))
 			cfg := r.WriteConfig()
-			cfg.ReplicaLoads = name != "the default"
+			if name != "the default" {
+				cfg.ReplicaLoads = write.LargeBatches
+			}
 			loader := write.NewLoader(cfg, r)
 			writer := write.NewWriter(cfg, loader)
 			test.setUp(r)
@@ -54,4 +58,28 @@ func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReplicaLoads_RenewOldMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := memtest.NewReplicated(memtest.New(1))
+		cfg := r.WriteConfig()
+		cfg.ReplicaLoads = write.AllBatches
+		from := write.NewLoader(cfg, r).AtNextMark(t.Context())
+
+		for _, step := range []struct {
+			after     time.Duration
+			wantMarks int
+		}{{0, 1}, {target.MaxLoadToWriteDelay / 2, 1}, {target.MaxLoadToWriteDelay / 2, 2}, {time.Second, 2}} {
+			wait.For(t.Context(), step.after)
+
+			docs := target.NewDocuments([]string{memtest.Key(0)}, 10)
+			ignore := func([]target.Document, map[string]error) error { return nil }
+			err := from.ForBatch(t.Context(), len(docs)).Load(t.Context(), docs, ignore)
+			if err != nil || r.Replays != step.wantMarks || r.Loads != 0 {
+				t.Fatalf("got %v, %d marks and %d loads from the primary, want nil, %d and 0",
+					err, r.Replays, r.Loads, step.wantMarks)
+			}
+		}
+	})
 }

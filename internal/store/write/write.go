@@ -33,7 +33,7 @@ type Config struct {
 	Generation   string
 	Definition   record.Definition
 	Encoding     route.Encoding
-	ReplicaLoads bool           // large batches are loaded from the read replica
+	ReplicaLoads ReplicaLoads
 	Embeds       []record.Embed // the vectors that Target.Embedder adds
 	Target       target.Target
 	Leader       target.Leader
@@ -120,10 +120,12 @@ const (
 	Loads
 	Passes
 	Target
+	Replica // a part of the database time in the other accounts
 )
 
 // Charging returns a context whose database time is added to an account.
 func (m *Meter) Charging(ctx context.Context, to Account) context.Context {
+	ctx = source.WithReplicaTimer(ctx, func(took time.Duration) { m.Add(Replica, took) })
 	return source.WithTimer(ctx, func(took time.Duration) { m.Add(to, took) })
 }
 
@@ -141,6 +143,8 @@ func (m *Meter) Add(to Account, took time.Duration) {
 		m.cost.Passes += took.Seconds()
 	case Target:
 		m.cost.Target += took.Seconds()
+	case Replica:
+		m.cost.Replica += took.Seconds()
 	}
 }
 

@@ -62,13 +62,7 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *server.Sessio
 		return a, err
 	}
 
-	for _, commit := range w.commits {
-		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.Set.Contains(id) {
-			// The server has not committed this GTID. Positions that do not parse are ignored: they
-			// are from before GTIDs were enabled.
-			a.Lacked = append(a.Lacked, commit)
-		}
-	}
+	a.Lacked = commitsOutside(done.Set, w.commits)
 	if len(a.Lacked) == 0 {
 		return a, nil
 	}
@@ -79,6 +73,17 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *server.Sessio
 	})
 
 	return a, err
+}
+
+// commitsOutside returns the commits whose GTIDs are not in a set. It ignores positions that do not
+// parse: they are from before GTIDs were enabled.
+func commitsOutside(executed gtid.Set, commits []source.Commit) (outside []source.Commit) {
+	for _, commit := range commits {
+		if id, err := gtid.ParseSet(commit.Pos); err == nil && !executed.Contains(id) {
+			outside = append(outside, commit)
+		}
+	}
+	return outside
 }
 
 // pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It

@@ -27,21 +27,42 @@ func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			}
 			return NewDatabase(replica, db.selector).connectForDocuments(ctx, "")
 		},
-		Mark:        (*documentConn).primaryPosition,
+		Mark:        (*documentConn).readMark,
 		Replayed:    (*documentConn).replicaPosition,
 		Contains:    (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
 	}
 }
 
-// primaryPosition returns the end of the primary's binlog, which a replica must reach before it is
+// readMark returns the end of the primary's binlog, which a replica must reach before it is
 // queried. It implements documents.Replica.Mark.
-func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
+func (c *documentConn) readMark(ctx context.Context, commits []source.Commit) (documents.Mark, error) {
 	if !c.session.Server.GTID {
-		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+		return documents.Mark{}, faults.NewRetryableFault(
+			"the primary assigns no GTIDs, so a replica's position cannot be checked",
+			"set gtid_mode to ON, or remove read_url")
 	}
+	if c.session.MariaDB {
+		return c.readMariaMark(ctx, commits)
+	}
+
 	at, err := c.session.CurrentPosition(ctx)
-	return at.Encode(), err
+	sees := func(commits []source.Commit) bool { return len(commitsOutside(at.Set, commits)) == 0 }
+	return documents.Mark{At: at.Encode(), Sees: sees}, err
+}
+
+// readMariaMark checks the commits first, and all together: MariaDB's position includes
+// transactions that are not visible yet.
+func (c *documentConn) readMariaMark(ctx context.Context, commits []source.Commit) (_ documents.Mark, err error) {
+	var visibility documents.Visibility
+	if check := newCommitVisibilityCheck(commits); check != nil {
+		if visibility, err = check(ctx, c); err != nil {
+			return documents.Mark{}, err
+		}
+	}
+
+	at, err := c.session.CurrentPosition(ctx)
+	return documents.Mark{At: at.Encode(), Sees: func([]source.Commit) bool { return visibility.All() }}, err
 }
 
 // replicaPosition returns the GTIDs that a replica has applied, and whether they include

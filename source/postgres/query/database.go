@@ -129,7 +129,7 @@ func (c *documentConn) IsCloneOf(id string) bool { return c.started != "" && c.s
 // txSnapshotSQL reads the running transactions, the next transaction ID and the end of the WAL.
 // Asking for the next ID would allocate it. Since age(x) is the next ID minus x, the query computes
 // it as age(3) + 3 instead.
-const txSnapshotSQL = `SELECT pg_current_snapshot()::text, age('3'::xid)::bigint + 3, pg_current_wal_insert_lsn()::text`
+const txSnapshotSQL = `SELECT pg_current_snapshot()::text, (age('3'::xid)::bigint + 3)::text, pg_current_wal_insert_lsn()::text`
 
 // txSnapshot is the result of txSnapshotSQL. IDs are 32 bits wide, as in the WAL, and wrap around.
 type txSnapshot struct {
@@ -197,3 +197,6 @@ func (s txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Vi
 	}
 	return a
 }
+
+// sees reports whether all of the commits are visible.
+func (s txSnapshot) sees(commits []source.Commit) bool { return s.visibilityOfCommits(commits).All() }

@@ -38,6 +38,5 @@ func showsCommits(result *pgconn.Result, commits []source.Commit) bool {
 	}
 	row := result.Rows[0]
 	snapshot, err := parseTxSnapshot(string(row[0]), string(row[1]), string(row[2]))
-	v := snapshot.visibilityOfCommits(commits)
-	return err == nil && !v.Running && len(v.Lacked) == 0
+	return err == nil && snapshot.sees(commits)
 }

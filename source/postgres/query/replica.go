@@ -30,7 +30,9 @@ func (db *Database) newReadReplicaCallbacks() *documents.Replica[*documentConn] 
 			}
 			return db.openDocumentReader(ctx, conn.Copy())
 		},
-		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).hasReplayedUpTo, Contains: (*documentConn).walContainsPosition,
+		Mark:     (*documentConn).readMark,
+		Replayed: (*documentConn).hasReplayedUpTo,
+		Contains: (*documentConn).walContainsPosition,
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
 			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
 	}
@@ -67,11 +69,11 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 	ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_insert_lsn() END`
 
 func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (server.Position, error) {
-	row, err := server.QueryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
-	if err != nil {
+	var text string
+	if err := c.conn.QueryRow(ctx, visiblePositionSQL).Scan(&text); err != nil {
 		return server.Position{}, classifyPositionError(err)
 	}
-	return server.ParseAnySpelling(row[0])
+	return server.ParseAnySpelling(text)
 }
 
 // classifyPositionError recognizes a server that will never reveal its position. Aurora's readers
@@ -86,19 +88,29 @@ func classifyPositionError(err error) error {
 	return server.Classify(err, "reading the server's WAL position")
 }
 
-// primaryPosition returns the position that a replica must replay to see all commits so far. That
-// is the insert LSN, because the flush LSN would omit asynchronous commits.
+// markSQL reads a snapshot, and then the position that a replica must replay to see all commits so
+// far. That is the insert LSN, because the flush LSN would omit asynchronous commits.
 //
 // An idle primary sends unflushed WAL only with its next commit, so the replica might not reach the
-// position for a long time. The function therefore commits an empty transaction, by allocating a
+// position for a long time. The statement therefore commits an empty transaction, by allocating a
 // transaction ID. That commit waits for neither the disk nor a standby.
-func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
-	at, err := c.queryVisibleWALPosition(ctx)
-	if err != nil {
-		return "", err
+const markSQL = txSnapshotSQL + `, (` + visiblePositionSQL + `),
+	CASE WHEN pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn() THEN pg_current_xact_id()::text END`
+
+// readMark implements documents.Replica.Mark.
+func (c *documentConn) readMark(ctx context.Context, _ []source.Commit) (documents.Mark, error) {
+	var running, next, end, position string
+	if err := c.conn.QueryRow(ctx, markSQL).Scan(&running, &next, &end, &position, nil); err != nil {
+		return documents.Mark{}, classifyPositionError(err)
 	}
-	_, err = c.conn.Exec(ctx, "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()")
-	return at.Encode(), server.Classify(err, "flushing the WAL")
+
+	snapshot, err := parseTxSnapshot(running, next, end)
+	if err != nil {
+		return documents.Mark{}, classifyPositionError(err)
+	}
+
+	at, err := server.ParseAnySpelling(position)
+	return documents.Mark{At: at.Encode(), Sees: snapshot.sees}, err
 }
 
 // hasReplayedUpTo implements documents.Replica.Replayed. It returns how far the replica has

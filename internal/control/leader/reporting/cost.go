@@ -1,6 +1,7 @@
 package reporting
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -70,6 +71,7 @@ func (rep *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelin
 	h.mu.Unlock()
 
 	one.WriteOnly = len(live) > 0 && !live[0].Verifiable
+	one.Replica = worstReplicaUse(live)
 	one.Throttle = rep.stores.Throttle(one.Pipeline)
 	if gen := known.Live; gen != nil && len(live) > 0 && !one.WriteOnly && rep.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
 		checked := gen.LoadStartTime()
@@ -82,6 +84,22 @@ func (rep *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelin
 	if one.LagSeconds >= minExplainedLag && !known.IsPaused() {
 		one.WaitingFor = bottleneckOf(one, live, pipelines)
 	}
+}
+
+// worstReplicaUse returns the longest wait of all processes and generations, and any fallback.
+func worstReplicaUse(live record.Reports) (worst *record.ReplicaUse) {
+	for i := range live {
+		for _, p := range live[i].Generations {
+			if p.Replica == nil {
+				continue
+			}
+
+			worst = cmp.Or(worst, &record.ReplicaUse{})
+			worst.WaitSeconds = max(worst.WaitSeconds, p.Replica.WaitSeconds)
+			worst.Fallback = max(worst.Fallback, p.Replica.Fallback) // the same one in any order
+		}
+	}
+	return worst
 }
 
 // bottleneckOf returns the stage that has the most lag; "" if the measurements do not say.

@@ -112,6 +112,9 @@ func DescribeBottleneck(b record.Bottleneck) (what, fix string) {
 	case record.OnCommit:
 		return "a commit to become visible to queries",
 			"check the database's synchronous replicas: a commit stays invisible until they confirm it"
+	case record.OnReplica:
+		return "the read replica to replay the primary's changes",
+			"check that replication to read_url is running, and reduce its lag"
 	case record.OnTarget:
 		return "its target", "check the load on the target"
 	case record.OnProvider:

@@ -16,7 +16,7 @@ func DescribeBottleneck(s *api.Store) string {
 	return what
 }
 
-// describeLoad describes a store's throttle, bottleneck and recent cost.
+// describeLoad describes a store's throttle, bottleneck, use of the replica and recent cost.
 func describeLoad(s *api.Store) (all []ProgressLine) {
 	add := func(text string) { all = append(all, ProgressLine{Text: text, Share: -1}) }
 	if s.Throttle != nil {
@@ -25,10 +25,20 @@ func describeLoad(s *api.Store) (all []ProgressLine) {
 	if what, _ := diagnosis.DescribeBottleneck(s.WaitingFor); what != "" {
 		add("mostly waits for " + what)
 	}
+	if s.Replica != nil {
+		add(describeReplicaUse(s.Replica))
+	}
 	if s.Cost != nil && s.Cost.Recent != (record.Cost{}) {
 		add(describeCost(s.Cost))
 	}
 	return all
+}
+
+func describeReplicaUse(use *record.ReplicaUse) string {
+	if use.Fallback != "" {
+		return "loads documents from the primary instead of the read replica: " + use.Fallback
+	}
+	return fmt.Sprintf("loads documents from the read replica; the last batch waited %.0f ms for it", 1000*use.WaitSeconds)
 }
 
 // describeCost gives a store's recent cost in connections. A sum of seconds would exceed the time
@@ -47,8 +57,12 @@ func describeCost(cost *api.StoreCost) string {
 	}
 
 	database := FormatConnections(c.Database(), cost.RecentSeconds) + " to the database"
-	if len(parts) > 0 {
-		database += " (" + strings.Join(parts, ", ") + ")"
+	if shares := strings.Join(parts, ", "); shares != "" {
+		if c.Replica > 0 {
+			onReplica := 100 * min(1, c.Replica/c.Database())
+			shares += fmt.Sprintf("; primary %.0f%%, replica %.0f%%", 100-onReplica, onReplica)
+		}
+		database += " (" + shares + ")"
 	}
 
 	return fmt.Sprintf("used %s and %s to the target, on average over the last %.0f s",
