@@ -26,6 +26,7 @@ func TestParseFlags_RejectsInvalidValuesAndCombinations(t *testing.T) {
 		"-many 40", "-many 0x5", "-restarts 4x", "-brokers redpanda", "-only many -source mysql",
 		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql",
 		"-peer pgsync -only commit", "-peer pgsync -only edits",
+		"-only sustained -rows 999", "-only sustained -backlog-rows 0", "-only sustained,commit",
 	} {
 		if o, err := parseFlags(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
@@ -147,6 +148,17 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"-rest 0 -only reindex -products 20000",
 			[]string{"| the primary | ", "| a replica | ", "replay is paused"},
 		},
+		{
+			"replica",
+			"-rest 0 -only replica -busy-for 5s -products 2000",
+			[]string{"| the primary | ", "| a replica | ", " times the CPU"},
+		},
+		{"sustained", "-rest 0 -only sustained -peer debezium -backlog 4000 -rows 2000 -rounds 1", []string{
+			"| 1 | kafkasync to Kafka | ", "| 1000 | pg_recvlogical to /dev/null | ", ", tuned | ",
+		}},
+		{"sustained on mariadb", "-rest 0 -source mariadb -only sustained -backlog 4000 -rows 2000 -rounds 1", []string{
+			"| 1 | kafkasync to Kafka | ", "| 1000 | mariadb-binlog to /dev/null | ",
+		}},
 		{
 			"large",
 			"-rest 0 -only large -large 3000",

@@ -38,10 +38,10 @@
 //
 // These hold the parts:
 //
-//   - stream: readers, commit, backfill, latency
+//   - stream: readers, commit, backfill, latency, sustained
 //   - cluster: cluster, delays
 //   - stores: stores, indexers, edits, background, embeddings, table, many, restarts, tenants
-//   - busy: busy, reindex
+//   - busy: busy, reindex, replica
 //   - large, gap, attach, overtake, cascades, destination: the part of that name
 //
 // A new part is a type with a method Measure, and a row in parts.go.

@@ -30,14 +30,15 @@ type options struct {
 	out     string
 	command string // the command line, for the report
 
-	rounds   stream.Rounds
-	cluster  cluster.Options
-	gap      gap.Repair
-	attach   attach.Partition
-	stores   stores.Options
-	large    large.Events
-	cascades cascades.Cases
-	busy     busy.Options
+	rounds    stream.Rounds
+	sustained stream.Sustained
+	cluster   cluster.Options
+	gap       gap.Repair
+	attach    attach.Partition
+	stores    stores.Options
+	large     large.Events
+	cascades  cascades.Cases
+	busy      busy.Options
 }
 
 func parseFlags(args []string, out io.Writer) (*options, error) {
@@ -56,6 +57,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 
 	o.AddFlags(flags)
 	o.rounds.AddFlags(flags)
+	o.sustained.AddFlags(flags)
 	o.cluster.AddFlags(flags)
 	o.gap.AddFlags(flags)
 	o.attach.AddFlags(flags)
@@ -69,7 +71,7 @@ func parseFlags(args []string, out io.Writer) (*options, error) {
 	}
 	o.Parts = partNames(o.selectedParts())
 
-	err := errors.Join(o.Validate(), o.validateParts(),
+	err := errors.Join(o.Validate(), o.validateParts(), o.sustained.Validate(&o.Options),
 		o.rounds.Validate(&o.Options), o.cluster.Validate(), o.large.Validate(), o.busy.Validate(), o.cascades.Validate(), o.attach.Validate())
 	if o.Runs(partGap) {
 		err = errors.Join(err, o.gap.Validate(&o.Options))

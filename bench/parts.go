@@ -61,6 +61,8 @@ func (o *options) parts() []part {
 		{name: stream.PartBackfill, benchmark: rounds, possible: true, leads: true},
 		{name: stream.PartLatency, benchmark: rounds, possible: o.Latency > 0, leads: true, peer: program.Debezium},
 
+		{name: stream.PartSustained, benchmark: &o.sustained, possible: true, when: ifAlone, peer: program.Debezium},
+
 		{name: "table", benchmark: stores.Table{}, possible: hasShop},
 		{name: "cluster", benchmark: cluster.Comparison{Options: &o.cluster}, possible: hasCluster, leads: true, peer: program.Debezium},
 		{name: "delays", benchmark: cluster.Delays{Options: &o.cluster}, possible: hasCluster, when: ifNamed},
@@ -80,6 +82,7 @@ func (o *options) parts() []part {
 		{name: "restarts", benchmark: stores.Restarts{Options: &o.stores}, possible: hasShop, needsEngine: true},
 		{name: "tenants", benchmark: stores.Tenants{Options: &o.stores}, possible: hasShop, needsEngine: true},
 		{name: "reindex", benchmark: busy.Reindex{Options: &o.busy}, possible: hasShop, needsEngine: true},
+		{name: "replica", benchmark: busy.ReplicaLoads{Options: &o.busy}, possible: hasShop && o.busy.Lasts > 0, needsEngine: true, when: ifNamed},
 		{name: "large", benchmark: &o.large, possible: o.large.Products > 0 && o.Products > 0, needsEngine: true},
 		{name: "busy", benchmark: busy.Cases{Options: &o.busy}, possible: hasShop && o.busy.Lasts > 0, needsEngine: true},
 	}

@@ -81,6 +81,9 @@ type application struct {
 	far       bool // the database and OpenSearch are farRoundTrip away from kafkasync
 	kafka     bool // as with -busy-kafka
 
+	delay      time.Duration // of the first table's delay messages; 0 for the default
+	plainEdits bool          // no edit changes a seller
+
 	// single replaces the writers and the usual figures with one measurement.
 	single func(*trial, context.Context) (string, error)
 }

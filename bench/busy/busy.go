@@ -1,5 +1,5 @@
-// Package busy measures a store beside an application that never stops writing (Cases), and what a
-// reindex costs the database (Reindex).
+// Package busy measures a store beside an application that never stops writing (Cases), what a
+// reindex costs the database (Reindex), and what a replica saves the primary (ReplicaLoads).
 package busy
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/bench/shop"
 )
 
-// Options holds the flags of both parts. AddFlags documents them.
+// Options holds the flags of these parts. AddFlags documents them.
 type Options struct {
 	Lasts  time.Duration
 	cases  []string

@@ -210,7 +210,9 @@ const productOfSeller = "SELECT max(id + 0) FROM products WHERE seller_id = $1"
 
 // editsSeller reports whether the nth edit changes a seller. Such edits are also reported apart,
 // because the median of all edits would hide that half of them are slow.
-func (t *trial) editsSeller(n int) bool { return n%2 == 0 && t.tables[0] == "products" }
+func (t *trial) editsSeller(n int) bool {
+	return n%2 == 0 && t.tables[0] == "products" && !t.plainEdits
+}
 
 // edit makes the nth edit, and returns the ID of a document that shows it.
 func (t *trial) edit(ctx context.Context, conn *pgx.Conn, n int, text string) (id int, err error) {
@@ -250,16 +252,17 @@ func (t *trial) watchStaleness(ctx context.Context, conn *pgx.Conn) error {
 	})
 }
 
-// watchCPU adds up the CPU time of kafkasync's backends, including the walsender.
+// watchCPU adds up the CPU time of kafkasync's backends. See also trial.onlyQueries.
 func (t *trial) watchCPU(ctx context.Context, conn *pgx.Conn) error {
 	const backends = "SELECT array_agg(pid) FROM pg_stat_activity " +
-		"WHERE datname = current_database() AND usename IS NOT NULL AND application_name <> 'application'"
+		"WHERE datname = current_database() AND usename IS NOT NULL AND application_name <> 'application' " +
+		"AND NOT ($1 AND backend_type = 'walsender')"
 
 	last := map[int]time.Duration{}
 	first := true
 	return poll.Every(ctx, 500*time.Millisecond, func() (bool, error) {
 		var pids []int
-		err := conn.QueryRow(ctx, backends).Scan(&pids)
+		err := conn.QueryRow(ctx, backends, t.onlyQueries).Scan(&pids)
 
 		for _, pid := range pids {
 			if now, gone := machine.CPUTime(pid); gone == nil {

@@ -67,6 +67,7 @@ func (re Reindex) Measure(ctx context.Context, r *rig.Rig) (_ string, err error)
 			options:     re.Options,
 			binary:      r.Binary,
 			replica:     from.replica,
+			replicaKey:  "bulk_loads",
 		}
 		t.Server = primary
 

@@ -25,7 +25,10 @@ type trial struct {
 	options *Options
 	binary  string
 	soak    bool
-	replica *devstack.Postgres // set if bulk loads read it
+
+	replica     *devstack.Postgres // set if loads read it
+	replicaKey  string             // the key that makes them do so
+	onlyQueries bool               // the database's CPU time leaves out the walsender
 
 	receiver receiver
 	proxies  []string // pairs of a server's address and its proxy's
@@ -106,7 +109,10 @@ func (t *trial) config(stores []program.Keys) program.Config {
 
 	if t.replica != nil {
 		source["read_url"] = t.replica.URL(t.Name)
-		c.Pipeline["bulk_loads"] = "replica"
+		c.Pipeline[t.replicaKey] = "replica"
+	}
+	if t.delay > 0 {
+		c.Pipeline["tables"] = []program.Keys{{"match": "public." + t.tables[0], "topic": t.Name, "delay": t.delay.String()}}
 	}
 	if !t.options.kafka && !t.kafka {
 		c.Kafka = program.Embedded

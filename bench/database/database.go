@@ -32,6 +32,8 @@ type Server interface {
 	CreateProducts(ctx context.Context, rows int) error
 	// ScanIDs reads the IDs of all products in one statement, and discards them.
 	ScanIDs(ctx context.Context) error
+	// WriteBacklog updates the products, as fast as the server can.
+	WriteBacklog(ctx context.Context, b Backlog) error
 	// CommitDummyUpdate updates one row and commits. On Postgres, this commit also flushes earlier
 	// asynchronous commits to disk, so that replication clients can read them.
 	CommitDummyUpdate(ctx context.Context) error

@@ -40,7 +40,7 @@ func (o *Options) AddFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.Before, "before", "",
 		"measure this earlier kafkasync `program` too, in the parts commit, latency, stores, indexers and busy")
 	flags.StringVar(&o.Peer, "peer", "",
-		"measure another `program` too: debezium in the parts commit, latency and cluster, pgsync in stores and indexers")
+		"measure another `program` too: debezium in the parts commit, latency, sustained and cluster, pgsync in stores and indexers")
 
 	flags.StringVar(&o.Source, "source", "postgres", "the `database` whose log is read: postgres, mysql or mariadb")
 	flags.StringVar(&o.Format, "format", "json", "the `format` of the values, in all parts but stores: json, avro, protobuf or json_schema")

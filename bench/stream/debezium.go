@@ -20,6 +20,7 @@ type debezium struct {
 	*rig.Rig
 
 	tuned bool
+	cold  bool // it is restarted before it is measured, so its JIT compiler needs no warm-up
 }
 
 func (d debezium) start(ctx context.Context) (_ *Publisher, err error) {
@@ -80,6 +81,9 @@ func (d debezium) warmUp(ctx context.Context, p *Publisher) error {
 		return fmt.Errorf("waiting for the first message of Debezium: %w", err)
 	}
 	d.Progressf("Debezium was ready after %.1f s", time.Since(p.Began).Seconds())
+	if d.cold {
+		return nil
+	}
 
 	rows := min(d.Rows, debeziumWarmUp)
 	_, err = p.measureUpdate(ctx, rows, fmt.Sprint(database.UpdateProducts, " WHERE id <= ", rows))

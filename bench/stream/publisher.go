@@ -41,7 +41,9 @@ func newContenders(p *pipeline) contenders {
 
 	if p.Peer == program.Debezium {
 		const name = "Debezium " + devstack.DebeziumVersion
-		all = append(all, contender{name, debezium{p.Rig, false}.start}, contender{name + ", tuned", debezium{p.Rig, true}.start})
+		all = append(all,
+			contender{name, debezium{Rig: p.Rig}.start},
+			contender{name + ", tuned", debezium{Rig: p.Rig, tuned: true}.start})
 	}
 	return all
 }
