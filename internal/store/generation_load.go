@@ -149,7 +149,7 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 	}
 
 	next, former := answer.Record.Next, answer.Record.Live
-	if err := f.gen.checkMark(ctx, answer, next); err != nil {
+	if err := f.gen.checkMark(ctx, next); err != nil {
 		return err
 	}
 

@@ -18,16 +18,11 @@ const (
 	// checkInterval is how often the target is checked for data loss, and its documents are
 	// counted.
 	checkInterval = 5 * time.Second
-	// An idle store checks its target for data loss less often, because each check sends three
-	// requests. The interval grows by checkIntervalPerStore for each store in the process, up to
-	// maxCheckInterval. With 100 stores, for example, it is 20 s. The maximum leaves a spot check
-	// time to confirm damage within 30 s.
-	checkIntervalPerStore = 200 * time.Millisecond
-	maxCheckInterval      = 25 * time.Second
-	// lossCounterInterval is how often the store increments the counter that it keeps both in the
-	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
-	// so is detected, unless the backup was taken after the last increment.
-	lossCounterInterval = time.Minute
+	// In a process with more than manyStores, an idle store checks its target only every
+	// idleCheckInterval, because each check sends four requests. That leaves a spot check time to
+	// confirm damage within 30 s.
+	manyStores        = 25
+	idleCheckInterval = 25 * time.Second
 )
 
 // monitor is the task that notices what others do to the target.
@@ -36,6 +31,7 @@ type monitor struct {
 	monitored     bool // the first check is done
 	ownerRecorded bool
 	activity      activity
+	marking       marking
 }
 
 // delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that
@@ -43,42 +39,18 @@ type monitor struct {
 // an error.
 func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	s := m.gen.store
-	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkIntervalPerStore, maxCheckInterval) - checkInterval
-	if !m.monitored || rest <= 0 {
+	if !m.monitored || len(s.loaded.Load().siblings) <= manyStores {
 		m.monitored = true
 		return nil
 	}
 
-	resting, cancel := context.WithTimeout(ctx, wait.ClockAlignedPause(rest))
+	resting, cancel := context.WithTimeout(ctx, wait.ClockAlignedPause(idleCheckInterval-checkInterval))
 	defer cancel()
 
 	written := s.written.Load()
 	// An error only means that the rest is over.
 	_ = s.leader.Await(resting, func(a *record.Answer) bool { return s.written.Load() != written || !s.isIdle(a) })
 	return context.Cause(ctx)
-}
-
-// checkMark returns ErrDataLost if the target was wiped or restored from a backup. It detects that
-// from a counter that is kept both in the target and in Raft (see Marker): the target's copy is
-// then missing or lower. If this process is in charge of the store, checkMark also increments the
-// counter.
-func (gen *generation) checkMark(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known.Stage == record.Planned || gen.target.Marker == nil || known.Outdated != "" {
-		return nil
-	}
-
-	next := known.Mark
-	if answer.InCharge && answer.Now.Sub(known.Marked) >= lossCounterInterval {
-		next++
-	}
-	if err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, next); err != nil {
-		return err
-	}
-
-	if next > known.Mark {
-		return gen.leader.Send(ctx, record.Event{Generation: gen.name, Mark: next})
-	}
-	return nil
 }
 
 // countDocuments updates and returns the number of documents in the target, if this process is in

@@ -119,8 +119,7 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 		writes, want time.Duration
 	}{
 		"few stores":      {stores: 25},
-		"many stores":     {stores: 50, want: 5 * time.Second},
-		"the maximum":     {stores: 200, want: maxCheckInterval - checkInterval},
+		"many stores":     {stores: 26, want: idleCheckInterval - checkInterval},
 		"a write arrives": {stores: 200, writes: 2 * time.Second, want: 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -28,7 +28,7 @@ type activity struct {
 // checkTarget is the periodic check of the target: for data loss, for damage, and for the number of
 // documents. A quiet store does only one of the last two, so spot checks cost it no request.
 func (m *monitor) checkTarget(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if err := m.gen.checkMark(ctx, answer, known); err != nil {
+	if err := m.checkAndRaiseMark(ctx, answer, known); err != nil {
 		return err
 	}
 

@@ -58,6 +58,7 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		Now:         time.Now().UTC().Truncate(time.Millisecond),
 		Unpublished: -1,
 		Processes:   len(live),
+		Writes:      live.Writes(),
 	}
 	addPeerReach(&answer, r, live)
 	formerTrace := l.liveTrace(name)

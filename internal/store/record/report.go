@@ -195,6 +195,8 @@ type Answer struct {
 	InCharge bool `json:"in_charge"`
 	// Processes is how many processes are running this store.
 	Processes int `json:"processes,omitempty"`
+	// Writes is Reports.Writes of those processes.
+	Writes string `json:"writes,omitempty"`
 	// PeerStalled and PeerReaches are set if another process reports that: see Reach.
 	PeerStalled bool `json:"peer_stalled,omitempty"`
 	PeerReaches bool `json:"peer_reaches,omitempty"`

@@ -2,6 +2,8 @@ package record
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 )
 
@@ -34,6 +36,20 @@ func (rs Reports) InCharge(known *Record) *Report {
 // DefinitionsDiffer reports whether the processes have different definitions of the store.
 func (rs Reports) DefinitionsDiffer() bool {
 	return slices.ContainsFunc(rs, func(r Report) bool { return r.Definition.Hash != rs[0].Definition.Hash })
+}
+
+// Writes returns a text that changes whenever a process has written documents, has handled a
+// message such as a truncate, or has come or gone.
+func (rs Reports) Writes() string {
+	hash := sha256.New()
+	for i := range rs {
+		done := map[string]map[int32]int64{}
+		for generation, p := range rs[i].Generations {
+			done[generation] = p.Done
+		}
+		_, _ = fmt.Fprintln(hash, rs[i].Process, rs[i].Written, done) // a hash never fails
+	}
+	return fmt.Sprintf("%.8x", hash.Sum(nil))
 }
 
 // Progress combines the reports about one generation. It has the highest lag, and the counts of the

@@ -60,9 +60,9 @@ type Writer interface {
 }
 
 // DataLossDetector detects that a target has lost data. It stores a counter, the mark, beside the
-// documents of each generation. The store increments the counter periodically, and records each
-// value in Raft. If the target's counter is missing or lower than Raft's, the target was emptied or
-// restored from a backup.
+// documents of each generation. The store increments the counter after its writes, and records
+// each value in Raft. If the target's counter is missing or lower than Raft's, the target was
+// emptied or restored from a backup.
 type DataLossDetector interface {
 	// Create creates the generation with the given name, along with the counter that
 	// detects data loss, which starts at 0. It does nothing if the generation exists, and returns

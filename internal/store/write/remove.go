@@ -63,6 +63,7 @@ func (w *Writer) Remove(ctx context.Context, deletes []target.Document) error {
 		if err != nil {
 			return fmt.Errorf("removing the old copies of rejected documents: %w", err)
 		}
+		w.cfg.Written.Add(uint64(n))
 		deletes = deletes[n:]
 	}
 	return nil
