@@ -30,10 +30,11 @@ func exampleStores() []api.Store {
 		SpotChecks:       &api.SpotChecks{AgeSeconds: 4, Sampled: 64},
 		UncheckedSeconds: new(40.0),
 		Cost: &api.StoreCost{
-			Total:  record.Cost{Changes: 120, Lookups: 30, Loads: 400, Passes: 9, Target: 700},
+			Total:  record.Cost{Changes: 120, Lookups: 30, Loads: 400, Passes: 9, Target: 700, Replica: 500},
 			Recent: record.Cost{Changes: 3, Loads: 45, Target: 80}, RecentSeconds: 60,
 		},
-		Drift: &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
+		Replica: &record.ReplicaUse{WaitSeconds: 0.03},
+		Drift:   &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
 		Embeddings: &api.Embeddings{
 			EmbedCounts: record.EmbedCounts{Tokens: 9000, Embedded: 300, Reused: 20, Cut: 1}, Pending: 4,
 		},
