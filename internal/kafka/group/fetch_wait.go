@@ -19,6 +19,10 @@ const (
 	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member's read volume must stay low before the member counts as idle.
 	quietAfter = 2 * time.Second
+	// A store's client that has read nothing for dormantAfter waits for dormantWait, because a
+	// process may have hundreds of them. A longer wait would hold up a newly assigned partition.
+	dormantAfter = 30 * time.Second
+	dormantWait  = 2 * time.Second
 	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read.
 	// The tuner assumes a backlog if it has read enough to fill the smallest prefetch queue. That
 	// queue is full at MinFetchBytes bytes or at 50 records, however tiny. The weight lets one test
@@ -74,12 +78,17 @@ type fetchWaitTuner struct {
 	mode        FetchMode
 	isIdle      bool
 	periodStart time.Time // start of the current measuring period
+
+	mayBeDormant bool
+	isDormant    atomic.Bool
+	lastRead     time.Time
 }
 
 // newFetchWaitTuner returns a tuner that starts with the settings for a backlog. If the user
 // configured their wait (setByUser), the tuner does not lengthen it while the member is idle.
 func newFetchWaitTuner(backlog rdkafka.FetchSettings, setByUser bool) *fetchWaitTuner {
-	p := &fetchWaitTuner{busy: backlog, idle: backlog, periodStart: time.Now()}
+	now := time.Now()
+	p := &fetchWaitTuner{busy: backlog, idle: backlog, periodStart: now, lastRead: now}
 	if !setByUser && backlog.Wait < idleWait {
 		p.idle.Wait = idleWait
 		p.idle.Backoff = max(backlog.Backoff, idleBackoff)
@@ -87,8 +96,20 @@ func newFetchWaitTuner(backlog rdkafka.FetchSettings, setByUser bool) *fetchWait
 	return p
 }
 
+// recordRead counts records that the member has read. It reports whether the settings should be
+// renewed at once.
+func (t *fetchWaitTuner) recordRead(bytes, records int) (wasDormant bool) {
+	t.bytesRead.Add(int64(bytes + records*recordWeight))
+	return records > 0 && t.isDormant.Swap(false)
+}
+
 // observe decides from the bytes read since the last decision whether the member is idle.
 func (t *fetchWaitTuner) observe(now time.Time) {
+	if t.bytesRead.Load() > 0 {
+		t.lastRead = now
+	}
+	t.isDormant.Store(t.mayBeDormant && now.Sub(t.lastRead) >= dormantAfter)
+
 	switch {
 	case t.bytesRead.Load() >= MinFetchBytes:
 		t.isIdle = false
@@ -112,6 +133,9 @@ func (t *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
 
 	if t.isIdle && t.mode != FetchUrgent && t.mode != FetchPrompt {
 		s = t.idle
+	}
+	if t.isDormant.Load() {
+		s.Wait = max(s.Wait, dormantWait)
 	}
 	if t.mode == FetchPrompt {
 		s.Queue = 1

@@ -60,6 +60,32 @@ func TestFetchWaitTuner_CombinesModeAndReadVolume(t *testing.T) {
 	}
 }
 
+func TestFetchWaitTuner_DormantClientFetchesSeldomUntilItReads(t *testing.T) {
+	for mayBeDormant, want := range map[bool]int{false: 120, true: 30} {
+		tuner := newFetchWaitTuner(rdkafka.FetchSettings{Wait: 50 * time.Millisecond}, false)
+		tuner.mayBeDormant = mayBeDormant
+		now := tuner.periodStart
+
+		countFetches := func(d time.Duration) (n int) {
+			for end := now.Add(d); now.Before(end); n++ {
+				tuner.observe(now)
+				now = now.Add(tuner.settings(now).Wait)
+			}
+			return n
+		}
+
+		countFetches(dormantAfter)
+		if got := countFetches(time.Minute); got != want {
+			t.Errorf("may be dormant = %t: got %d fetches in a minute, want %d", mayBeDormant, got, want)
+		}
+
+		wakes := tuner.recordRead(10, 1)
+		if got := countFetches(10 * time.Second); got != 20 || wakes != mayBeDormant {
+			t.Errorf("may be dormant = %t: got %d fetches after a record and wake = %t, want 20", mayBeDormant, got, wakes)
+		}
+	}
+}
+
 func TestLendQueueRoom_SharesWhatIsUnused(t *testing.T) {
 	const limit, partitions = 50, 360
 

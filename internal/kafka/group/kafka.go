@@ -121,10 +121,12 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	const wait = "fetch.wait.max.ms"
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	fetch := parseFetchSettings(properties)
+	tuner := newFetchWaitTuner(fetch, chosen)
 
 	offsets := &rdkafka.Offsets{Admin: admin, Consumer: consumer}
 	if pooled, ok := admin.(*PoolAdmin); ok {
 		offsets.Consumer = throttledCommitReader{pooled.pool.memberRequests, consumer}
+		tuner.mayBeDormant = !chosen
 	}
 
 	return &Kafka{
@@ -136,7 +138,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 		admin:              admin,
 		token:              s.Token,
 		properties:         properties,
-		fetchWait:          newFetchWaitTuner(fetch, chosen),
+		fetchWait:          tuner,
 		fetchSettings:      fetch,
 		detour:             detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
 	}, nil

@@ -84,7 +84,9 @@ func (k *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRe
 			k.next.Offset = r.Offset + 1
 			each(r)
 		}
-		k.k.fetchWait.bytesRead.Add(int64(bytes + buffer.Len()*recordWeight))
+		if k.k.fetchWait.recordRead(bytes, buffer.Len()) {
+			k.k.InterruptPoll()
+		}
 
 		// The caller waits for new records if it gets none, so read on after a skipped buffer.
 		if _, ended := buffer.PartitionEndOffset(); ended || buffer.Len() == 0 || buffer.Offset(buffer.Len()-1) >= k.taken {
