@@ -31,7 +31,8 @@ func (f *fleet) measureIdle(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.recordRequests(ctx, false)) }()
 
-	if err := wait.Sleep(ctx, settleTime); err != nil {
+	// The load has changed the catalog, so the queries are analyzed twice more.
+	if err := wait.Sleep(ctx, settleTime+time.Minute); err != nil {
 		return err
 	}
 
