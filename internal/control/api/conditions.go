@@ -34,12 +34,12 @@ func TenantsWith(all condition.Set, kind condition.Kind) []string {
 // HasUnrepairedDocuments reports whether the last verification left wrong documents unrepaired.
 // Documents that the target rejected do not count, because a repair would not fix them.
 func (s *Store) HasUnrepairedDocuments() bool {
-	v := s.Verification
-	if v.Unrepaired() <= 0 {
+	v := s.Verification.Outstanding()
+	if v == nil {
 		return false
 	}
 
-	return v.Unrepaired() > int64(len(s.Rejected)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+	return v.Differences()-v.Repaired > int64(len(s.Rejected)) || slices.ContainsFunc(v.Examples, func(id string) bool {
 		return !slices.ContainsFunc(s.Rejected, func(r record.Rejection) bool { return r.ID == id })
 	})
 }

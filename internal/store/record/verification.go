@@ -19,6 +19,8 @@ type Verification struct {
 	Superseded bool `json:"superseded,omitempty"`
 	// Omitted lists the tenants that were left out, because their query failed at some time.
 	Omitted []string `json:"omitted,omitempty"`
+	// Earlier is the result of the last verification while this one runs, if that left differences.
+	Earlier *Counts `json:"earlier,omitempty"`
 	Counts
 }
 
@@ -65,12 +67,24 @@ func (v *Verification) Unrepaired() int64 {
 	return v.Differences() - v.Repaired
 }
 
+// Outstanding returns the latest result if it has differences that may still exist, or else nil. v
+// may be nil.
+func (v *Verification) Outstanding() *Counts {
+	switch {
+	case v.IsRunning():
+		return v.Earlier
+	case v.Unrepaired() > 0:
+		return &v.Counts
+	}
+	return nil
+}
+
 // IsRunning reports whether a verification is in progress.
 func (v *Verification) IsRunning() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
 
 // StartVerification starts a verification, replacing any that is in progress.
 func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
-	next := &Verification{ID: 1, Repair: repair, Began: now}
+	next := &Verification{ID: 1, Repair: repair, Began: now, Earlier: r.Verification.Outstanding()}
 	if r.Verification != nil {
 		next.ID += r.Verification.ID
 	}
@@ -93,6 +107,7 @@ func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
 	switch v := r.Verification; {
 	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
 		v.Counts = e.Verified.Counts
+		v.Earlier = nil
 		v.Ended = now
 		gen.Verifying = nil
 		if v.Repair && !v.Automatic {

@@ -92,7 +92,7 @@ func differs(s *api.Store) condition.Set {
 		return nil
 	}
 
-	v := s.Verification
+	v := s.Verification.Outstanding()
 	text := condition.Text{
 		What:    "it differs from its query",
 		Detail:  v.Summary(),
@@ -101,6 +101,9 @@ func differs(s *api.Store) condition.Set {
 	}
 	if record.HoldSweep.Withholds(v.Checked+v.Extra, v.Checked) {
 		text.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + text.Fix
+	}
+	if s.Verification.IsRunning() && s.Verification.Repair {
+		text.Fix = "wait: the repair is running"
 	}
 
 	return found(condition.Differs, condition.Warns, s.Generation, text)

@@ -98,7 +98,7 @@ func buttonsFor(s *api.Store, c *condition.Condition) []StatusPageButton {
 		return button("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Do: "retry"})
 	case c.Kind == condition.HeldDeletes:
 		return button("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Do: "adopt"})
-	case c.Kind == condition.Differs:
+	case c.Kind == condition.Differs && (!s.Verification.IsRunning() || !s.Verification.Repair):
 		const effect = "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted."
 		return button("Repair", effect, api.ManageStore{Do: "verify", Repair: true})
 	}
