@@ -22,6 +22,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// whereShown begins a sentence for those who gave a command, whether in a shell or in a browser.
+const whereShown = "The status page and 'kafkasync store list' show"
+
 // storeCommand is one 'kafkasync store' command, with what the leader knows about the store.
 type storeCommand struct {
 	api.ManageStore
@@ -98,12 +101,15 @@ func (s *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 		return api.Result{Text: text}, nil
 	}
 
+	stalled := cmp.Or(s.conditions.OfKind(condition.PipelineStopped), s.conditions.OfKind(condition.PipelineWaits))
 	switch {
 	case s.Do == "drop":
 	case s.known.IsPaused():
 		text += " The store is paused: the command takes effect after '" + api.ResumeStoreCommand(s.Store) + "'."
 	case len(s.live) == 0:
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
+	case stalled != nil:
+		text += " The store's pipeline is not running: the command completes only once it runs again."
 	}
 
 	_, err := s.leader.stores.UpdateLocked(ctx, s.Store, edit)
@@ -122,7 +128,7 @@ func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 		}
 	}
 
-	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
+	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" "+whereShown+" the progress.", func(r *record.Record) {
 		newest := r.NewestGeneration()
 		newest.Outdated = record.ReasonManualRebuild
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
@@ -141,7 +147,12 @@ func (s *storeCommand) startVerification(ctx context.Context) (api.Result, error
 			"complete; 'kafkasync store list' shows the progress")
 	}
 
-	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", s.Store)
+	text := "Store " + s.Store + " is being verified against its query"
+	if s.Repair {
+		text += ", and each difference is repaired"
+	}
+	text += ". " + whereShown + " the result."
+
 	if c := s.conditions.OfKind(condition.FailingTenants); c != nil && !c.Next {
 		text += " The result omits " + human.DescribeTenants(c.Tenants) + ", for which the query fails."
 	}
@@ -166,8 +177,7 @@ func (s *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are loaded again.",
 				s.Store, gen.Definition.Table)
 		case len(gen.Rejected) > 0:
-			text = fmt.Sprintf("The rejected documents of store %s are being retried. "+
-				"'kafkasync store list' shows any that are still rejected.", s.Store)
+			text = fmt.Sprintf("The rejected documents of store %s will be retried. %s any that are still rejected.", s.Store, whereShown)
 		}
 	}
 

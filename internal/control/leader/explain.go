@@ -56,7 +56,8 @@ func (l *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 
 	live := l.stores.Live(o.Store)
 	if len(live) == 0 && l.stores.HeardFromAll() {
-		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
+		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "",
+			"run 'kafkasync stores'; or, to see only the query's document: kafkasync store explain "+o.Store+" ID --preview")
 	}
 
 	response := l.askToExplain(ctx, o)

@@ -50,7 +50,7 @@ func (l *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 	}
 
 	if o.Resume {
-		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". 'kafkasync store list' shows the remaining lag."}, nil
+		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". " + whereShown + " the remaining lag."}, nil
 	}
 
 	var caveat string
