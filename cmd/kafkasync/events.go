@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,7 +37,7 @@ http.token or http.read_token.`,
 			}
 
 			if store != "" {
-				events = slices.DeleteFunc(events, func(e api.Event) bool { return !e.ConcernsStore(store) })
+				events = api.EventsOfStore(events, store)
 			}
 			if r.asJSON {
 				return writeJSON(cmd.OutOrStdout(), api.EmptyIfNil(events))

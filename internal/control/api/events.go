@@ -2,7 +2,11 @@ package api
 
 import (
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Event is something that has happened in the cluster. GET /api/events lists the last few hundred,
@@ -23,6 +27,35 @@ type Event struct {
 // ConcernsStore reports whether the event is about the named store.
 func (e *Event) ConcernsStore(name string) bool {
 	return e.Store == name || slices.Contains(e.OtherStores, name)
+}
+
+// Likewise returns the end of an event's text, which names its other stores; "" if there are none.
+func (e *Event) Likewise() string {
+	if len(e.OtherStores) == 0 {
+		return ""
+	}
+	return " (likewise " + human.ListUpTo(e.OtherStores, 3) + ")"
+}
+
+// EventsOfStore returns the events that concern a store. Those that it shares name it first.
+func EventsOfStore(all []Event, name string) []Event {
+	own := slicesx.Filter(all, func(e Event) bool { return e.ConcernsStore(name) })
+
+	for i := range own {
+		e := &own[i]
+		if e.Store == name {
+			continue
+		}
+
+		text, namesOthers := strings.CutSuffix(e.Text, e.Likewise())
+		e.Text = strings.Replace(text, "Store "+e.Store, "Store "+name, 1)
+		e.OtherStores = append([]string{e.Store}, slicesx.Without(e.OtherStores, name)...)
+		e.Store = name
+		if namesOthers { // a hidden text does not
+			e.Text += e.Likewise()
+		}
+	}
+	return own
 }
 
 // EventKind says what an Event is about. Later releases may add kinds.

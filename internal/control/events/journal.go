@@ -16,7 +16,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 const (
@@ -240,9 +239,7 @@ func (j *journal) events() []api.Event {
 
 	for i := range j.Entries {
 		e := j.Entries[i].Event
-		if len(e.OtherStores) > 0 {
-			e.Text = fmt.Sprintf("%s (likewise %s)", e.Text, human.ListUpTo(e.OtherStores, 3))
-		}
+		e.Text += e.Likewise()
 		all[i] = e
 	}
 	return all

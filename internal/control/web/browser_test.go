@@ -94,6 +94,7 @@ func TestPage_WorksInBrowser(t *testing.T) {
 	}
 
 	t.Run("twenty stores", fitTwentyStores)
+	t.Run("over time", watchPagesOverTime)
 	t.Run("login", logInOnStorePage)
 	t.Run("buttons", pressButtons)
 	t.Run("store", func(t *testing.T) { useStorePage(t, hour["shop"]) })
@@ -280,17 +281,9 @@ func openInBrowser(t *testing.T, address, name, scheme string) string {
 	}
 
 	preferred := map[string]string{"dark": "0", "light": "1"}[scheme]
-	args := []string{
-		// Chromium contacts update servers unless all other host names are made unresolvable.
-		"--disable-background-networking", "--disable-component-update",
-		"--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-		"--headless", "--disable-gpu", "--hide-scrollbars", "--enable-logging=stderr", "--user-data-dir=" + t.TempDir(),
-		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,2600",
-		"--screenshot=" + picture, "--dump-dom", address,
-	}
-	if os.Getuid() == 0 {
-		args = append([]string{"--no-sandbox"}, args...)
-	}
+	args := append(chromiumFlags(t), "--hide-scrollbars", "--enable-logging=stderr",
+		"--blink-settings=preferredColorScheme="+preferred, "--window-size=1600,2600",
+		"--screenshot="+picture, "--dump-dom", address)
 
 	var said strings.Builder
 	browser := exec.CommandContext(t.Context(), "chromium", args...)
@@ -306,4 +299,17 @@ func openInBrowser(t *testing.T, address, name, scheme string) string {
 		}
 	}
 	return between(t, string(dom), "<pre>", "</pre>")
+}
+
+func chromiumFlags(t *testing.T) []string {
+	flags := []string{
+		// Chromium contacts update servers unless all other host names are made unresolvable.
+		"--disable-background-networking", "--disable-component-update",
+		"--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		"--headless", "--disable-gpu", "--user-data-dir=" + t.TempDir(),
+	}
+	if os.Getuid() == 0 {
+		flags = append(flags, "--no-sandbox")
+	}
+	return flags
 }

@@ -64,6 +64,10 @@ func withCommonHeaders(next http.Handler) http.Handler {
 	})
 }
 
+// fromPageHeader marks the commands of the status page. Their wrong token must not get a 401, after
+// which a browser forgets the password of its login.
+const fromPageHeader = "Kafkasync-Page"
+
 // requireWriteToken requires http.token for every request that is not a read. It checks the token
 // before routing, so that an unauthenticated client cannot learn which paths exist.
 func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
@@ -73,6 +77,8 @@ func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		case h.cfg.Token == "":
 			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
+		case !hasToken(r, h.cfg.Token) && r.Header.Get(fromPageHeader) != "":
+			h.writeJSON(w, http.StatusForbidden, api.Failure{Error: "Invalid token."})
 		case !hasToken(r, h.cfg.Token):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			http.Error(w, "this endpoint requires the value of http.token as a bearer token", http.StatusUnauthorized)
@@ -164,16 +170,16 @@ func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
 	status := h.summaryFor(r)
 	o := newOverview(h.newPageLayout(r, "overview", &status), &status, h.report.History())
 	o.Events = o.viewEvents(h.eventsFor(r), "", maxRecentEvents)
-	h.writeHTML(w, "overview", o)
+	h.writeHTML(w, http.StatusOK, "overview", o)
 }
 
 func (h *handlers) serveTablesPage(w http.ResponseWriter, r *http.Request) {
 	status := h.statusFor(r)
-	h.writeHTML(w, "tables", newTablesPage(h.newPageLayout(r, "tables", &status), &status, r.URL.Query()))
+	h.writeHTML(w, http.StatusOK, "tables", newTablesPage(h.newPageLayout(r, "tables", &status), &status, r.URL.Query()))
 }
 
-// writeHTML renders one of the templates: "overview", "store", "tables" or "events".
-func (h *handlers) writeHTML(w http.ResponseWriter, template string, data any) {
+// writeHTML renders one of the pages in page.html.
+func (h *handlers) writeHTML(w http.ResponseWriter, code int, template string, data any) {
 	var body bytes.Buffer
 	if err := h.page.template.ExecuteTemplate(&body, template, data); err != nil {
 		h.writeInternalError(w, "rendering the status page", err)
@@ -181,7 +187,7 @@ func (h *handlers) writeHTML(w http.ResponseWriter, template string, data any) {
 	}
 	w.Header().Set("Content-Security-Policy", h.page.policy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	h.write(w, http.StatusOK, "text/html; charset=utf-8", body.Bytes())
+	h.write(w, code, "text/html; charset=utf-8", body.Bytes())
 }
 
 // write sends a complete response. A failure means that the client has disconnected, so it is

@@ -25,7 +25,7 @@ var pageCSS string
 var pageJS string
 
 // page renders the overview, and the store, tables and events pages. They work without JavaScript;
-// the script refetches the page and swaps in the parts that changed. The pages load no external
+// the script refetches the page and changes what differs. The pages load no external
 // resources, so they work without internet access.
 type page struct {
 	template *template.Template
@@ -76,6 +76,7 @@ type pageLayout struct {
 	Authorized  bool // the request may see row data
 	TakesOrders bool // this node has http.token
 	Cluster     api.Cluster
+	NodeLinks   []nodeLink // shown while this node does not respond
 	Verdict     health.Verdict
 	CSS         template.CSS
 	JS          template.JS
@@ -90,6 +91,7 @@ func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pa
 		Authorized:  h.hasReadAccess(r),
 		TakesOrders: h.cfg.Token != "",
 		Cluster:     s.Cluster,
+		NodeLinks:   h.linksToNodes(s.Cluster.Nodes),
 		Verdict:     health.Evaluate(s, now),
 		CSS:         template.CSS(pageCSS),
 		JS:          template.JS(pageJS),
@@ -101,6 +103,29 @@ func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pa
 		f.Login = loginLink(name, r.URL.Query())
 	}
 	return f
+}
+
+// nodeLink leads to the overview of a node. URL is "" if the address is unknown or hidden.
+type nodeLink struct{ ID, URL string }
+
+func (h *handlers) linksToNodes(nodes []api.Node) (links []nodeLink) {
+	if len(nodes) < 2 {
+		return nil
+	}
+
+	scheme := "http"
+	if h.cfg.CertFile != "" {
+		scheme = "https"
+	}
+
+	for i := range nodes {
+		link := nodeLink{ID: nodes[i].ID}
+		if address := nodes[i].Address; address != "" && address != api.Hidden {
+			link.URL = scheme + "://" + address + "/"
+		}
+		links = append(links, link)
+	}
+	return links
 }
 
 // problemView is a problem as the pages show it.
@@ -121,7 +146,7 @@ func (l *pageLayout) viewProblems(problems []health.Problem) []problemView {
 			views[i].Began = l.formatMoment(p.Since)
 		}
 		if p.Redacted || strings.Contains(p.What+p.Detail, api.Hidden) {
-			views[i].Detail = strings.TrimPrefix(p.Detail+". The rest can quote row data, and needs a token.", ". ")
+			views[i].Detail = strings.TrimPrefix(p.Detail+". The full text can quote row data, and needs a token.", ". ")
 			views[i].Login = l.Login
 		}
 	}

@@ -1,59 +1,82 @@
 "use strict";
 
-// The node renders the page. This script fetches it again, and puts the sections that have changed into place.
+// The node renders the page. This script fetches it again, and changes what differs.
 // It also sends the commands of the buttons.
 
-const PERIOD = 3000;
+const PERIOD = 3000, TIMEOUT = 8000;
 let updated = new Date(), timer = 0, newest = 0;
 
-// Whether the reader has selected text in the section, for example to copy a command.
-function isSelected(section) {
-  const selection = getSelection();
-  return !selection.isCollapsed && selection.containsNode(section, true);
-}
-
-const controls = (section) => [...section.querySelectorAll("a, summary, button")];
-
-// Opened details stay open, and the focus stays on the same control.
-function replace(section, fresh) {
-  if (section.isEqualNode(fresh)) return;
-  const open = [...section.querySelectorAll("details")].map((d) => d.open);
-  const focus = controls(section).indexOf(document.activeElement);
-  section.className = fresh.className;
-  section.hidden = fresh.hidden;
-  section.replaceChildren(...fresh.childNodes);
-  section.querySelectorAll("details").forEach((d, i) => { d.open = open[i] || false; });
-  if (focus >= 0) controls(section)[focus]?.focus({ preventScroll: true });
-}
-
-function show(html) {
-  const fresh = new DOMParser().parseFromString(html, "text/html");
-  document.title = fresh.title;
-  for (const section of document.querySelectorAll("main > section")) {
-    const other = fresh.getElementById(section.id);
-    if (other && !isSelected(section)) replace(section, other);
+// Makes a node equal to a fresh one. What is already equal stays untouched, and so keeps the selection and the focus.
+function patch(node, fresh) {
+  if (node.isEqualNode(fresh)) return;
+  if (node.nodeName !== fresh.nodeName) return node.replaceWith(fresh);
+  if (node.nodeType !== Node.ELEMENT_NODE) {
+    node.data = fresh.data;
+    return;
   }
+
+  for (const name of new Set([...node.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    if (name === "open") continue; // the reader opens and closes details
+    if (fresh.hasAttribute(name)) node.setAttribute(name, fresh.getAttribute(name));
+    else node.removeAttribute(name);
+  }
+
+  const children = [...node.childNodes], freshChildren = [...fresh.childNodes];
+  freshChildren.forEach((child, i) => (i < children.length ? patch(children[i], child) : node.append(child)));
+  for (const surplus of children.slice(freshChildren.length)) surplus.remove();
 }
 
+// The parts of main are matched by their ids. Only sections are patched, because the other parts hold the reader's input.
+function show(fresh) {
+  document.title = fresh.title;
+  const focused = document.activeElement, section = focused?.closest("section");
+  for (const part of ["header", "#other-nodes"]) patch(document.querySelector(part), fresh.querySelector(part));
+
+  const main = document.querySelector("main");
+  for (const part of [...main.children]) {
+    if (!fresh.getElementById(part.id)) part.remove();
+  }
+  [...fresh.querySelector("main").children].forEach((freshPart, i) => {
+    const part = document.getElementById(freshPart.id);
+    if (!part) main.insertBefore(freshPart, main.children[i] ?? null);
+    else if (part.matches("section")) patch(part, freshPart);
+  });
+
+  if (section && !focused.isConnected) focusNear(focused, section);
+}
+
+// problem says why the page is out of date, or is "".
 function tell(problem) {
   const stale = document.getElementById("stale"), time = updated.toISOString().slice(11, 19) + " UTC";
   document.body.classList.toggle("old", problem !== "");
   stale.hidden = problem === "";
-  const text = problem && "This node does not respond (" + problem + "). The data below is from " + time + ".";
+  const text = problem && problem + " The data below is from " + time + ".";
   if (stale.textContent !== text) stale.textContent = text;
-  if (problem) document.title = "No response · kafkasync";
+  if (problem) document.title = "Out of date · kafkasync";
   document.getElementById("updated").textContent = "As of " + time;
+}
+
+// The status code does not decide: a missing store has a page too, and a proxy may answer with its own.
+async function fetchPage() {
+  const silent = (problem) => {
+    throw new Error("This node does not respond (" + problem.message + ").");
+  };
+  const answer = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT) }).catch(silent);
+  const html = await answer.text().catch(silent);
+
+  // A foreign page is not even parsed, because its styles would violate the Content-Security-Policy.
+  if (html.includes('<body data-app="kafkasync">')) return new DOMParser().parseFromString(html, "text/html");
+  if (answer.status >= 500) silent(new Error("HTTP " + answer.status));
+  throw new Error("The response (HTTP " + answer.status + ") is not the status page. Reload the page, and log in if asked.");
 }
 
 async function refresh() {
   clearTimeout(timer);
   const number = ++newest;
   try {
-    const answer = await fetch(location.href, { signal: AbortSignal.timeout(8000) });
-    if (!answer.ok) throw new Error("HTTP " + answer.status);
-    const html = await answer.text();
+    const fresh = await fetchPage();
     if (number !== newest) return; // the reader has searched for something else meanwhile
-    show(html);
+    show(fresh);
     updated = new Date();
     tell("");
   } catch (problem) {
@@ -64,7 +87,16 @@ async function refresh() {
   if (!document.hidden) timer = setTimeout(refresh, PERIOD);
 }
 
-document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
+// After a time in the background, or a sleep of the machine, the page is old until the node has answered.
+function markIfOld() {
+  if (new Date() - updated > PERIOD + TIMEOUT && !document.body.classList.contains("old")) tell("The page is being updated.");
+}
+
+setInterval(markIfOld, 1000);
+document.addEventListener("visibilitychange", () => {
+  markIfOld();
+  if (!document.hidden) refresh();
+});
 
 const form = document.querySelector("form[role=search]");
 if (form) {
@@ -79,18 +111,24 @@ if (form) {
 
 // The token is sent as a bearer token, and is kept only in its input field. Admin endpoints reject basic auth, to prevent CSRF.
 async function give(path, body, token) {
-  const answer = await fetch(new URL(path, location.href), {
+  const uncertain = (why) => new Error("No response (" + why + "). The command may have been executed.");
+  const bytes = String.fromCharCode(...new TextEncoder().encode(token)); // a header cannot hold other characters
+  const request = new Request(new URL(path, location.href), {
     method: "POST",
-    headers: { Authorization: "Bearer " + token, "Content-Type": "application/json" },
+    headers: { Authorization: "Bearer " + bytes, "Content-Type": "application/json", "Kafkasync-Page": "1" },
     body: JSON.stringify(body),
     signal: AbortSignal.timeout(30000),
-  }).catch((problem) => {
-    throw new Error("No response (" + problem.message + "). The command may have been executed.");
   });
-  if (answer.status === 401) throw new Error("Invalid token.");
-  if (answer.headers.get("Content-Type") !== "application/json") throw new Error("HTTP " + answer.status + ": " + await answer.text());
+
+  const answer = await fetch(request).catch((problem) => {
+    throw uncertain(problem.message);
+  });
+  if (answer.headers.get("Content-Type") !== "application/json") {
+    throw answer.status >= 500 ? uncertain("HTTP " + answer.status) : new Error("HTTP " + answer.status + ": " + await answer.text());
+  }
+
   const result = JSON.parse(await answer.text(), keepDigits);
-  if (!answer.ok) throw new Error(result.error + (result.fix && "\nTo fix: " + result.fix));
+  if (!answer.ok) throw new Error(result.error + (result.fix ? "\nTo fix: " + result.fix : ""));
   return result;
 }
 
@@ -106,40 +144,53 @@ function formatDocument(body) {
   return JSON.stringify(sorted, null, 2);
 }
 
-const explain = document.getElementById("explain");
-if (explain) {
-  const asking = explain.querySelector("form"), outcome = explain.querySelector("p"), documents = explain.querySelector(".documents");
+// A pasted id often has spaces around it. They can also belong to a text key, so the id is first tried as it is.
+async function explainDocument(store, id, token) {
+  const path = "api/stores/" + encodeURIComponent(store) + "/explain";
+  const result = await give(path, { id }, token), trimmed = id.trim();
+  return result.explanation.reason === "no_row" && trimmed !== id && trimmed !== "" ? give(path, { id: trimmed }, token) : result;
+}
+
+// The form comes and goes with its store, so the document listens for it.
+document.addEventListener("submit", async (event) => {
+  const asking = event.target, explain = asking.closest("#explain");
+  if (!explain) return;
+  event.preventDefault();
+
+  const outcome = explain.querySelector("p"), documents = explain.querySelector(".documents");
   const [query, stored] = documents.querySelectorAll("pre"), { document: id, token, give: submit } = asking.elements;
-  explain.hidden = false;
-  asking.addEventListener("submit", async (event) => {
-    event.preventDefault();
-    submit.disabled = documents.hidden = true;
-    try {
-      const path = "api/stores/" + encodeURIComponent(asking.dataset.store) + "/explain";
-      const { text, explanation: found } = await give(path, { id: id.value }, token.value);
-      query.textContent = formatDocument(found.query);
-      stored.textContent = found.compared ? formatDocument(found.stored) : "not read";
-      documents.hidden = Boolean(found.omitted);
-      outcome.className = "";
-      outcome.textContent = text + (found.fields ? "\nFields that differ: " + found.fields.join(", ") : "");
-    } catch (problem) {
-      outcome.className = "refused";
-      outcome.textContent = problem.message;
-    }
-    submit.disabled = false;
-  });
+  submit.disabled = documents.hidden = true;
+  try {
+    const { text, explanation: found } = await explainDocument(asking.dataset.store, id.value, token.value);
+    query.textContent = formatDocument(found.query);
+    stored.textContent = found.compared ? formatDocument(found.stored) : "not read";
+    documents.hidden = Boolean(found.omitted);
+    outcome.className = "";
+    outcome.textContent = text + (found.fields ? "\nFields that differ: " + found.fields.join(", ") : "");
+  } catch (problem) {
+    outcome.className = "refused";
+    outcome.textContent = problem.message;
+  }
+  submit.disabled = false;
+});
+
+// Moves the focus to a control, or near its place if it is gone, as Pause removes itself.
+function focusNear(control, section) {
+  const nearest = [control, ...section.querySelectorAll("button"), ...document.querySelectorAll("main :is(a, button)")];
+  nearest.find((visible) => visible.offsetParent)?.focus({ preventScroll: true });
 }
 
 const dialog = document.getElementById("order");
 if (dialog) {
   const asking = dialog.querySelector("form"), { token, give: submit, leave } = asking.elements;
   const outcome = document.getElementById("order-outcome");
-  let order;
+  let order, opener;
   document.body.classList.add("scripted");
   // The buttons come and go with their sections, so the document listens for them.
   document.addEventListener("click", ({ target }) => {
     if (!target.dataset?.path) return;
     order = { ...target.dataset };
+    opener = { button: target, section: target.closest("section") };
     document.getElementById("order-title").textContent = target.textContent;
     document.getElementById("order-effect").textContent = order.effect;
     document.getElementById("order-command").textContent = order.command;
@@ -148,6 +199,7 @@ if (dialog) {
     dialog.showModal();
   });
   leave.addEventListener("click", () => dialog.close());
+  dialog.addEventListener("close", () => focusNear(opener.button, opener.section));
   asking.addEventListener("submit", async (event) => {
     event.preventDefault();
     const given = order, told = [];

@@ -34,7 +34,7 @@ func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
 	p.Live = true
 	p.Events = p.viewEvents(events, p.Store, len(events))
 
-	h.writeHTML(w, "events", p)
+	h.writeHTML(w, http.StatusOK, "events", p)
 }
 
 // viewEvents returns up to limit events, the newest first. Unless store is "", it returns only the
@@ -42,9 +42,12 @@ func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
 func (l *pageLayout) viewEvents(events []api.Event, store string, limit int) (views []eventView) {
 	tones := map[api.EventKind]string{api.EventProblem: toneBad, api.EventGap: toneWarn, api.EventResolved: toneGood}
 
+	if store != "" {
+		events = api.EventsOfStore(events, store)
+	}
+
 	for i := range slices.Backward(events) {
-		e := &events[i]
-		if len(views) < limit && (store == "" || e.ConcernsStore(store)) {
+		if e := &events[i]; len(views) < limit {
 			views = append(views, eventView{e, l.formatTime(e.Time), l.formatAge(e.Time), e.Time.UTC().Format(time.RFC3339), tones[e.Kind]})
 		}
 	}

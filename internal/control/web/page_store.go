@@ -40,13 +40,14 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 	status := h.summaryFor(r)
 	at := slices.IndexFunc(status.Stores, func(s api.Store) bool { return s.Name == r.URL.Query().Get("name") })
 	if at < 0 {
-		http.Error(w, "there is no such store, or the cluster has no leader", http.StatusNotFound)
+		h.serveAbsentStorePage(w, r, &status)
 		return
 	}
 
 	s := &status.Stores[at]
 	p := &storePage{pageLayout: h.newPageLayout(r, "store", &status), Tables: tableShares(s.Tables), Costs: costRows(s.Cost)}
 	p.Title = "Store " + s.Name + " · kafkasync"
+	p.Live = true
 	p.CanExplain = p.TakesOrders && !s.Removed && !targets.Named(s.Kind).IDsOnly
 
 	p.Store = p.newStoreRow(s)
@@ -59,7 +60,32 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 	p.Rate = rateChart("Documents written by "+s.Name, "documents", s.WritesPerSecond, minutes, p.now)
 	p.Lag = lagChart(s.Name, s.LagSeconds, minutes, p.now)
 
-	h.writeHTML(w, "store", p)
+	h.writeHTML(w, http.StatusOK, "store", p)
+}
+
+// absentStorePage is the data of the page of a store that the status lacks.
+type absentStorePage struct {
+	pageLayout
+	Name       string
+	Problems   []problemView
+	CanExplain bool
+}
+
+// serveAbsentStorePage serves a page that keeps refreshing, because the store may appear: only a
+// leader knows the stores.
+func (h *handlers) serveAbsentStorePage(w http.ResponseWriter, r *http.Request, status *api.Status) {
+	p := &absentStorePage{pageLayout: h.newPageLayout(r, "store", status), Name: r.URL.Query().Get("name")}
+	p.Live = true
+
+	if status.Cluster.Leader != "" {
+		p.Title = "No such store · kafkasync"
+		h.writeHTML(w, http.StatusNotFound, "absent store", p)
+		return
+	}
+
+	p.Problems = p.viewProblems(p.Verdict.Problems)
+	p.CanExplain = p.TakesOrders // so that an election does not discard the reader's input
+	h.writeHTML(w, http.StatusOK, "absent store", p)
 }
 
 func tableShares(tables []api.StoreTable) (shares []tableShare) {

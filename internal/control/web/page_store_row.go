@@ -124,7 +124,11 @@ func (r *storeRow) describeStaleness() {
 		r.StaleNote = "of up to " + human.Seconds(r.StaleBoundSeconds) + afterComma(r.StaleNote)
 	case api.BeyondBound:
 		r.StaleTone = toneBad
-		r.StaleNote = "exceeds " + human.Seconds(r.StaleBoundSeconds) + afterComma(r.StaleNote)
+		excess := "exceeds " + human.Seconds(r.StaleBoundSeconds)
+		if r.Staleness == human.Seconds(r.StaleBoundSeconds) {
+			excess = "just over its bound"
+		}
+		r.StaleNote = excess + afterComma(r.StaleNote)
 	case api.FreshnessUnknown:
 		r.Staleness = human.Seconds(-1)
 	}

@@ -39,9 +39,67 @@ func TestStorePage_ShowsTablesAndCost(t *testing.T) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
+}
 
-	if code := request(t, http.MethodGet, url+"/store?name=other", "").code; code != http.StatusNotFound {
-		t.Errorf("got %d for an unknown store, want 404", code)
+// leaderlessStatus is what a follower reports by itself.
+func leaderlessStatus() *api.Status {
+	return &api.Status{Pipelines: []api.Pipeline{{
+		Name: "shop", State: "waiting", LagSeconds: -1,
+		LastError: lastError("no leader can be elected", "start or reconnect node a"),
+	}}}
+}
+
+func TestStorePage_TellsMissingLeaderFromMissingStore(t *testing.T) {
+	r := healthyStores(1)
+	r.status.Cluster.Leader = "a"
+
+	url := startServer(t, web.Config{}, r, prometheus.NewRegistry())
+	got := request(t, http.MethodGet, url+"/store?name=other", "")
+	if got.code != http.StatusNotFound || !strings.Contains(got.body, "no such store") {
+		t.Errorf("got %d and %q, want 404 and a page that says so", got.code, got.body)
+	}
+
+	r.later.Store(leaderlessStatus())
+	got = pageAt(t, "/store?name=products", r)
+	if got.code != http.StatusOK || !strings.Contains(got.body, "start or reconnect node a") {
+		t.Errorf("got %d and %q, want the fix for the missing leader", got.code, got.body)
+	}
+}
+
+func TestStorePage_ShowsDifferencesUntilRepairHasEnded(t *testing.T) {
+	found := &record.Verification{ID: 1, Began: time.Now(), Ended: time.Now(), Counts: record.Counts{Checked: 90, Missing: 10}}
+	known := record.Record{Verification: found}
+	known.StartVerification(false, time.Now())
+
+	r := healthyStores(1)
+	r.status.Stores[0].Verification = known.StartVerification(true, time.Now())
+
+	got := textOf(between(t, pageAt(t, "/store?name=products", r).body, "<main>", `<section id="fields">`))
+	if !strings.Contains(got, "10 missing") || !strings.Contains(got, "the repair is running") ||
+		strings.Contains(got, "in sync") || strings.Contains(got, "Repair") {
+		t.Errorf("got %q, want the differences and a running repair, without its button", got)
+	}
+}
+
+func TestStorePage_NamesItsStoreFirstInSharedEvents(t *testing.T) {
+	r := healthyStores(1)
+	r.events = []api.Event{{
+		Time: time.Now(), Kind: api.EventProblem, Store: "cache", OtherStores: []string{"products", "report"},
+		Text: "Store cache is waiting (likewise products and report)",
+	}}
+
+	const want = "Store products is waiting (likewise cache and report)"
+	if got := pageAt(t, "/store?name=products", r).body; !strings.Contains(got, want) || r.events[0].OtherStores[0] != "products" {
+		t.Errorf("got %q from %+v, want %q, and the event unchanged", got, r.events, want)
+	}
+}
+
+func TestStorePage_DoesNotSayThatStalenessExceedsItself(t *testing.T) {
+	r := healthyStores(1)
+	r.status.Stores[0].StaleSeconds = 61
+
+	if got := textOf(pageAt(t, "/store?name=products", r).body); !strings.Contains(got, "1.0 min just over its bound") {
+		t.Errorf("got %q, want a staleness just over its bound", got)
 	}
 }
 

@@ -161,6 +161,8 @@ func TestPage_CountsTableWithSeveralGapsOnce(t *testing.T) {
 func TestPage_LoadsNoExternalResources(t *testing.T) {
 	for _, path := range []string{"/", "/tables", "/events"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
+		body = strings.Replace(body, between(t, body, `<p id="other-nodes">`, "</p>"), "", 1) // mere links
+
 		found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body)
 		if found != "" {
 			t.Errorf("%s: got the reference %q, want only relative ones", path, found)

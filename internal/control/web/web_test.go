@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -19,6 +20,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +42,8 @@ type reporter struct {
 	asked  chan struct{} // if set: receives a value when Status is called
 	answer chan struct{} // if set: Status waits until it is closed
 
+	later atomic.Pointer[api.Status] // if set: replaces status
+
 	events []api.Event
 
 	commands []api.Command // the commands received
@@ -57,7 +61,7 @@ func (r *reporter) Status(context.Context) api.Status {
 		r.asked <- struct{}{}
 		<-r.answer
 	}
-	return *diagnosistest.Status(r.status)
+	return *diagnosistest.Status(*cmp.Or(r.later.Load(), &r.status))
 }
 
 func (r *reporter) Summary(ctx context.Context) api.Status { return r.Status(ctx).Summarized() }
@@ -71,23 +75,27 @@ func (r *reporter) Ready() error { return r.ready }
 // startServer serves until the test ends, and returns the server's URL.
 func startServer(t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gatherer) string {
 	t.Helper()
+	return "http://" + serveUntil(t.Context(), t, cfg, r, metrics)
+}
+
+// serveUntil serves until ctx ends, and returns the server's address.
+func serveUntil(ctx context.Context, t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gatherer) string {
+	t.Helper()
 	cfg.Listen = "127.0.0.1:0"
 	server := newServer(t, cfg, r, metrics)
-	ln, err := server.Listen(t.Context())
+	ln, err := server.Listen(ctx)
 	if err != nil {
 		t.Fatalf("listening: %v", err)
 	}
 
-	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(ctx, ln) }()
 	t.Cleanup(func() {
-		cancel()
 		if err := <-done; err != nil {
 			t.Errorf("serving: got %v, want nil after the context has ended", err)
 		}
 	})
-	return "http://" + ln.Addr().String()
+	return ln.Addr().String()
 }
 
 func newServer(t *testing.T, cfg web.Config, r *reporter, metrics prometheus.Gatherer) *web.Server {
