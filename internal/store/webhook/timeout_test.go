@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -38,6 +39,23 @@ func TestDeleteBelowVersion_AdaptsItsTimeoutToTheReceiver(t *testing.T) {
 
 		if r.TryWrite(t.Context(), target.Document{}) == nil {
 			t.Error("got a response to another request, want the usual timeout")
+		}
+	})
+}
+
+func TestPost_DatesTimeoutFromItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		made, err := New(Config{URL: "http://127.0.0.1"}, "search")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := made.Writer.(*receiver)
+		r.client.Transport = slowTransport(time.Hour)
+
+		sent := time.Now()
+		got := condition.Of("", r.TryWrite(t.Context(), target.Document{}))
+		if len(got) != 1 || got[0].Headline() != "the receiver at 127.0.0.1 does not respond" || !got[0].Since.Equal(sent) {
+			t.Errorf("got %+v, want a receiver that has not responded since %v", got, sent)
 		}
 	})
 }
