@@ -19,7 +19,7 @@ func (l *Lease) SaveDefinitions(ctx context.Context, encoded string) error {
 		return nil
 	}
 
-	if err := l.put(ctx, state.DefinitionsBucket().Put(l.pipeline, encoded)); err != nil {
+	if err := l.patch(ctx, state.DefinitionsBucket().Put(l.pipeline, encoded)); err != nil {
 		return fmt.Errorf("storing the table definitions of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil

@@ -3,7 +3,10 @@ package raftstate_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,6 +102,69 @@ func TestNotices_TableKeepsItsNewestForAWeek(t *testing.T) {
 	got := slicesx.Map(n.Notices("shop"), func(notice source.Notice) string { return notice.Cause })
 	if want := []string{"kept", "newest"}; !slices.Equal(got, want) {
 		t.Errorf("got the notices %q, want %q", got, want)
+	}
+}
+
+func TestNotices_EndWithTheirTable(t *testing.T) {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	notices := []source.Notice{{Table: "kept", Since: time.Now()}, {Table: "gone", Since: time.Now()}}
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "kept"}, {Table: "gone"}}, nil),
+			l.AddNotices(ctx, notices),
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "kept"}}, nil),
+		)
+	})
+
+	if got := n.Notices("shop"); len(got) != 1 || got[0].Table != "kept" {
+		t.Errorf("got the notices %+v, want only that of the captured table", got)
+	}
+}
+
+func TestLease_LogsOnlyWhatANewTableChanges(t *testing.T) {
+	const tables, maxBytes = 1000, 1000
+
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+	var logged atomic.Int64
+	n.ObserveApply(func(a raftstate.Applied) { logged.Add(int64(len(a.Entry))) })
+
+	var names []string
+	for i := range tables + 1 {
+		names = append(names, fmt.Sprint("public.table_", i))
+	}
+	save := func(ctx context.Context, l *raftstate.Lease, names []string) error {
+		logged.Store(0)
+		return errors.Join(
+			l.SaveCapturedTables(ctx, slicesx.Map(names, func(name string) source.Coverage { return source.Coverage{Table: name} }), nil),
+			l.SaveTopicOffsets(ctx, names),
+			l.SaveDefinitions(ctx, strings.Join(names, "\n")),
+		)
+	}
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(save(ctx, l, names[:tables]), save(ctx, l, names))
+	})
+
+	if got := logged.Load(); got > maxBytes {
+		t.Errorf("got %d bytes in the Raft log, want at most %d", got, maxBytes)
+	}
+	if got := n.TopicOffsets("shop"); !slices.Equal(got, names) {
+		t.Errorf("got %d entries, want those of all %d tables", len(got), len(names))
+	}
+}
+
+func TestLease_ConcurrentWritesOfAListAllSucceed(t *testing.T) {
+	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+
+	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return errors.Join(slicesx.MapConcurrently(strings.Fields("a b c d e f g h"), func(topic string) error {
+			return l.SaveTopicOffsets(ctx, []string{topic})
+		})...)
+	})
+
+	if got := n.TopicOffsets("shop"); len(got) != 1 {
+		t.Errorf("got %q, want the list of one write", got)
 	}
 }
 

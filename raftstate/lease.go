@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -26,6 +27,8 @@ type Lease struct {
 	firstSequence  int64
 	setupStarted   bool
 	skippedChanges bool
+
+	editingNotices wait.Mutex
 
 	mu                                  sync.Mutex
 	capturedTables                      []source.Coverage
@@ -147,6 +150,13 @@ func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 // put writes to one of the pipeline's buckets, unless a newer lease was granted.
 func (l *Lease) put(ctx context.Context, c state.Put) error { return l.node.putFenced(ctx, c, l.epoch) }
 
+// patch is put for a value that grows with the number of tables.
+func (l *Lease) patch(ctx context.Context, c state.Put) error {
+	c.Epoch = l.epoch
+	_, err := l.node.proposeAsPatch(ctx, c)
+	return err
+}
+
 // SlotClaim returns what this lease or an earlier one saved with SaveSlotClaim.
 func (l *Lease) SlotClaim() source.SlotClaim {
 	return bucketValue(l.node.machine, state.SlotClaimsBucket(), l.pipeline)
@@ -193,8 +203,11 @@ func (l *Lease) CapturedTables() []source.Coverage {
 // SaveCapturedTables atomically replaces the list of captured tables and adds gaps (ranges of
 // missed changes). It waits for a quorum.
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	covered = slices.Clone(covered) // it becomes part of the state
-	r, err := l.node.propose(ctx,
+	if err := l.forgetNoticesOfRemovedTables(ctx, covered); err != nil {
+		return err
+	}
+
+	r, err := l.node.proposeAsPatch(ctx,
 		state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: l.sparingRecreated(gaps)})
 	if err != nil {
 		return fmt.Errorf("storing the captured tables of pipeline %q: %w", l.pipeline, err)
@@ -359,7 +372,7 @@ func (l *Lease) Topics() []string {
 // SaveTopicOffsets stores the offsets that Kafka has acknowledged for the pipeline's topics, and
 // waits for a quorum. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if err := l.put(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
+	if err := l.patch(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil

@@ -173,6 +173,12 @@ func (m *stateMachine) delayRulesOfMember(member string) []DelayRule {
 	return m.state.DelayRules()[member]
 }
 
+func (m *stateMachine) patchFor(c state.Patchable) state.Command {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return c.Patch(&m.state)
+}
+
 func (m *stateMachine) putsToDeletePipeline(pipeline string) []state.Put {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

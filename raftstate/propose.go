@@ -21,6 +21,15 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineStat
 	return n.appendCommand(ctx, c)
 }
 
+// proposeAsPatch is propose for a command whose value is large, and changes little.
+func (n *Node) proposeAsPatch(ctx context.Context, c state.Patchable) (state.PipelineState, error) {
+	r, err := n.propose(ctx, n.machine.patchFor(c))
+	if errors.Is(err, state.ErrStalePatch) { // another write of the value was under way
+		return n.propose(ctx, c)
+	}
+	return r, err
+}
+
 // putFenced stores a value under a pipeline's name, if epoch is that of its newest lease.
 func (n *Node) putFenced(ctx context.Context, c state.Put, epoch uint64) error {
 	if epoch == 0 { // it would lift the fence

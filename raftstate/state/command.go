@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
+	"github.com/kafkasync/kafkasync/raftstate/internal/delta"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -28,6 +29,8 @@ const (
 	kindBackfill
 	kindPut
 	kindUpdateTopicOffsets
+	kindPutPatch
+	kindCapturedTablesPatch
 )
 
 // versions returns the oldest version that Decode reads for commands of kind k, and the version
@@ -256,6 +259,10 @@ func Decode(data []byte) (Command, error) {
 		c = Put{Bucket: r.Text(), Key: r.Text(), Value: r.Text(), Epoch: r.Uint()}
 	case kindUpdateTopicOffsets:
 		c = UpdateTopicOffsets{Pipeline: r.Text(), Epoch: r.Uint(), Entries: codec.List(&r.Reader, r.Text)}
+	case kindPutPatch:
+		c = putPatch{bucket: r.Text(), key: r.Text(), epoch: r.Uint(), value: delta.Read(&r.Reader)}
+	case kindCapturedTablesPatch:
+		c = capturedTablesPatch{pipeline: r.Text(), epoch: r.Uint(), covered: delta.Read(&r.Reader), gaps: r.readGaps(true)}
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}

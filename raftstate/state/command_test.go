@@ -170,6 +170,8 @@ func FuzzDecodeCommand(f *testing.F) {
 		SetDelayRules{Member: "a"},
 		SetDelayRules{Member: "paused/shop", DelayRules: []DelayRule{{Delay: 7}}},
 		Put{Bucket: "stores", Key: "shop", Value: "{}", Epoch: 3},
+		Put{Bucket: "topics", Key: "shop", Value: "t"}.Patch(&State{}),
+		SetCapturedTables{Pipeline: "shop", Covered: []source.Coverage{{Table: "t"}}}.Patch(&State{}),
 		UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 4},
 		SaveBackfill{
 			Pipeline: "shop",

@@ -102,6 +102,8 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case SetCapturedTables:
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
+	case capturedTablesPatch:
+		return s.updatePipeline(c.pipeline, c.epoch, c.applyTo)
 	case SkipChanges:
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case DropPipeline:
@@ -116,6 +118,8 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.applySaveBackfill(c)
 	case Put:
 		return s.applyPut(c)
+	case putPatch:
+		return s.applyPutPatch(c)
 	case UpdateTopicOffsets:
 		return s.updateTopicOffsets(c)
 	case disguisedPut:

@@ -1,19 +1,13 @@
 package definition
 
 import (
-	"compress/gzip"
 	"context"
-	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"reflect"
-	"slices"
-	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -43,27 +37,6 @@ type Set struct {
 	unsaved   bool
 }
 
-// storedSet is the format in Raft, which holds it as gzipped JSON in base64.
-type storedSet struct {
-	Position source.Position         `json:"position,omitempty"`
-	Columns  [][]Column              `json:"columns"`
-	Tables   map[string]*storedTable `json:"tables"`
-	History  []storedRevision        `json:"history,omitempty"`
-	Guesses  map[string]*Guess       `json:"guesses,omitempty"`
-	// Cascading is absent if cascades are not watched, and otherwise a list that may be empty.
-	Cascading []string `json:"cascading,omitzero"`
-}
-
-type storedTable struct {
-	Table
-	ColumnList int `json:"columns"` // index in storedSet.Columns
-}
-
-type storedRevision struct {
-	Revision
-	Before *storedTable `json:"table,omitempty"`
-}
-
 // NewSet returns an empty Set, whose Save replaces the stored definitions.
 func NewSet(storage Storage) *Set {
 	return &Set{storage: storage, tables: map[string]*Table{}, lists: map[string][]Column{}, unsaved: true}
@@ -71,47 +44,11 @@ func NewSet(storage Storage) *Set {
 
 // Load returns the stored definitions. There may be none.
 func Load(storage Storage) (*Set, error) {
-	stored, err := decode(storage.Definitions())
-	if err != nil {
+	s := &Set{storage: storage, tables: map[string]*Table{}, lists: map[string][]Column{}}
+	if err := s.decode(storage.Definitions()); err != nil {
 		return nil, fmt.Errorf("reading the stored table definitions: %w", err)
 	}
-
-	s := &Set{Position: stored.Position, storage: storage, tables: make(map[string]*Table, len(stored.Tables)), lists: map[string][]Column{}}
-	s.Guesses = stored.Guesses
-
-	for _, columns := range stored.Columns {
-		s.lists[listKey(columns)] = columns
-	}
-	if stored.Cascading != nil {
-		s.cascading = slicesx.Set(stored.Cascading)
-	}
-
-	for id, t := range stored.Tables {
-		if s.tables[id], err = stored.withColumns(id, t); err != nil {
-			return nil, err
-		}
-	}
-
-	for _, r := range stored.History {
-		if r.Table, err = stored.withColumns(r.ID, r.Before); err != nil {
-			return nil, err
-		}
-		s.History = append(s.History, r.Revision)
-	}
 	return s, nil
-}
-
-// withColumns returns the definition that t stands for. Both may be nil.
-func (stored *storedSet) withColumns(id string, t *storedTable) (*Table, error) {
-	if t == nil {
-		return nil, nil
-	}
-	if t.ColumnList < 0 || t.ColumnList >= len(stored.Columns) {
-		return nil, fmt.Errorf("reading the stored table definitions: the columns of table %s are missing", id)
-	}
-
-	t.Columns = stored.Columns[t.ColumnList]
-	return &t.Table, nil
 }
 
 // Get returns a table's definition, or nil.
@@ -129,16 +66,20 @@ func (s *Set) Put(id string, t *Table) {
 		t.Files[i].Proof = NoProof
 	}
 
-	key := listKey(t.Columns)
-	if shared, known := s.lists[key]; known {
-		t.Columns = shared
-	}
-	s.lists[key] = t.Columns
-
+	t.Columns = s.shared(t.Columns)
 	if !reflect.DeepEqual(s.tables[id], t) {
 		s.tables[id] = t
 		s.unsaved = true
 	}
+}
+
+// shared returns the set's list that equals columns, which becomes that list if there is none.
+func (s *Set) shared(columns []Column) []Column {
+	key := listKey(columns)
+	if _, known := s.lists[key]; !known {
+		s.lists[key] = columns
+	}
+	return s.lists[key]
 }
 
 // PutGuess replaces a table's guess.
@@ -165,8 +106,8 @@ func (s *Set) Save(ctx context.Context) error {
 		return nil
 	}
 
-	stored := s.toStored()
-	encoded, err := encode(stored)
+	parts := s.toParts()
+	encoded, err := encode(parts)
 	if err != nil {
 		return fmt.Errorf("encoding the table definitions: %w", err)
 	}
@@ -174,70 +115,23 @@ func (s *Set) Save(ctx context.Context) error {
 		return err
 	}
 
-	clear(s.lists) // forget those that no table has any more
-	for _, columns := range stored.Columns {
-		s.lists[listKey(columns)] = columns
-	}
-
+	s.forgetListsNotIn(parts)
 	s.unsaved = false
 	return nil
 }
 
-func (s *Set) toStored() storedSet {
-	stored := storedSet{Position: s.Position, Guesses: s.Guesses, Tables: make(map[string]*storedTable, len(s.tables))}
-	stored.Cascading = s.CascadingTables()
-	indexes := map[*Column]int{} // by the first column of a shared list
-
-	shareColumns := func(t *Table) *storedTable {
-		if t == nil {
-			return nil
+func (s *Set) forgetListsNotIn(parts []*part) {
+	used := map[*Column]bool{}
+	for _, p := range parts {
+		for _, columns := range p.Columns {
+			used[firstOf(columns)] = true
 		}
-
-		var first *Column
-		if len(t.Columns) > 0 {
-			first = &t.Columns[0]
-		}
-
-		if _, known := indexes[first]; !known {
-			indexes[first] = len(stored.Columns)
-			stored.Columns = append(stored.Columns, t.Columns)
-		}
-		return &storedTable{Table: *t, ColumnList: indexes[first]}
 	}
-
-	for _, id := range slices.Sorted(maps.Keys(s.tables)) {
-		stored.Tables[id] = shareColumns(s.tables[id])
-	}
-	for _, r := range s.History {
-		stored.History = append(stored.History, storedRevision{r, shareColumns(r.Table)})
-	}
-	return stored
+	maps.DeleteFunc(s.lists, func(_ string, columns []Column) bool { return !used[firstOf(columns)] })
 }
 
 // listKey returns a text that two lists have in common only if they are equal.
 func listKey(columns []Column) string {
 	key, _ := json.Marshal(columns) // strings and numbers always have an encoding
 	return string(key)
-}
-
-func encode(stored storedSet) (string, error) {
-	var text strings.Builder
-	printable := base64.NewEncoder(base64.StdEncoding, &text)
-	zipped := gzip.NewWriter(printable)
-
-	err := errors.Join(json.NewEncoder(zipped).Encode(stored), zipped.Close(), printable.Close())
-	return text.String(), err
-}
-
-func decode(text string) (stored storedSet, err error) {
-	if text == "" {
-		return stored, nil
-	}
-
-	unzipped, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(text)))
-	if err != nil {
-		return stored, err
-	}
-	err = json.NewDecoder(unzipped).Decode(&stored)
-	return stored, err
 }

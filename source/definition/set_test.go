@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/definition"
 )
 
@@ -110,6 +113,32 @@ func TestSet_TenantsShareTheirColumns(t *testing.T) {
 	set = load(t, raft)
 	if &set.Get("tenant_1.products").Columns[0] != &set.Get("tenant_2.products").Columns[0] {
 		t.Error("got two lists of columns, want one that both tables share")
+	}
+}
+
+func TestSet_NewTableChangesFewLines(t *testing.T) {
+	const tables, maxShare = 500, 10
+	tableOf := func(i int) *definition.Table {
+		return &definition.Table{Columns: []definition.Column{{Name: fmt.Sprint("column_", i), ID: 1}}}
+	}
+
+	raft := &storage{}
+	set := load(t, raft)
+	for i := range tables {
+		set.Put(fmt.Sprint("table_", i), tableOf(i))
+		set.History = append(set.History, definition.Revision{ID: fmt.Sprint("table_", i), Table: tableOf(i)})
+	}
+	save(t, set)
+	before := slices.Collect(strings.Lines(raft.encoded))
+
+	set = load(t, raft)
+	set.Put("a_new_table", tableOf(tables))
+	set.History = append(set.History[1:], definition.Revision{ID: "a_new_table"})
+	save(t, set)
+
+	changed := strings.Join(slicesx.Without(slices.Collect(strings.Lines(raft.encoded)), before...), "")
+	if len(changed) > len(raft.encoded)/maxShare {
+		t.Errorf("got %d of %d bytes changed, want at most a tenth", len(changed), len(raft.encoded))
 	}
 }
 
