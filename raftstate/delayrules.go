@@ -102,7 +102,7 @@ func (n *Node) UnusedDelayedTopics() (pairs []kafkasync.Pair, revision uint64) {
 //
 // revision must come from UnusedDelayedTopics. If the list or any member's delay rules
 // have changed since, the call fails with ErrChanged, because a new rule may need the topic. A
-// removal is itself such a change, so get a new revision before each call.
+// removal is itself such a change, and raises the revision by one.
 func (n *Node) UnregisterDelayedTopic(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.UnregisterDelayedTopic{Topic: topic, Delay: delay, Revision: revision}); err != nil {
 		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)

@@ -82,6 +82,12 @@ func (c Coverage) WithDropState(state DropState) Coverage {
 	return c.WithDrop(d)
 }
 
+// IsDropped reports whether the entry is that of a dropped table.
+func (c Coverage) IsDropped() bool {
+	_, dropped := c.DroppedAt()
+	return dropped
+}
+
 // AwaitsTruncate reports whether the table was dropped, and its truncate is neither sent nor
 // declined.
 func (c Coverage) AwaitsTruncate() bool { return c.Drop().State != DropSettled }
@@ -91,11 +97,12 @@ func (c Coverage) AwaitsTruncate() bool { return c.Drop().State != DropSettled }
 const (
 	maxSettledDrops  = 1000
 	maxAwaitingDrops = 50_000
-	settledDropsKept = 24 * time.Hour
+	settledDropsKept = 7 * 24 * time.Hour
 )
 
-// PruneDroppedTables removes the entries of tables that were dropped more than a day ago, except
-// those that await their truncate.
+// PruneDroppedTables removes the entries of tables that were dropped more than a week ago, except
+// those that await their truncate. Until then, a table that takes such a name is resent, under the
+// delete guard.
 func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	var settled, awaiting []time.Time
 	for _, c := range covered {

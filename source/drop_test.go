@@ -29,7 +29,7 @@ func TestPruneDroppedTables_KeepsThoseThatAwaitTruncate(t *testing.T) {
 	now := time.Now()
 	var covered []source.Coverage
 	for i := range 2000 {
-		old := source.Coverage{}.WithTableDropped(now.Add(-48*time.Hour+time.Duration(i)*time.Second), "1")
+		old := source.Coverage{}.WithTableDropped(now.Add(-8*24*time.Hour+time.Duration(i)*time.Second), "1")
 		covered = append(covered, old, old.WithDropState(source.DropOfMost))
 	}
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestPruneDroppedTables_RemovesEntriesAfterOneDay(t *testing.T) {
+func TestPruneDroppedTables_RemovesEntriesAfterOneWeek(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	before := Coverage{Table: "public.items", ID: `t16411.16385@7["id"]`, Since: "5"}
 
@@ -22,7 +22,7 @@ func TestPruneDroppedTables_RemovesEntriesAfterOneDay(t *testing.T) {
 		t.Errorf("got %+v for a table that was dropped before, want %+v", again, gone)
 	}
 
-	for after, want := range map[time.Duration]int{time.Hour: 2, 25 * time.Hour: 1} {
+	for after, want := range map[time.Duration]int{6 * 24 * time.Hour: 2, 8 * 24 * time.Hour: 1} {
 		if got := PruneDroppedTables([]Coverage{before, gone}, now.Add(after)); len(got) != want {
 			t.Errorf("after %v: got %+v, want %d tables", after, got, want)
 		}

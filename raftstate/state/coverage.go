@@ -146,26 +146,12 @@ func (s *PipelineState) recordGapsForSkippedChanges() {
 // recorded as a gap (missed changes) for each table.
 func (s *PipelineState) HasSkippedChanges() bool { return s.skipped != nil }
 
-func isTableDropped(c source.Coverage) bool {
-	_, dropped := c.DroppedAt()
-	return dropped
-}
-
-func droppedShadowTables(covered []source.Coverage) (tables []string) {
-	for _, c := range covered {
-		if c.IsDroppedShadow() {
-			tables = append(tables, c.Table)
-		}
-	}
-	return tables
-}
-
 // gapsOfExistingTables returns all ranges of missed changes, including those whose end is
 // not known yet. It omits those of dropped tables, which no backfill can repair.
 func (s *PipelineState) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range s.Covered {
-		if isTableDropped(c) {
+		if c.IsDropped() {
 			dropped[c.Table] = true
 		}
 	}

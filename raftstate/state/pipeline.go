@@ -22,7 +22,7 @@ type Pipeline struct {
 
 	Covered   []source.Coverage // the captured tables, except dropped ones
 	Dropped   []source.Coverage // the dropped tables that await their truncate
-	Shadows   []string          // the dropped tables of online schema changes
+	Settled   []source.Coverage // the other dropped tables
 	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill
 
@@ -63,7 +63,7 @@ func (l *Lister) Pipelines(s *State) []Pipeline {
 			Declared:  r.Declared,
 			Covered:   current.covered,
 			Dropped:   current.dropped,
-			Shadows:   current.shadows,
+			Settled:   current.settled,
 			Gaps:      current.gaps,
 			Backfills: current.backfills,
 			Paused:    PauseTimesBucket().Get(s, name),
@@ -80,7 +80,7 @@ type lists struct {
 
 	covered   []source.Coverage
 	dropped   []source.Coverage
-	shadows   []string
+	settled   []source.Coverage
 	gaps      []source.Gap
 	backfills []Backfill
 }
@@ -90,9 +90,9 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 	sameEdits := r.edits == l.from.edits && r.edits.size() == l.edits
 
 	if !sameTables {
-		l.covered = slices.Clip(slicesx.WithoutFunc(r.Covered, isTableDropped))
+		l.covered = slices.Clip(slicesx.WithoutFunc(r.Covered, source.Coverage.IsDropped))
 		l.dropped = nilIfEmpty(slicesx.Filter(r.Covered, source.Coverage.AwaitsTruncate))
-		l.shadows = droppedShadowTables(r.Covered)
+		l.settled = nilIfEmpty(slicesx.Filter(r.Covered, func(c source.Coverage) bool { return c.IsDropped() && !c.AwaitsTruncate() }))
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {
 		l.gaps = slices.Clip(nilIfEmpty(r.gapsOfExistingTables()))

@@ -71,6 +71,7 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
 	definitions := history.New(stored, history.Options{
 		MariaDB: s.dialer.MariaDB, Selector: s.selector, Catalog: client, Cursor: cur, Gaps: coverage, Log: s.log,
+		OldestReread: memory.PositionMinutesAgo,
 	})
 	acked := newSemiSync(from.Role.SemiSync)
 	marks := &markHistory{earlier: from.Origin.Mark}

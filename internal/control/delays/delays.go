@@ -24,11 +24,20 @@ type Registry interface {
 	UnregisterDelayedTopic(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
+// Publishers is what the node's pipelines know about the use of topics.
+type Publishers interface {
+	// NeededTopics returns the topics of the tables that exist or may return, if those are known.
+	NeededTopics() (topics map[string]bool, known bool)
+	// ReleaseIfUnusedSince is that of pipeline.DelayedTopicGate.
+	ReleaseIfUnusedSince(pair kafkasync.Pair, since time.Time, unregister func() error) (released bool, _ error)
+}
+
 // Runner runs the workers (delayers) that send each message a second time after a delay: one worker
 // for each distinct delay in the Raft state. That includes delays that this node's config file does
 // not mention, so delay messages scheduled under an older config file are still sent.
 type Runner struct {
 	registry        Registry
+	publishers      Publishers
 	open            func(delay time.Duration) (*delayer.Delayer, error)
 	unregisterAfter time.Duration
 	log             *slog.Logger
@@ -39,14 +48,15 @@ type Runner struct {
 
 // New returns a Runner that calls newDelayer to create the worker for each delay.
 //
-// unregisterAfter is how long a topic's delay must be absent from every node's table rules before
-// the Runner removes it from Raft. By then, all pipelines with the older rules have stopped, and
-// their messages have reached Kafka.
+// unregisterAfter is how long a topic's delay must be unused before the Runner removes it from Raft.
+// By then, all pipelines with older rules have stopped, and their messages have reached Kafka.
 func New(
-	registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger,
+	registry Registry, publishers Publishers, newDelayer func(delay time.Duration) (*delayer.Delayer, error),
+	unregisterAfter time.Duration, log *slog.Logger,
 ) *Runner {
 	return &Runner{
 		registry:        registry,
+		publishers:      publishers,
 		open:            newDelayer,
 		unregisterAfter: unregisterAfter,
 		log:             log,
@@ -55,7 +65,7 @@ func New(
 }
 
 // Run resends messages after their delays, and unregisters the delays that are no longer
-// configured, until ctx ends. It returns when all delayers have stopped.
+// used, until ctx ends. It returns when all delayers have stopped.
 func (r *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
 	releasing.Go(func() { r.runUnregisterLoop(ctx) })

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
@@ -86,6 +87,16 @@ func (r *memoryRegistry) UnregisterDelayedTopic(
 	return fmt.Errorf("there is no pair %s %s", topic, delay)
 }
 
+type publishers struct {
+	pipeline.DelayedTopicGate
+
+	needed map[string]bool // nil if unknown
+}
+
+func (p *publishers) NeededTopics() (topics map[string]bool, known bool) {
+	return p.needed, p.needed != nil
+}
+
 // runnerFixture is an in-process Kafka and the delayers of one node.
 type runnerFixture struct {
 	t        *testing.T
@@ -95,6 +106,8 @@ type runnerFixture struct {
 	delays   *Runner
 	out      sink.Sink
 	seq      int64
+
+	publishers publishers
 }
 
 func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
@@ -135,6 +148,7 @@ func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 	w.delays = &Runner{
 		unregisterAfter: unusedFor,
 		registry:        w.registry,
+		publishers:      &w.publishers,
 		log:             log,
 		running:         map[time.Duration]*runningDelayer{},
 		open:            openDelayer,
@@ -206,7 +220,7 @@ func (f *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 func (f *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	f.t.Helper()
 	devtest.Eventually(f.t, 30*time.Second, func() string {
-		if !f.delays.hasNoPendingMessages(p) {
+		if !f.delays.settledPairs()[topicAndDelay{p.Topic, p.Delay}] {
 			return fmt.Sprintf("got %+v, want no pending messages of %+v", f.delays.snapshotDelayers(), p)
 		}
 		return ""
@@ -279,6 +293,35 @@ func TestRunner_StopsDelayMessagesForDeletedTopic(t *testing.T) {
 	w.delays.unregisterUnusedDelays(t.Context(), since, time.Now())
 	if pairs, _ := w.registry.DelayedTopics(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
+	}
+}
+
+func TestRunner_UnregistersAllTopicsWithoutTableAtOnce(t *testing.T) {
+	t.Parallel()
+	w := newRunnerFixture(t)
+
+	var pairs []kafkasync.Pair
+	for _, topic := range []string{"dropped", "kept", "renamed"} {
+		pairs = append(pairs, kafkasync.Pair{Topic: topic, Delay: time.Second})
+	}
+	w.registry.set(pairs...)
+	w.awaitSettled(pairs[0])
+
+	since := map[topicAndDelay]time.Time{}
+	leftAfter := func(d time.Duration) []kafkasync.Pair {
+		w.delays.unregisterUnusedDelays(t.Context(), since, time.Now())
+		w.delays.unregisterUnusedDelays(t.Context(), since, time.Now().Add(d))
+		left, _ := w.registry.DelayedTopics()
+		return left
+	}
+
+	if got := leftAfter(time.Hour); len(got) != len(pairs) {
+		t.Errorf("got %+v while the tables are unknown, want all topics", got)
+	}
+
+	w.publishers.needed = map[string]bool{"kept": true}
+	if got := leftAfter(time.Hour); len(got) != 1 || got[0].Topic != "kept" {
+		t.Errorf("got %+v, want only the topic that has a table", got)
 	}
 }
 

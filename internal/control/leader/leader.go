@@ -89,6 +89,7 @@ func (l *Leader) Run(ctx context.Context) {
 	var saving sync.WaitGroup
 	defer saving.Wait()
 	saving.Go(func() { l.Meter.KeepSaved(ctx) })
+	saving.Go(func() { l.forgetGoneStores(ctx) })
 
 	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {
 		leading := cluster.IsLeader(l.records.Status())
@@ -102,6 +103,19 @@ func (l *Leader) Run(ctx context.Context) {
 		}
 
 		l.Meter.Watch(leading)
+	}
+}
+
+// forgetEvery is longer than any request about a store.
+const forgetEvery = time.Minute
+
+// forgetGoneStores discards the in-memory state of dropped stores, until ctx ends.
+func (l *Leader) forgetGoneStores(ctx context.Context) {
+	for wait.For(ctx, forgetEvery) {
+		isGone := l.stores.ForgetGoneStores()
+		l.states.ForgetFunc(isGone)
+		l.Reporter.ForgetFunc(isGone)
+		l.waiter.ForgetFunc(isGone)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
@@ -50,10 +51,21 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	return made, err
 }
 
+// publishers implements delays.Publishers.
+type publishers struct {
+	*pipeline.DelayedTopicGate
+
+	node *Node
+}
+
+func (p publishers) NeededTopics() (topics map[string]bool, known bool) {
+	return p.node.report.NeededTopics()
+}
+
 // slowedBy returns the causes of slow publishing, for a pipeline and for this node's delayers.
-func (n *Node) slowedBy(pipeline *kafka.Health) func() []string {
+func (n *Node) slowedBy(producers *kafka.Health) func() []string {
 	return func() []string {
-		return slicesx.SortedSet(pipeline.Notes(), n.delayHealth.Notes())
+		return slicesx.SortedSet(producers.Notes(), n.delayHealth.Notes())
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -55,6 +56,7 @@ type Node struct {
 	clock       *delayer.Clock
 	delayHealth kafka.Health          // shared by the delayers
 	delayRules  []raftstate.DelayRule // the topics and delays that the configured rules use
+	delayGate   pipeline.DelayedTopicGate
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.
@@ -80,7 +82,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		n.pipelines = append(n.pipelines, managed)
 	}
 
-	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
+	n.delays = delays.New(n.raft, publishers{&n.delayGate, n}, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)

@@ -86,6 +86,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		SkipsOddRows:    heals,
 		IsTopicMixed:    neighbors.isTopicMixed,
 		Drops:           n.newDrops(neighbors, source, log),
+		DelayedTopics:   &n.delayGate,
 
 		NewCaughtUpCheck: source.NewCaughtUpCheck,
 		Topics: func(ctx context.Context) ([]string, error) {

@@ -110,6 +110,7 @@ func (c *Collector) Run(ctx context.Context) {
 	tasks.Go(func() { c.measureTableRates(ctx) })
 	tasks.Go(func() { c.consumers.run(ctx) })
 	tasks.Go(func() { c.watchUnusedTopics(ctx) })
+	tasks.Go(func() { c.forgetCounters(ctx) })
 	if c.KafkaClusterID != nil {
 		tasks.Go(func() { c.watchKafkaCluster(ctx) })
 	}

@@ -104,7 +104,10 @@ type singleNode struct {
 func (*singleNode) ConfirmLeadership(context.Context) error { return nil }
 
 func (n *singleNode) Status() raftstate.Status {
-	shop := raftstate.Pipeline{Name: "shop", Shadows: n.shadows}
+	shop := raftstate.Pipeline{Name: "shop"}
+	for _, table := range n.shadows {
+		shop.Settled = append(shop.Settled, source.Coverage{Table: table}.AsShadow().WithTableDropped(time.Now(), "1"))
+	}
 	for _, table := range n.covered {
 		shop.Covered = append(shop.Covered, source.Coverage{Table: table})
 	}

@@ -327,8 +327,12 @@ func (c *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched
 		return unwatched{}, nil
 	}
 
-	for _, p := range c.Peers.Status().Pipelines {
+	state := c.Peers.Status()
+	for _, p := range state.Pipelines {
 		poll.backfills = append(poll.backfills, c.backfillsOf(p))
+	}
+	if len(c.Roster.expired()) > 0 {
+		poll.gone = c.goneTopics(state, time.Now())
 	}
 	poll.rebuilder = &pipelineRebuilder{collector: c}
 	return c.Roster.update(ctx, &poll)

@@ -76,6 +76,10 @@ func (r *Roster) edit(ctx context.Context, change func(rosterEntries)) error {
 	if err != nil || bytes.Equal(before, after) {
 		return err
 	}
+
+	if len(entries) == 0 {
+		after = nil
+	}
 	return r.store.SaveConsumers(ctx, string(after))
 }
 

@@ -190,6 +190,26 @@ func TestRoster_IgnoresTopicThatIsNoLongerPublished(t *testing.T) {
 	})
 }
 
+func TestRoster_KeepsLossOfUnpublishedTopicUntilItsTableIsGone(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
+		f.poll(time.Minute, indexerGroup(true))
+
+		f.gone = map[string]bool{"b": true} // one of the topic's tables
+		f.poll(time.Minute, indexerGroup(true))
+		f.expectReport("indexer")
+
+		f.gone = nil // the leader's config file lacks the rule
+		delete(f.published, "b")
+		f.poll(time.Minute, indexerGroup(true))
+		f.expectReport("indexer")
+
+		f.gone = map[string]bool{"b": true}
+		f.poll(time.Minute, indexerGroup(true))
+		f.expectReport("")
+	})
+}
+
 func TestRoster_ForgetsDroppedTopicOfRunningGroup(t *testing.T) {
 	withRoster(t, func(f *rosterFixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))

@@ -29,6 +29,7 @@ type rosterFixture struct {
 	writes int
 
 	published map[string]bool
+	gone      map[string]bool
 	listed    []kafka.Group
 	others    kafka.GroupListing // an unlisted group that is not in there has no offsets
 	backfills []backfill.Backfill
@@ -84,6 +85,7 @@ func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
 
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(consumersEvery) {
 		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}, rebuilder: f}
+		poll.gone = f.gone
 
 		var err error
 		f.unwatched, err = f.roster.update(f.t.Context(), poll)

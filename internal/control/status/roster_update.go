@@ -18,6 +18,7 @@ type groupPoll struct {
 	kafka.GroupListing
 
 	topics    map[string]bool       // those that tables are published to
+	gone      map[string]bool       // those of dropped tables; others may still be published to them
 	backfills [][]backfill.Backfill // of each pipeline
 	rebuilder rebuilder
 }
@@ -52,6 +53,7 @@ func (r *Roster) update(ctx context.Context, poll *groupPoll) (left unwatched, _
 
 	reported := r.expired()
 	err := r.edit(ctx, func(entries rosterEntries) {
+		entries.forgetLossesOf(func(topic string) bool { return poll.gone[topic] && !poll.topics[topic] })
 		for name, exists := range poll.Missing {
 			entries.noteMissing(name, exists, r.seen[name], poll.topics, now)
 		}
@@ -75,6 +77,19 @@ func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer
 		r.log.WarnContext(ctx, "a consumer group may miss changes, because Kafka no longer has its offsets or its unread messages",
 			"consumer", c.Group, "cause", c.Cause, "topics", len(c.Topics),
 			"fix", "start the consumer, and run: "+quote.Kafkasync("consumer rebuild", c.Group).String())
+	}
+}
+
+// forgetLossesOf ends the reports about some topics, whose tables can no longer be resent. The
+// topics then leave their entries like any that are not published.
+func (entries rosterEntries) forgetLossesOf(isGone func(topic string) bool) {
+	for _, e := range entries {
+		for name, t := range e.Topics {
+			if isGone(name) {
+				t.clearLoss()
+				e.Topics[name] = t
+			}
+		}
 	}
 }
 

@@ -8,9 +8,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/drop"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // unusedTopicsEvery is how often a node checks for unused topics.
@@ -62,38 +65,73 @@ func (c *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	}
 }
 
-// publishedTopics returns the topics to which tables are published now. They are known only on the
-// leader, and only while every pipeline is streaming.
+// publishedTopics returns the topics to which tables are published now. Nobody misses the messages
+// of an online schema change's copy, so its topic counts too.
 func (c *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
+	return c.topicsOfCapturedTables(state, func(p raftstate.Pipeline) []source.Coverage {
+		return slicesx.Filter(p.Settled, source.Coverage.IsDroppedShadow)
+	})
+}
+
+// NeededTopics returns the topics of the tables that are captured, or that await their truncate.
+// Those often return, and the delayers rebalance whenever their topics change.
+func (c *Collector) NeededTopics() (topics map[string]bool, known bool) {
+	return c.topicsOfCapturedTables(c.Peers.Status(), func(p raftstate.Pipeline) []source.Coverage { return p.Dropped })
+}
+
+// topicsOfCapturedTables returns the topics of the captured tables, and of some further ones. They
+// are known only on the leader, and only while every pipeline is streaming.
+func (c *Collector) topicsOfCapturedTables(
+	state raftstate.Status, further func(raftstate.Pipeline) []source.Coverage,
+) (topics map[string]bool, known bool) {
 	if !cluster.IsLeader(state) || !c.AllPipelinesAreStreaming(state) {
 		return nil, false
 	}
 
 	covered := cluster.CapturedTables(state.Pipelines)
-	shadows := cluster.Tables{}
+	others := cluster.Tables{}
 	for _, p := range state.Pipelines {
-		shadows[p.Name] = p.Shadows
+		others[p.Name] = source.TablesOf(further(p))
 	}
 
 	topics = map[string]bool{}
 	for _, m := range c.Pipelines {
-		// Nobody misses the messages of an online schema change's copy.
-		tables := slices.Concat(covered[m.Name], shadows[m.Name])
+		tables := slices.Concat(covered[m.Name], others[m.Name])
 		for _, u := range uncapturedTables(m.Source) { // a table with a capture problem may still be published
 			tables = append(tables, u.Table)
 		}
+		addTopicsOf(topics, m.Router, tables)
+	}
+	return topics, true
+}
 
-		// Use a set, because there may be thousands of tables.
-		published := slicesx.Set(tables)
+// addTopicsOf adds the topics of exactly these tables. Router.Topics also returns that of a table
+// which a rule names without wildcards, even after the table has been dropped.
+func addTopicsOf(topics map[string]bool, router *route.Router, tables []string) {
+	wanted := slicesx.Set(tables)
 
-		found, _ := m.Router.Topics(tables) // the pipeline itself fails if a table has no topic
-		for _, t := range found {
-			// Skip a topic if none of its tables exists. If a rule names a table without wildcards,
-			// Topics returns the rule's topic even after the table has been dropped.
-			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
-				topics[t.Name] = true
+	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
+	for _, t := range found {
+		if slices.ContainsFunc(t.Tables, func(name string) bool { return wanted[name] }) {
+			topics[t.Name] = true
+		}
+	}
+}
+
+// goneTopics returns the topics of the tables that were dropped, and have not returned in time.
+func (c *Collector) goneTopics(state raftstate.Status, now time.Time) map[string]bool {
+	gone := map[string]bool{}
+	for _, p := range state.Pipelines {
+		m := c.Pipelines.Find(p.Name)
+		if m == nil {
+			continue
+		}
+
+		for _, table := range p.Settled {
+			if topic, ok := m.Router.TopicOf(table.Table); ok && now.Sub(table.Drop().At) >= drop.Wait {
+				gone[topic.Name] = true
 			}
 		}
 	}
-	return topics, true
+	return gone
 }

@@ -79,26 +79,14 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 }
 
 // obsoleteSummaries returns the deletions of the summaries of completed backfills, except the last
-// summary of each table.
-//
-// A table that is no longer captured keeps its summary too, in case the table is created again.
-// Only the newest maxUncovered of these summaries are kept. Otherwise they would pile up for
-// scratch tables that get a new name each time.
+// summary of each table. A dropped table keeps its summary as long as its entry, so that the delete
+// guard knows its size if it returns.
 func (s *schedule) obsoleteSummaries(view *View) (deletions []*write) {
-	const maxUncovered = 1000
-	uncovered := 0
-
 	for i := range slices.Backward(view.Backfills) {
 		bf := &view.Backfills[i]
-		if !bf.IsCompletionSummary() {
-			continue
-		}
+		_, isCaptured := s.covered[bf.Table]
 
-		_, known := s.covered[bf.Table]
-		if !known {
-			uncovered++
-		}
-		if s.lastFullBackfill[bf.Table] != bf || !known && uncovered > maxUncovered {
+		if bf.IsCompletionSummary() && (s.lastFullBackfill[bf.Table] != bf || !isCaptured && !s.dropped[bf.Table]) {
 			deletions = append(deletions, deletionOf(*bf))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // 'backfill start --watch' polls once a second. The backfills of many small tables may all finish
@@ -40,5 +41,24 @@ func TestPrune_KeepsFinishedManualBackfillsForAtLeastAMinute(t *testing.T) {
 		w.waitFor(t, 2*time.Minute, "the older ones are forgotten", func() bool {
 			return len(w.view.Backfills) == kept
 		})
+	})
+}
+
+func TestPrune_SummaryLastsAsLongAsEntryOfDroppedTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Covered = append(w.view.Covered, source.Coverage{Table: "dropped"}.WithTableDropped(time.Now(), "1"))
+		for _, table := range []string{"dropped", "forgotten"} {
+			w.lastID++
+			w.view.Backfills = append(w.view.Backfills,
+				backfill.Backfill{ID: w.lastID, Revision: 1, Table: table, Why: backfill.GapRepair, State: backfill.Done})
+		}
+
+		defer w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })()
+		advance(time.Minute)
+
+		if got := w.View().Backfills; len(got) != 1 || got[0].Table != "dropped" {
+			t.Errorf("got %+v, want only the summary of the table that has an entry", got)
+		}
 	})
 }

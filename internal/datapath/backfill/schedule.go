@@ -38,6 +38,7 @@ type schedule struct {
 	outrun                     map[string]bool  // see keepReadyGaps
 
 	covered      map[string]bool          // captured tables; false if interrupted
+	dropped      map[string]bool          // the dropped tables that still have an entry
 	refreshEvery map[string]time.Duration // the captured tables with a periodic backfill
 
 	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
@@ -171,10 +172,12 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 // indexCapturedTables notes which tables are captured, and which have a periodic backfill.
 func (s *schedule) indexCapturedTables(covered []source.Coverage) {
 	s.covered = make(map[string]bool, len(covered))
+	s.dropped = map[string]bool{}
 	s.refreshEvery = map[string]time.Duration{}
 
 	for _, c := range covered {
-		if _, dropped := c.DroppedAt(); dropped {
+		if c.IsDropped() {
+			s.dropped[c.Table] = true
 			continue
 		}
 

@@ -235,6 +235,7 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 		}
 	}
 
+	t.forgetUsageExcept(generations)
 	made.inheritMemory(before)
 	made.builtAt = time.Now()
 	return made

@@ -31,6 +31,20 @@ func (t *Tracker) usageOf(store, table string) *usage {
 	return u.(*usage)
 }
 
+// forgetUsageExcept discards the usage of all other stores.
+func (t *Tracker) forgetUsageExcept(generations []Generation) {
+	tracked := map[string]bool{}
+	for i := range generations {
+		tracked[generations[i].Store] = true
+	}
+
+	for key := range t.usage.Range {
+		if storeAndTable, _ := key.([2]string); !tracked[storeAndTable[0]] {
+			t.usage.Delete(key)
+		}
+	}
+}
+
 // Usage returns the work that a table has caused for a store.
 func (t *Tracker) Usage(store, table string) Usage {
 	u := t.usageOf(store, table)

@@ -18,7 +18,7 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 	}
 
 	earlier := map[string]source.Coverage{}
-	for _, c := range slicesx.Filter(stored, isDropped) {
+	for _, c := range slicesx.Filter(stored, source.Coverage.IsDropped) {
 		earlier[c.Table] = c
 	}
 	hasGap := tablesWithGuardedGaps(t.cfg.Gaps())
@@ -43,7 +43,7 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 		}
 	}
 
-	if remaining := len(slicesx.WithoutFunc(next, isDropped)); gone > remaining {
+	if remaining := len(slicesx.WithoutFunc(next, source.Coverage.IsDropped)); gone > remaining {
 		for i, c := range next {
 			if isJudgedAtEachPoll(c.Drop().State) {
 				next[i] = c.WithDropState(source.DropOfMost)
@@ -51,11 +51,6 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 		}
 	}
 	return next
-}
-
-func isDropped(c source.Coverage) bool {
-	_, dropped := c.DroppedAt()
-	return dropped
 }
 
 func isJudgedAtEachPoll(state source.DropState) bool {
@@ -93,8 +88,8 @@ func (t *Truncater) newGuard(covered []source.Coverage) *guard {
 	ended := slicesx.Filter(t.cfg.Gaps(), func(gap source.Gap) bool { return gap.To != "" })
 	g.hasOpenGap = len(tablesWithGuardedGaps(ended)) > 0
 
-	topics, _ := t.cfg.Router.Topics(source.TablesOf(slicesx.WithoutFunc(covered, isDropped))) // the pipeline reports the error
-	dropped := slicesx.Set(source.TablesOf(slicesx.Filter(covered, isDropped)))
+	topics, _ := t.cfg.Router.Topics(source.TablesOf(slicesx.WithoutFunc(covered, source.Coverage.IsDropped))) // the pipeline reports the error
+	dropped := slicesx.Set(source.TablesOf(slicesx.Filter(covered, source.Coverage.IsDropped)))
 	for _, topic := range topics {
 		// A table that a rule names is listed even if it is gone.
 		g.usedTopics[topic.Name] = slices.ContainsFunc(topic.Tables, func(table string) bool { return !dropped[table] })

@@ -84,9 +84,10 @@ func (m *topicMonitor) collectAckedOffsets() {
 	for _, producer := range m.producers {
 		for _, t := range (*producer).AckedEndOffsets() {
 			was := m.known[t.Name]
-			if ends := advanceEndOffsets(was.Ends, t.Ends); !slices.Equal(ends, was.Ends) {
+			if ends := advanceEndOffsets(was.Ends, t.Ends); !slices.Equal(ends, was.Ends) && !m.retired.has(t.Name) {
 				m.known[t.Name] = sink.Topic{Name: t.Name, ID: was.ID, Ends: ends}
 				m.unsaved[t.Name] = true
+				m.active[t.Name] = true
 			}
 		}
 	}

@@ -45,6 +45,7 @@ type BackfillPublisher struct {
 	recentlyChanged *recentlyChangedRows
 	status          *Status
 	topics          *topicMonitor
+	delayGate       *DelayedTopicGate
 	topicIDs        map[string]string // see newDelayedTopicRegistry
 	fail            func(error)       // ends the run
 
@@ -65,6 +66,7 @@ func (p *Pipeline) newBackfillPublisher(
 		recentlyChanged: stream.recentlyChanged,
 		status:          p.status,
 		topics:          p.topics.Load(),
+		delayGate:       p.cfg.DelayedTopics,
 		topicIDs:        topicIDs,
 		fail:            fail,
 	}
@@ -177,10 +179,13 @@ func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 			return err
 		}
 		p.sink = opened
-		p.delayedTopics = newDelayedTopicRegistry(opened, p.lease, p.topicIDs)
+		p.delayedTopics = newDelayedTopicRegistry(opened, p.lease, p.delayGate, p.topicIDs)
 		p.unwatch = []func(){p.status.watchSink(opened), p.topics.watchSink(opened)}
 	}
 
+	if err := p.topics.reviveTopicsOf(ctx, messages); err != nil {
+		return err
+	}
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
 	}

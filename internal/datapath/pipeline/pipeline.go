@@ -94,6 +94,8 @@ type Config struct {
 	IsTopicMixed func(table string) bool
 	// Drops may be nil. Dropped tables then get no truncate.
 	Drops Drops
+	// DelayedTopics is shared by all pipelines of a node. It may be nil.
+	DelayedTopics *DelayedTopicGate
 	// IsBrokerEmbedded says that Kafka's messages end with this process, so that their offsets need
 	// not be stored.
 	IsBrokerEmbedded bool
@@ -146,6 +148,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.IsTopicMixed == nil {
 		cfg.IsTopicMixed = func(string) bool { return false }
+	}
+	if cfg.DelayedTopics == nil {
+		cfg.DelayedTopics = &DelayedTopicGate{}
 	}
 	if cfg.Drops == nil {
 		cfg.Drops = noDrops{}

@@ -90,8 +90,8 @@ type MetricsSample struct {
 }
 
 // Status collects the data of a Snapshot. It is updated once for each batch, never for each row.
-// Its methods may be called from any goroutine. Counters grow as long as the Status lives; a new
-// run does not reset them.
+// Its methods may be called from any goroutine. Counters grow as long as their table or topic
+// exists; a new run does not reset them.
 type Status struct {
 	mu sync.Mutex
 
@@ -109,6 +109,11 @@ type Status struct {
 	restarts  map[string]uint64
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
+
+	// See ForgetCountersExcept.
+	changesLeaving   leavingCounters[TableOp]
+	publishedLeaving leavingCounters[string]
+	forgottenTables  int
 
 	lag   lagTracker
 	run   runProgress

@@ -42,7 +42,8 @@ func (p *Pipeline) streamChanges(
 		acked:           acked,
 		status:          p.status,
 		seq:             newSequenceAllocator(lease.FirstMessageSequenceNumber()),
-		delayedTopics:   newDelayedTopicRegistry(out, lease, topicIDs),
+		delayedTopics:   newDelayedTopicRegistry(out, lease, p.cfg.DelayedTopics, topicIDs),
+		topics:          topics,
 		tombstones:      newRecentTombstones(),
 		recentlyChanged: newRecentlyChangedRows(),
 		touch:           touched,
@@ -91,6 +92,7 @@ func (p *Pipeline) streamChanges(
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
+	start(func() error { return p.forgetGoneTables(ctx, lease) })
 
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
@@ -202,6 +204,7 @@ type publisher struct {
 	status          *Status
 	seq             *sequenceAllocator
 	delayedTopics   *delayedTopicRegistry
+	topics          *topicMonitor
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
@@ -238,6 +241,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	}
 
 	began := time.Now()
+	if err := p.topics.reviveTopicsOf(ctx, p.msgs); err != nil {
+		return err
+	}
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
 	}

@@ -66,10 +66,13 @@ type topicMonitor struct {
 	producers     []*sink.Sink          // the run's open sinks
 	known         map[string]sink.Topic // expected ID and end offsets, by topic
 	unsaved       map[string]bool       // the topics whose offsets are newer than those in Raft
+	active        map[string]bool       // the topics that have got messages since the last check
 	savedMessages uint64                // Status.messageCount as of the offsets in Raft
 	// hasFoundLoss keeps the sinks' offsets from being saved. They include the messages that Kafka
 	// has lost, so the restarted pipeline would report the same loss again.
 	hasFoundLoss bool
+
+	retired retiredTopics
 
 	// fetchedIDs holds the IDs that Kafka last reported to this run, by topic; nil if Kafka has not
 	// responded. Each check replaces the map.
@@ -89,6 +92,7 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 		known:         map[string]sink.Topic{},
 		routes:        map[string]string{},
 		unsaved:       map[string]bool{},
+		active:        map[string]bool{},
 
 		isBrokerEmbedded: p.cfg.IsBrokerEmbedded,
 	}
@@ -209,7 +213,10 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 // Kafka has lost messages, it records missed changes for the topic's tables. It saves the current
 // IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
-	tables := m.tablesByTopic(source.TablesOf(m.lease.CapturedTables()))
+	tables := m.topicsInUse()
+	if err := m.reviveTopicsInUse(ctx, tables); err != nil {
+		return err
+	}
 
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.
@@ -261,11 +268,8 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 	}
 
-	for name, t := range m.known {
-		if known[name].Name == "" && !slices.Equal(t.Ends, expected[name].Ends) {
-			known[name] = t // it got its first messages during the query
-		}
-	}
+	m.keepActiveTopics(known)
+	m.retireTopicsExcept(known, tables)
 
 	if len(gaps) > 0 {
 		if err := m.lease.recordGaps(ctx, gaps); err != nil {
@@ -278,6 +282,32 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	maps.DeleteFunc(m.unsaved, func(name string, _ bool) bool { return known[name].Name == "" })
 	m.status.recordFetchedTopics(known, m.topicsByTable())
 	return cmp.Or(m.saveTopicIDsAndOffsets(ctx), lost)
+}
+
+// topicsInUse groups the tables that exist by their topics. A dropped table's topic may be deleted:
+// a table that takes its name is resent anyway.
+func (m *topicMonitor) topicsInUse() map[string][]string {
+	existing := source.TablesOf(slicesx.WithoutFunc(m.lease.CapturedTables(), source.Coverage.IsDropped))
+	exists := slicesx.Set(existing)
+
+	inUse := map[string][]string{}
+	for topic, tables := range m.tablesByTopic(existing) { // it adds those that a rule names
+		if tables = slicesx.Filter(tables, func(table string) bool { return exists[table] }); len(tables) > 0 {
+			inUse[topic] = tables
+		}
+	}
+	return inUse
+}
+
+// keepActiveTopics adds the topics that a check has not found, but that have just got messages. A
+// new table's messages can precede its entry.
+func (m *topicMonitor) keepActiveTopics(known map[string]sink.Topic) {
+	for name := range m.active {
+		if _, found := known[name]; !found {
+			known[name] = m.known[name]
+		}
+	}
+	clear(m.active)
 }
 
 // fetchTopicStates fetches the topics' state from Kafka. While a topic appears truncated, it

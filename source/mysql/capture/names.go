@@ -108,7 +108,7 @@ func (t *RemovedTables) Has(table string) bool {
 }
 
 // MarkTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
-// are kept for a day. If a table of the same name is created later, the entry shows that consumers
+// are kept for a week. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
 func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) error {
 	if gone.Schema == "" && len(gone.Tables) == 0 {

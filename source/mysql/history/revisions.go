@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// maxRevisions bounds the history. It only has to reach back to the checkpoint.
+// maxRevisions bounds the history while the checkpoint is far behind.
 const maxRevisions = 1000
 
 // put replaces a table's definition.
@@ -27,6 +27,27 @@ func (t *Tables) addRevision(table string) {
 	t.advancePosition()
 	history := append(t.definitions.History, definition.Revision{ID: table, Until: t.definitions.Position, Table: stored})
 	t.definitions.History = history[max(0, len(history)-maxRevisions):]
+}
+
+// trimHistory forgets the revisions of transactions that no stream will read again. The last of them
+// stays without its definition, because it marks how far the history reaches.
+func (t *Tables) trimHistory() {
+	if t.OldestReread == nil {
+		return
+	}
+	oldest, err := binlog.ParsePosition(t.OldestReread())
+	if err != nil {
+		return
+	}
+
+	history := t.definitions.History
+	for i, r := range slices.Backward(history) {
+		if until, err := binlog.ParsePosition(r.Until); err == nil && oldest.HasReached(until) {
+			history[i] = definition.Revision{Until: r.Until}
+			t.definitions.History = slices.Delete(history, 0, i)
+			return
+		}
+	}
 }
 
 // advancePosition records that the definitions include all transactions that were read.

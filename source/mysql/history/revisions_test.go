@@ -3,6 +3,8 @@ package history
 import (
 	"fmt"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // renameColumn renames the second column of a table, which takes one transaction.
@@ -120,4 +122,22 @@ func TestTables_DescribesNothingOlderThanItsHistory(t *testing.T) {
 
 	f.wantColumn("b", forgotten, "")
 	f.wantColumn("b", recent, "c1")
+}
+
+func TestTables_ForgetsHistoryThatNoStreamRereads(t *testing.T) {
+	f := newFixture(t, 0)
+	f.renameColumn("a", "c1")
+	f.renameColumn("b", "c1")
+
+	checkpoint := f.tables.Cursor.ReadPosition().Encode()
+	f.tables.OldestReread = func() source.Position { return checkpoint }
+	reread := f.commit()
+	f.renameColumn("a", "c2")
+	f.crash()
+
+	if got := f.tables.definitions.History; len(got) != 2 || got[0].ID != "" {
+		t.Errorf("got %+v, want the mark of the history's start, and the last revision", got)
+	}
+	f.wantColumn("a", reread, "c1")
+	f.wantColumn("b", reread, "c1")
 }

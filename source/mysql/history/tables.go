@@ -45,6 +45,9 @@ type Options struct {
 	Cursor   Cursor
 	Gaps     Gaps
 	Log      *slog.Logger
+
+	// OldestReread returns a position before which no later stream starts. It may be nil.
+	OldestReread func() source.Position
 }
 
 // Tables keeps the definitions of a stream's tables. It is not safe for concurrent use.
@@ -228,6 +231,7 @@ func (t *Tables) Flush(ctx context.Context, now bool) (bool, error) {
 	}
 
 	t.advancePosition()
+	t.trimHistory()
 
 	began := time.Now()
 	err := t.definitions.Save(ctx)

@@ -35,6 +35,9 @@ func New(stores *registry.Registry, reporter *reporting.Reporter) *Waiter {
 // Forget discards what the waits have shared, as a follower must.
 func (wt *Waiter) Forget() { wt.shared.Forget() }
 
+// ForgetFunc is Forget for the stores whose names match.
+func (wt *Waiter) ForgetFunc(matches func(store string) bool) { wt.shared.ForgetFunc(matches) }
+
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
 // waits for three phases in turn:
 //

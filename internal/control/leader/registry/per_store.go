@@ -18,3 +18,12 @@ func (p *PerStore[T]) Of(name string) *T {
 
 // Forget discards the state of all stores, as a follower must.
 func (p *PerStore[T]) Forget() { p.byName.Clear() }
+
+// ForgetFunc discards the state of the stores whose names match.
+func (p *PerStore[T]) ForgetFunc(matches func(name string) bool) {
+	for key := range p.byName.Range {
+		if name, _ := key.(string); matches(name) {
+			p.byName.Delete(key)
+		}
+	}
+}

@@ -50,10 +50,11 @@ type Registry struct {
 	throttles   map[string]api.Throttle // by pipeline
 }
 
-// entry is the in-memory state of a store. Registry.mu guards reports and revision.
+// entry is the in-memory state of a store. Registry.mu guards all but recordMu.
 type entry struct {
 	reports  map[string]receivedReport // by process
 	revision int64                     // see record.Answer.News
+	isGone   bool                      // at the last call of ForgetGoneStores
 
 	recordMu wait.Mutex // see Lock
 }
@@ -92,6 +93,31 @@ func (r *Registry) SetLeaderSince(since time.Time) {
 		clear(r.stores)
 	}
 	r.leaderSince = cmp.Or(r.leaderSince, since)
+}
+
+// ForgetGoneStores discards the stores that have no record, no process and no entry in the config
+// file, and had none at the last call either, so that no request about them is still running. It
+// returns a function that reports whether the registry has nothing about a store.
+func (r *Registry) ForgetGoneStores() (isUnknown func(name string) bool) {
+	records := r.Raft.Stores()
+	exists := func(name string) bool { return records[name] != "" || r.InConfig(name) }
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	remembered := map[string]bool{}
+	for name, e := range r.stores {
+		r.forgetDeadLocked(e)
+
+		wasGone := e.isGone
+		e.isGone = !exists(name) && len(e.reports) == 0
+		if wasGone && e.isGone {
+			delete(r.stores, name)
+		} else {
+			remembered[name] = true
+		}
+	}
+	return func(name string) bool { return !remembered[name] && !exists(name) }
 }
 
 // SetStores replaces the list of stores after a reload of the config file.

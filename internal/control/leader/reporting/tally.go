@@ -1,6 +1,7 @@
 package reporting
 
 import (
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +27,15 @@ func (t *tally) snapshot() (steps condition.Set, embedded record.EmbedCounts) {
 
 // Forget discards the tallies, as a follower must.
 func (rep *Reporter) Forget() { rep.tallies.Forget() }
+
+// ForgetFunc discards all that is kept about the stores whose names match.
+func (rep *Reporter) ForgetFunc(matches func(store string) bool) {
+	rep.tallies.ForgetFunc(matches)
+	rep.lookupTimes.ForgetFunc(func(storeAndTable string) bool {
+		store, _, _ := strings.Cut(storeAndTable, "/")
+		return matches(store)
+	})
+}
 
 // RecordWork adds what a process has done between two of its reports.
 func (rep *Reporter) RecordWork(name string, before, latest *record.Report) {
